@@ -122,7 +122,7 @@ async def _run(
     migration = _migration(config, certificates, zookeeper, directory, machine, rng)
     active.step(BootstrapRead(cast(tuple[AnyDataRecord, ...], directory.bootstrap)), now_ms())
     scheduler = ReadScheduler()
-    kafka = _kafka_broker_service(config, parts)
+    kafka = _kafka_broker_service(config, parts, active)
     older_readers = OlderReaderService(parts.node, config.metadata_log_dir)
     server = ControllerServer(
         config=config,
@@ -189,9 +189,11 @@ def _active(
     return ActiveController(config=config, cluster_id=cluster_id, rng=rng, policies=policies, has_worker=True)
 
 
-def _kafka_broker_service(config: ControllerConfig, parts: NodeParts) -> KafkaBrokerService:
+def _kafka_broker_service(
+    config: ControllerConfig, parts: NodeParts, active: ActiveController
+) -> KafkaBrokerService:
     snapshots = KafkaSnapshots(parts.directory.log, config.metadata_log_dir, parts.node.space)
-    return KafkaBrokerService(parts.node, snapshots, parts.cluster_id)
+    return KafkaBrokerService(parts.node, snapshots, parts.cluster_id, active.recent_batches)
 
 
 def _migration(

@@ -57,6 +57,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected, check
 from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.image.committed import CommittedImage, PendingBatch
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.kafka_rows import RecentBatches
 from quorate.metadata.protocol.brokers import (
     AlterPartitionRequest,
     BrokerHeartbeatRequest,
@@ -233,6 +234,7 @@ class ActiveController:
         self._limits = limits
         self._policies = policies
         self.counters = Counters()
+        self.recent_batches = RecentBatches()
         self._config = config
         self._cluster_id = cluster_id
         self._rng = rng
@@ -604,7 +606,7 @@ class ActiveController:
         if migration_guard.is_migrating(image) and not self._config.migration_enabled:
             return ControllerEffects(resign=migration_guard.FLAG_IS_MISSING)
         self._leadership = _Leadership(
-            UncommittedState(image, event.epoch, event.next_offset, self._limits),
+            UncommittedState(image, event.epoch, event.next_offset, self._limits, self.recent_batches),
             BrokerSessions(self._config.broker_session_timeout_ms),
             epoch=event.epoch,
             config=self._config,

@@ -20,6 +20,7 @@ from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.image.committed import PendingBatch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
+from quorate.metadata.image.kafka_rows import LARGE_BATCH_RECORDS, RecentBatches
 from quorate.metadata.image.row_codec import encode_run
 from quorate.metadata.image.topics import PartitionRows
 from quorate.metadata.image.transactions import is_marker
@@ -40,6 +41,7 @@ class RecordGroup:
     """Replayed and encoded records that must be in the same batch."""
 
     count: int
+    parts: Sequence[Part]
     encoded: bytes
     kafka_bytes: int
     delta: MetadataDelta
@@ -62,8 +64,15 @@ class UncommittedState:
     """The uncommitted batches of one leadership."""
 
     def __init__(
-        self, image: MetadataImage, epoch: Epoch, next_offset: Offset, limits: EngineLimits = DEFAULT_LIMITS
+        self,
+        image: MetadataImage,
+        epoch: Epoch,
+        next_offset: Offset,
+        limits: EngineLimits = DEFAULT_LIMITS,
+        recent: RecentBatches | None = None,
     ) -> None:
+        """`recent` gets the records of large batches."""
+        self._recent = recent
         self._limits = limits
         self.image = image
         """The latest image, with all records so far."""
@@ -134,6 +143,8 @@ class UncommittedState:
         transactional = True in [group.transactional for group in groups]
         self._chain.append(PendingBatch(batch, groups[-1].image, deltas, transactional))
         self._sealed.append(batch)
+        if gathered.count >= LARGE_BATCH_RECORDS and self._recent is not None:
+            self._recent.add(batch, [part for group in groups for part in group.parts])
 
     def take_sealed(self) -> tuple[RecordBatch, ...]:
         """The sealed batches since the last call."""
@@ -194,7 +205,7 @@ class UncommittedState:
             else:
                 delta.replay(record)
         provenance = Provenance(offset=offset + count - 1, epoch=self._epoch, append_time_ms=wall_ms)
-        return RecordGroup(count, encoded, size, delta, delta.apply(provenance), transactional)
+        return RecordGroup(count, parts, encoded, size, delta, delta.apply(provenance), transactional)
 
 
 def _in_groups(records: Sequence[AnyDataRecord], limit: BatchLimit | None) -> Iterator[tuple[Records, bytes]]:

@@ -3,7 +3,7 @@
 `records.kafka_format` defines the format, and the bytes here are the same. It gets every record without a shortcut.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from struct import Struct, pack
 from typing import Final
 
@@ -21,6 +21,9 @@ from quorate.metadata.records.kafka_format import (
     seal_entries,
 )
 
+LARGE_BATCH_RECORDS: Final = 64
+_RECENT_BYTES: Final = 3 * 1024 * 1024
+"""Of the batches whose records are kept."""
 _BEGINNING: Final = Struct(">BBBi16s")
 """frame · api key · version · partition id · topic id"""
 _SHORT_LIST: Final = 31
@@ -39,6 +42,26 @@ def _change_tags(change: IsrChange) -> bytes:
 
 
 _CHANGE_TAGS: Final = Memo(_change_tags, by_value_length)
+
+
+class RecentBatches:
+    """The records of the leader's last large batches, as its handlers made them. They need no decoding."""
+
+    def __init__(self) -> None:
+        self._kept: dict[tuple[int, int], tuple[int, Sequence[AnyRecord | PartitionRows]]] = {}
+        self._bytes = 0
+
+    def add(self, batch: RecordBatch, records: Sequence[AnyRecord | PartitionRows]) -> None:
+        self._kept[batch.base_offset, batch.epoch] = len(batch.data), records
+        self._bytes += len(batch.data)
+        while self._bytes > _RECENT_BYTES:
+            self._bytes -= self._kept.pop(next(iter(self._kept)))[0]
+
+    def take(self, batch: RecordBatch) -> Sequence[AnyRecord | PartitionRows] | None:
+        """None if it is not kept. Offset and epoch identify a batch for ever (Raft's log matching)."""
+        size, records = self._kept.pop((batch.base_offset, batch.epoch), (0, None))
+        self._bytes -= size
+        return records
 
 
 def encode_in_steps(batch: RecordBatch, records: Iterable[AnyRecord | PartitionRows]) -> Steps[bytes]:

@@ -55,6 +55,15 @@ _WIDE_LEADER_AT: Final = _WIDE_HEAD.size - 12
 HEAD_BYTES: Final = _HEAD.size
 _ORDINARY: Final = re.compile(rb"[\x01-\xfe]...\0\0.([\0-\x7f]...).{8}\1", re.DOTALL)
 """Matches a row that its preferred replica leads, without eligible replicas: it has only the keys of its brokers."""
+_ALL_IN_SYNC: Final = re.compile(
+    b"|".join(
+        rb"%c%c\0{4}.([\0-\x7f]...).{8}(\%d.{%d})\%d"
+        % (count, count, 2 * count - 1, 4 * count - 4, 2 * count)
+        for count in range(1, 6)
+    ),
+    re.DOTALL,
+)
+"""Matches an ordinary row of at most five replicas whose ISR equals them. The last group has the replicas."""
 LAST_EPOCH: Final = 2**31 - 1
 _WIDE: Final = 255
 _REMOVING_AT: Final = 2
@@ -423,6 +432,19 @@ def index_keys_of(rows: Iterable[bytes]) -> set[int]:
     return keys
 
 
+def index_keys_of_new(rows: Iterable[bytes]) -> set[int]:
+    """As `index_keys_of`, for rows that are mostly those of new partitions. With many brokers these rarely repeat."""
+    in_sync, others = [], []
+    for row in rows:
+        if match := _ALL_IN_SYNC.match(row):
+            in_sync.append(match[match.lastindex or 0])
+        else:
+            others.append(row)
+    brokers = b"".join(in_sync)
+    keys = {IN_SYNC + broker for broker in set(_ints(len(brokers) // _INT_BYTES).unpack(brokers))}
+    return keys | index_keys_of(others) if others else keys
+
+
 def split_chunk(chunk: bytes) -> list[bytes]:
     """The rows by slot; an empty chunk is `b""`."""
     return [chunk[begin:end] for begin, end in pairwise(row_offsets(chunk))]
@@ -482,6 +504,10 @@ _NEXT_EPOCHS: Final = [Memo[bytes, bytes](partial(_raised, by), small_entry) for
 """By the rise of the leader epoch."""
 
 
+_SHARED_KEYS: Final = Memo[_Keys, _Keys](lambda keys: keys, lambda keys, _: ENTRY_BYTES + 128 * len(keys[0]))
+"""Equal keys are one object, so `with_isrs` compares them by identity."""
+
+
 def _transition(key: tuple[bytes, bytes, IsrChange]) -> _Transition:
     """Raises: OverflowError: `with_isr` does not apply."""
     first, rest, (isr, leader) = key
@@ -507,7 +533,7 @@ def _transition(key: tuple[bytes, bytes, IsrChange]) -> _Transition:
     if before != after:
         gained, lost = gained + after, lost + before
     first, moves = _BEFORE_EPOCHS.pack(*counts, new_leader), _MOVES[(len(isr) - in_sync) * _INT_BYTES]
-    return first, _NEXT_EPOCHS[leader is not None], rest, moves, (gained, lost)
+    return first, _NEXT_EPOCHS[leader is not None], rest, moves, _SHARED_KEYS[gained, lost]
 
 
 _TRANSITIONS: Final = Memo(
@@ -519,7 +545,7 @@ def with_isrs(chunk: bytes, changes: Mapping[int, IsrChange]) -> tuple[bytes, se
     """As `with_isr` and `with_rows` together, for changes by slot in ascending order.
 
     Returns the chunk, the keys that its rows have gained, and those that no row has any more. None: a slot is out of
-    order or has no row, or `with_isr` does not apply.
+    order or has no row, a change is a row, or `with_isr` does not apply.
     """
     offsets = row_offsets(chunk)
     count, moved, last_keys = len(offsets) - 1, 0, None
@@ -537,11 +563,11 @@ def with_isrs(chunk: bytes, changes: Mapping[int, IsrChange]) -> tuple[bytes, se
             pieces += (chunk[at:begin], first, epochs[chunk[epochs_at:rest_at]], rest)
             moved += moves[count - slot]
             at = end
-            if keys != last_keys:
+            if keys is not last_keys:
                 last_keys = keys
                 gained.update(keys[0])
                 lost.update(keys[1])
-    except (IndexError, OverflowError):
+    except (IndexError, OverflowError, ValueError):
         return None
     table = chunk[_OFFSETS_AT : offsets[0]]
     pieces[1] = (int.from_bytes(table) + moved).to_bytes(len(table)) if moved else table

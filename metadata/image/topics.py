@@ -30,6 +30,7 @@ from quorate.metadata.image.rows import (
     has_key,
     index_keys,
     index_keys_of,
+    index_keys_of_new,
     join_chunk,
     pack_row,
     row_at,
@@ -395,7 +396,7 @@ class TopicsDelta:
         if topic is None and run.topic_id not in self._names:
             raise ReplayError(f"a partition belongs to a topic that does not exist: {run.topic_id}")
         is_first = run.topic_id.int not in self._rewritten and not (self._rows and run.topic_id in self._rows)
-        if topic is not None and is_first and bytes not in map(type, run.rows.values()):
+        if topic is not None and is_first and type(next(iter(run.rows.values()), None)) is IsrChange:
             rewritten = _with_changes(topic, run.rows)
             if rewritten is not None:
                 self._rewritten[run.topic_id.int] = rewritten
@@ -546,7 +547,7 @@ def _rewrite(
     """The chunk with these rows written, and how many of them are new. Updates the index."""
     if not chunk:
         number = index.new_chunk(topic_id)
-        index.add(number, index_keys_of(slots.values()))
+        index.add(number, index_keys_of_new(slots.values()))
         return join_chunk(number, [*map(slots.get, range(max(slots) + 1), repeat(b""))]), len(slots)
     number = chunk_number(chunk)
     chunk, replaced = with_rows(chunk, slots)

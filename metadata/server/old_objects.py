@@ -19,14 +19,13 @@ _RECORDS: Final = 5_000
 _FREEZES: Final = 1_000
 """Between two collections of everything."""
 _CHECK_S: Final = 1.0
-_CHECK_LARGE_S: Final = 0.2
 
 
 async def freeze_as_topics_change(current: Callable[[], MetadataImage | None]) -> None:
     """Runs until cancelled."""
     seen, due_offset, freezes = MetadataImage.EMPTY, 0, 0
     while True:
-        await trio.sleep(_CHECK_LARGE_S if _is_large(seen) else _CHECK_S)
+        await trio.sleep(_CHECK_S)
         before, seen = seen.topics, current() or MetadataImage.EMPTY
         has_changed = seen.topics is not before
         del before  # an old image must not stay in memory

@@ -31,7 +31,7 @@ from quorate.metadata.ids import (
     NodeId,
     Offset,
 )
-from quorate.metadata.image.kafka_rows import encode_in_steps
+from quorate.metadata.image.kafka_rows import RecentBatches, encode_in_steps
 from quorate.metadata.image.row_codec import read_in_steps
 from quorate.metadata.image.steps import Steps, at_once
 from quorate.metadata.protocol import raft as wire
@@ -91,7 +91,8 @@ def _from_wire(request: wire.FetchRequest | wire.FetchSnapshotRequest) -> raft.R
 class KafkaBatches:
     """Converts batches and caches the newest: up to `limit` bytes, and always the last one."""
 
-    def __init__(self, limit: int = CACHE_BYTES) -> None:
+    def __init__(self, limit: int = CACHE_BYTES, recent: RecentBatches | None = None) -> None:
+        self._recent = recent or RecentBatches()
         self._limit = limit
         self._kept: OrderedDict[tuple[Offset, Epoch], bytes] = OrderedDict()
         self._size = 0
@@ -113,15 +114,19 @@ class KafkaBatches:
     def convert(self, batch: RecordBatch) -> Iterator[None]:
         """Puts a batch into the cache, in steps."""
         if batch not in self:
-            self._keep(batch, (yield from _convert(batch)))
+            self._keep(batch, (yield from self._steps(batch)))
 
     def bytes_of(self, batch: RecordBatch) -> bytes:
         """A committed batch in Kafka's format; offset and epoch identify a batch for ever (Raft's log matching)."""
         key = (batch.base_offset, batch.epoch)
         if key not in self._kept:
-            self._keep(batch, in_kafkas_form(batch))
+            self._keep(batch, at_once(self._steps(batch)))
         self._kept.move_to_end(key)
         return self._kept[key]
+
+    def _steps(self, batch: RecordBatch) -> Steps[bytes]:
+        records = self._recent.take(batch)
+        return _convert(batch) if records is None else encode_in_steps(batch, records)
 
     def _keep(self, batch: RecordBatch, data: bytes) -> None:
         key = (batch.base_offset, batch.epoch)

@@ -20,6 +20,7 @@ import trio
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import Endpoint, ReplicaKey
+from quorate.metadata.image.kafka_rows import RecentBatches
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol import raft
 from quorate.metadata.raft.core.messages import (
@@ -53,11 +54,13 @@ RECORDS_PER_RESPONSE: Final = 5_000
 class KafkaBrokerService:
     """Handles Fetch and FetchSnapshot of the log in Kafka's format."""
 
-    def __init__(self, node: RaftNode, snapshots: KafkaSnapshots, cluster_id: str) -> None:
+    def __init__(
+        self, node: RaftNode, snapshots: KafkaSnapshots, cluster_id: str, recent: RecentBatches | None = None
+    ) -> None:
         self._node = node
         self._snapshots = snapshots
         self._cluster_id = cluster_id
-        self._batches = KafkaBatches()
+        self._batches = KafkaBatches(recent=recent)
         self._later: deque[tuple[float, Call, FetchRequest, FetchResponse]] = deque()
         self._wanted = trio.lowlevel.ParkingLot()
         self._unconverted: deque[tuple[Call, FetchRequest, FetchResponse]] = deque()

@@ -13,11 +13,14 @@ from quorate.metadata.errors import ErrorCode, InvariantViolated, RequestRejecte
 from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.kafka_rows import RecentBatches
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.rows import IsrChange, new_row
 from quorate.metadata.image.topics import PartitionRows
 from quorate.metadata.records import AnyDataRecord, ConfigRecord, NoOpRecord, RemoveTopicRecord, TopicRecord
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, MAX_BATCH_RECORDS, RecordBatch
+from quorate.metadata.records.kafka_format import decoded, encode_batch
+from quorate.metadata.server.kafka_brokers import fetch
 from tests.controller.stepped_controller import control_batch, data_batch
 
 BASE = Offset(100)
@@ -195,3 +198,21 @@ def test_runs_give_the_log_and_the_image_of_their_records(atomic: bool) -> None:
     assert max(group.count for group in groups) in ([3_752] if atomic else range(500, 1_001))
     assert (packed.image, packed.next_offset) == (plain.image, BASE + 3_752)
     assert [one.data for one in sealed(packed)] == [one.data for one in sealed(plain)]
+
+
+def test_recent_batches_are_converted_without_decoding_and_are_bounded(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    recent = RecentBatches()
+    made = UncommittedState(MetadataImage.EMPTY, Epoch(3), BASE, recent=recent)
+    for number in range(1, 9):
+        topic = TopicRecord(name=f"t{number}", topic_id=uuid.UUID(int=1000 + number))
+        rows = dict.fromkeys(range(6_000), new_row((1, 2, 3), (1, 2), [bytes(48)]))
+        made.add(Records([topic, PartitionRows(topic.topic_id, rows)]), atomic=True, wall_ms=5)
+        made.add([setting(number)], atomic=True, wall_ms=5)
+    first, *_, last = sealed(made)
+    expected = encode_batch(decoded(last))
+    monkeypatch.delattr(fetch, "read_in_steps")
+
+    assert fetch.KafkaBatches(recent=recent).bytes_of(last) == expected
+    assert (recent.take(first), recent.take(last)) == (None, None)

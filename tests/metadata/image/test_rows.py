@@ -8,10 +8,14 @@ from hypothesis import strategies as st
 
 from quorate.metadata.image.replica_index import ReplicaIndex, ReplicaIndexEdit
 from quorate.metadata.image.rows import (
+    IsrChange,
     PartitionRegistration,
     chunk_content,
     chunk_number,
+    index_keys_of,
+    index_keys_of_new,
     join_chunk,
+    new_row,
     pack_row,
     row_at,
     row_replicas,
@@ -19,6 +23,7 @@ from quorate.metadata.image.rows import (
     rows_with,
     split_chunk,
     unpack_row,
+    with_isr,
     with_rows,
 )
 from tests.metadata.records.building import A, B, image_of, partition, topic
@@ -67,6 +72,20 @@ def test_replacing_rows_gives_the_chunk_that_joining_them_gives(old: dict, new: 
         return join_chunk(7, [rows.get(slot, b"") for slot in range(max(rows) + 1)])
 
     assert with_rows(joined(old), new) == (joined(old | new), [old.get(slot, b"") for slot in sorted(new)])
+
+
+FEW = st.lists(st.sampled_from([-1, 0, 1, 10, 2**31 - 1]), min_size=1, max_size=7).map(tuple)
+
+
+@given(st.lists(st.tuples(FEW, st.none() | FEW, st.booleans()), max_size=4))
+def test_keys_of_new_rows_equal_the_keys_of_any_rows(drawn: list) -> None:
+    rows = [new_row(replicas, isr or replicas, [bytes(16 * len(replicas))]) for replicas, isr, _ in drawn]
+    rows = [
+        with_isr(row, IsrChange(None, 1)) if moved else row
+        for row, (*_, moved) in zip(rows, drawn, strict=True)
+    ]
+
+    assert index_keys_of_new(rows) == index_keys_of(rows)
 
 
 def test_a_chunk_keeps_its_rows_and_gaps() -> None:
