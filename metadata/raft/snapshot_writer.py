@@ -30,8 +30,8 @@ _PAUSE_PER_DURATION: Final = 4
 """…and this many times as long as the last one took."""
 _MAX_DURATION_MS: Final = 30_000
 """A stalled disk or a paused process must not delay the next snapshot for long."""
-_QUIET_MS: Final = 1_000
-_QUIET_BYTES: Final = 64 * 1024
+_QUIET_MS: Final = 400
+_QUIET_BYTES: Final = 16 * 1024
 """The log is quiet if it has grown by less in that time."""
 
 
@@ -41,7 +41,7 @@ class SnapshotSchedule:
 
     A large state must restart quickly, and its snapshots must stay a small share of a node's work. So they are due
     after a quarter of those bytes, but with a pause in proportion to their cost. When a burst of records has ended, a
-    sixteenth of the bytes and an eighth of the pause are enough.
+    sixteenth of the bytes and an eighth of the pause for their size are enough.
     """
 
     max_bytes: int
@@ -82,12 +82,17 @@ class SnapshotSchedule:
         old = self.max_interval_ms > 0 and now_ms - self.last_ms >= self.max_interval_ms - self.early_ms
         return self.bytes_since > 0 and old
 
-    def _is_large_one_due(self, now_ms: int) -> bool:
+    def is_log_busy(self, now_ms: int) -> bool:
+        """Whether a burst of records is under way. It must be asked regularly."""
         if abs(self.bytes_since - self._busy_bytes) >= _QUIET_BYTES:
             self._busy_ms, self._busy_bytes = now_ms, self.bytes_since
-        pause_ms = max(self.snapshot_bytes * 1000 // _LARGE_BYTES, self.duration_ms * _PAUSE_PER_DURATION)
-        if now_ms - self._busy_ms >= _QUIET_MS:
+        return now_ms - self._busy_ms < _QUIET_MS
+
+    def _is_large_one_due(self, now_ms: int) -> bool:
+        pause_ms = self.snapshot_bytes * 1000 // _LARGE_BYTES
+        if not self.is_log_busy(now_ms):
             return self.bytes_since > self.max_bytes // 16 and now_ms - self.last_ms >= pause_ms // 8
+        pause_ms = max(pause_ms, self.duration_ms * _PAUSE_PER_DURATION)
         return self.bytes_since > self.max_bytes // 4 and now_ms - self.last_ms >= pause_ms
 
     def taken(self, now_ms: int, *, bytes_after: int = 0) -> None:

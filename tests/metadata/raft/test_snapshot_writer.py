@@ -55,10 +55,10 @@ async def test_no_snapshot_is_written_while_the_replay_is_far_behind(
         await until_held(rig, snapshot_id)
 
 
-async def test_a_snapshot_is_written_in_slices_and_rests_between_them(
-    mock_clock: Clock, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(("bytes_per_ms", "slowdown"), [(0, 1.25), (1_000, 8)])
+async def test_a_snapshot_rests_between_slices_and_longer_while_the_log_is_busy(
+    mock_clock: Clock, monkeypatch: pytest.MonkeyPatch, bytes_per_ms: int, slowdown: float
 ) -> None:
-    slowdown = 3
     monkeypatch.setattr("time.thread_time", mock_clock.current_time)
     monkeypatch.setattr("quorate.metadata.slices.MAX_PAUSE_S", math.inf)
     async with running(mock_clock, snapshot_bytes=1) as rig:
@@ -70,6 +70,7 @@ async def test_a_snapshot_is_written_in_slices_and_rests_between_them(
             for _ in range(5 * batch_ms):
                 times.append(now_ms())
                 rig.clock.jump(0.001)
+                rig.node.snapshots.schedule.applied(bytes_per_ms)
                 yield NoOpRecord()
 
         snapshot_id = snapshot_of(rig, rig.log.end_offset, records=records())
@@ -79,7 +80,7 @@ async def test_a_snapshot_is_written_in_slices_and_rests_between_them(
         assert times[4 * batch_ms + 1] - times[batch_ms + 1] == pytest.approx(
             3 * batch_ms * slowdown, rel=0.02
         )
-        assert turns >= 3 * batch_ms * (slowdown - 2) // 20
+        assert turns >= max(3, 3 * batch_ms * (slowdown - 2) // 20)
 
 
 async def test_no_snapshot_includes_uncommitted_or_unflushed_records(mock_clock: Clock) -> None:
