@@ -16,7 +16,7 @@ index of replicas knows (`replica_index`). Digests hash these bytes, so a change
 import re
 import uuid
 from bisect import bisect_right
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache, lru_cache, partial
 from itertools import accumulate, compress, pairwise, repeat
 from operator import not_
@@ -371,30 +371,21 @@ def slots_in_sync(chunk: bytes, broker_id: int, first: int) -> tuple[list[int], 
 
 def has_key(chunk: bytes, key: int) -> bool:
     """Whether any row has this key in the index."""
-    return _has_key(chunk, row_offsets(chunk), key, ())
+    offsets = row_offsets(chunk)
+    slots = _candidates(chunk, offsets, key)
+    return any(key in index_keys(chunk[offsets[slot] : offsets[slot + 1]]) for slot in slots)
 
 
-def _has_key(chunk: bytes, offsets: Sequence[int], key: int, skipped: Container[int]) -> bool:
-    for slot in _candidates(chunk, offsets, key, skipped):
-        if key in index_keys(chunk[offsets[slot] : offsets[slot + 1]]):
-            return True
-    return False
-
-
-def _candidates(
-    chunk: bytes, offsets: Sequence[int], key: int, skipped: Container[int] = ()
-) -> Iterable[int]:
+def _candidates(chunk: bytes, offsets: Sequence[int], key: int) -> Iterable[int]:
     """The slots of the rows that may have the key."""
     if key >= LEADERLESS:
-        return [slot for slot in _unusual_slots(chunk, offsets) if slot not in skipped]
+        return _unusual_slots(chunk, offsets)
     broker_id = (key + 2**31) % 2**32 - 2**31
     is_in_sync = key - broker_id == IN_SYNC  # then it is named as a replica, and in the ISR
-    return _slots_naming(chunk, offsets, broker_id, is_in_sync, skipped)
+    return _slots_naming(chunk, offsets, broker_id, is_in_sync)
 
 
-def _slots_naming(
-    chunk: bytes, offsets: Sequence[int], broker_id: int, twice: bool = False, skipped: Container[int] = ()
-) -> Iterator[int]:
+def _slots_naming(chunk: bytes, offsets: Sequence[int], broker_id: int, twice: bool = False) -> Iterator[int]:
     """The slots of the rows that have the broker's four bytes behind their head, once or twice at least."""
     if not offsets:
         return
@@ -403,9 +394,7 @@ def _slots_naming(
     while at >= 0:
         slot = bisect_right(offsets, at) - 1
         end = offsets[slot + 1]
-        if slot in skipped:
-            at = find(wanted, end + HEAD_BYTES)
-        elif at < offsets[slot] + HEAD_BYTES:
+        if at < offsets[slot] + HEAD_BYTES:
             at = find(wanted, offsets[slot] + HEAD_BYTES)
         elif not twice or 0 <= (at := find(wanted, at + _INT_BYTES)) < end:
             yield slot
@@ -572,6 +561,6 @@ def with_isrs(chunk: bytes, changes: Mapping[int, IsrChange]) -> tuple[bytes, se
     table = chunk[_OFFSETS_AT : offsets[0]]
     pieces[1] = (int.from_bytes(table) + moved).to_bytes(len(table)) if moved else table
     pieces.append(chunk[at:])
-    # The other rows are unchanged, so they are searched in the old chunk, whose offsets are at hand.
-    gone = [key for key in lost - gained if not _has_key(chunk, offsets, key, changes)]
-    return b"".join(pieces), gained, gone
+    changed = b"".join(pieces)
+    # Any row may still have a key that one row has lost: an unchanged row, or one whose change keeps it.
+    return changed, gained, [key for key in lost - gained if not has_key(changed, key)]

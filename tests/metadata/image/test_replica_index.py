@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterator
+from itertools import product, starmap
 from uuid import UUID
 
 from hypothesis import given, settings
@@ -93,6 +94,23 @@ def test_runs_of_changes_give_the_image_and_the_index_of_their_records(states, c
         return topics, delta.changed_topics
 
     assert outcome(runs) == outcome([record for run in runs for record in run.records()])
+
+
+def test_the_index_keeps_a_key_that_one_row_of_a_run_loses_and_another_keeps() -> None:
+    """Every pair of changes to every pair of partitions: drawn runs seldom change all rows that have a key."""
+    topic = TopicRecord(name="t", topic_id=UUID(int=1000))
+    same = {"topic_id": topic.topic_id, "replicas": (1, 2, 3), "leader_epoch": 0, "partition_epoch": 0}
+    states = [((1, 2, 3), 1), ((1, 2, 3), 2), ((1, 2), 1), ((2, 3), 3), ((2,), 2), ((2,), -1)]
+    for before in product(states, repeat=2):
+        created = [
+            PartitionRecord(partition_id=index, isr=isr, leader=leader, **same)
+            for index, (isr, leader) in enumerate(before)
+        ]
+        image = image_of([topic, *created])
+        for after in product(states, repeat=2):
+            delta = MetadataDelta(image)
+            delta.replay(PartitionRows(topic.topic_id, dict(enumerate(starmap(IsrChange, after)))))
+            assert is_index_exact(delta.apply(image.provenance).topics), (before, after)
 
 
 def keys_of(one: PartitionRegistration) -> Iterator[int]:
