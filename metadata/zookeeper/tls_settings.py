@@ -7,7 +7,7 @@ from quorate.metadata.zookeeper.interface import ConnectSettings
 
 
 def tls_settings(settings: ConnectSettings) -> TlsSettings | None:
-    """None: the client does not use TLS. As in kazoo, the system's authorities are trusted too."""
+    """None: the client does not use TLS."""
     if not settings.tls:
         return None
     return TlsSettings(
@@ -15,7 +15,6 @@ def tls_settings(settings: ConnectSettings) -> TlsSettings | None:
         trusted=_source("truststore", settings.ca_file, settings.ca_password),
         client_auth="required" if settings.cert_file else "none",
         check_host=settings.verify_host,
-        trusts_system=True,
     )
 
 

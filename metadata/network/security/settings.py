@@ -72,8 +72,6 @@ class TlsSettings:
     versions: tuple[str, ...] = _VERSIONS
     check_host: bool = True
     """For a client: whether the server's certificate must match the host name."""
-    trusts_system: bool = False
-    """For a client: whether the system's authorities are trusted in addition to `trusted`."""
 
 
 @attrs.frozen(kw_only=True)

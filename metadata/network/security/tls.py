@@ -170,7 +170,7 @@ def make_context(settings: TlsSettings, stores: Stores, *, serves: bool) -> ssl.
     if stores.truststore is not None:
         with _as_file(stores.truststore) as path:
             context.load_verify_locations(cafile=path)
-    if not serves and (stores.truststore is None or settings.trusts_system):
+    elif not serves:
         context.load_default_certs()
     return context
 

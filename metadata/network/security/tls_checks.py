@@ -190,7 +190,7 @@ class _Trial:
         self._client = make_context(settings, stores, serves=False)
         if not as_server:
             self._client.verify_mode = ssl.CERT_NONE
-        if as_client and (stores.truststore is None or settings.trusts_system):
+        if as_client and stores.truststore is None:
             self._server.load_default_certs(ssl.Purpose.CLIENT_AUTH)
         for context in (self._server, self._client):
             context.verify_flags |= _NO_CHECK_TIME

@@ -101,6 +101,32 @@ async def test_tls_reads_pkcs12_stores_and_names_a_wrong_password(tmp_path: path
     assert refusal.value.why.startswith("zookeeper.ssl.truststore.password is not the password")
 
 
+@pytest.mark.parametrize(
+    ("truststore", "accepted"), [("company.pem", {"company"}), (None, {"system"})], ids=["truststore", "none"]
+)
+def test_system_authorities_are_trusted_only_without_a_truststore(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, truststore: str | None, accepted: set[str]
+) -> None:
+    authorities = {name: pki.authority(name) for name in ("company", "system")}
+    for name, ca in authorities.items():
+        (tmp_path / f"{name}.pem").write_text(ca.pem)
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "system.pem"))
+    ca_file = truststore and str(tmp_path / truststore)
+    client = _Handler(settings(0, tls=True, ca_file=ca_file), None).tls_context()
+
+    def accepts(ca: pki.Issued) -> bool:
+        (tmp_path / "server.pem").write_text(pki.issue("zookeeper", ca).keystore())
+        server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        server.load_cert_chain(tmp_path / "server.pem")
+        try:
+            pki.handshake(client, server)
+        except ssl.SSLCertVerificationError:
+            return False
+        return True
+
+    assert {name for name, ca in authorities.items() if accepts(ca)} == accepted
+
+
 def test_a_response_that_is_decrypted_already_is_ready_to_be_read() -> None:
     ca = trustme.CA()
     serving, connecting = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
