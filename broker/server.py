@@ -64,7 +64,9 @@ class BrokerServer:
         self._cluster_id = cluster_id
         self._image = image
         self._forwarder = forwarder
-        self._authorizer = RequestAuthorizer(config.authorizer, published, at_controller=False)
+        self._authorizer = RequestAuthorizer(
+            config.authorizer, published, at_controller=False, former_grants=config.former_spelling_grants
+        )
         self._kraft_version = kraft_version
         self._quorum = quorum
         self._controller_versions = controller_versions

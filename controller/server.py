@@ -80,7 +80,10 @@ class ControllerServer:
         self._older_readers = older_readers
         self._cluster_id = cluster_id
         self._authorizer = RequestAuthorizer(
-            config.authorizer, lambda: machine.caught_up_image, at_controller=True
+            config.authorizer,
+            lambda: machine.caught_up_image,
+            at_controller=True,
+            former_grants=config.former_spelling_grants,
         )
         self._migration_requests = migration_requests
         self._quorum = QuorumService(node, lambda: self._shared_ids().values())

@@ -44,7 +44,9 @@ class ZooKeeperBrokerServer:
         self._forwarder = forwarder
         self._controller = controller
         # Without an image only super users are authorized; used for DescribeLogDirs only.
-        self._authorizer = RequestAuthorizer(config.authorizer, lambda: None, at_controller=False)
+        self._authorizer = RequestAuthorizer(
+            config.authorizer, lambda: None, at_controller=False, former_grants=config.former_spelling_grants
+        )
         own = (EnvelopeRequest.api_key, log_dirs.DescribeLogDirsRequest.api_key)
         self.serves: Final = frozenset((*controller.serves, *own))
 

@@ -47,7 +47,9 @@ class ZooKeeperControllerServer:
         own_keys: Mapping[str, ConfigKey],
     ) -> None:
         """`image`: None unless this broker is the controller. `own_keys`: configs that Kafka does not have."""
-        self.authorizer: Final = RequestAuthorizer(config.authorizer, image, at_controller=False)
+        self.authorizer: Final = RequestAuthorizer(
+            config.authorizer, image, at_controller=False, former_grants=config.former_spelling_grants
+        )
         self._config = config
         self._cluster_id = cluster_id
         self._creating: set[str] = set()

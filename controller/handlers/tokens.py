@@ -12,7 +12,7 @@ import attrs
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult, reject
 from quorate.metadata.acls.permissions import Operation, Permission, Resource
-from quorate.metadata.acls.spellings import spellings
+from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY, all_spellings, spellings
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.image.security import DelegationToken
@@ -156,7 +156,7 @@ def _secret(context: Context) -> str:
 
 def _own_spelling(context: Context) -> str:
     """The owner of the caller's own token. A login with it has only this spelling, and must not escape a DENY."""
-    both = spellings(context.principal)
+    both, own = all_spellings(context.principal), spellings(context.principal)
     if len(both) == 1:
         return context.principal
     acls = [acl for acl in context.image.acls.by_id.values() if acl.principal in both]
@@ -167,8 +167,14 @@ def _own_spelling(context: Context) -> str:
             f"DENY ACLs name both {both[0]} and its former spelling {both[1]}, and a token has only one owner. "
             "Write all of them in the new spelling.",
         )
+    if not denied <= set(own):
+        reject(
+            ErrorCode.delegation_token_authorization_failed,
+            f"A DENY ACL names {both[1]}, the former spelling of {both[0]}, and would not apply to a token. "
+            f"Write it in the new spelling, or set {FORMER_SPELLING_KEY} until then.",
+        )
     named = denied or {acl.principal for acl in acls} | context.config.super_users
-    return next((one for one in both if one in named), both[0])
+    return next((one for one in own if one in named), both[0])
 
 
 def _owner(context: Context, request: CreateDelegationTokenRequest) -> str:

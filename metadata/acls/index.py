@@ -31,7 +31,7 @@ from quorate.metadata.acls.permissions import (
     Permission,
     Resource,
 )
-from quorate.metadata.acls.spellings import RespelledPrincipal, spellings
+from quorate.metadata.acls.spellings import RespelledPrincipal, all_spellings, spellings
 from quorate.metadata.memo import ENTRY_BYTES, Memo
 
 _Client: TypeAlias = tuple[str, str]
@@ -87,6 +87,8 @@ class Caller:
     """`User:alice`."""
     host: str
     rule_keys: tuple[_Client, ...]
+    only_denied: tuple[_Client, ...] = ()
+    """Those of `rule_keys` for which an ALLOW does not count."""
 
 
 def _caller(hosts: HostIndex, client: _Client) -> Caller:
@@ -132,8 +134,11 @@ class AclIndex:
     def caller(self, principal: str, host: str) -> Caller:
         """The caller for `decide`. `host`: the address as text."""
         if isinstance(principal, RespelledPrincipal):
-            keys = [key for one in spellings(principal) for key in self._callers[one, host].rule_keys]
-            return Caller(principal, host, tuple(keys))
+            granting, keys = (
+                tuple(key for one in some for key in self._callers[one, host].rule_keys)
+                for some in (spellings(principal), all_spellings(principal))
+            )
+            return Caller(principal, host, keys, tuple(key for key in keys if key not in granting))
         return self._callers[principal, host]
 
     def names(self, resource_type: int, pattern: Pattern) -> Collection[str]:
@@ -192,7 +197,7 @@ class AclIndex:
                 denied, allowed = found
                 if denied & denied_by:
                     return self._denial(who, operation, resource, name)
-                if allowed & allowed_by:
+                if allowed & allowed_by and who not in caller.only_denied:
                     is_allowed = True
         return ALLOWED if is_allowed or (if_no_acl and not is_known) else NOT_ALLOWED
 

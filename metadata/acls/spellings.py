@@ -1,22 +1,33 @@
 """Principals that have two spellings: Kafka's, and that of release 0.1.0 (pure).
 
-Only some certificates give one. Whatever matches a principal against stored or configured text tries `spellings`.
+Only some certificates give one. The former spelling may be another client's principal, so it grants nothing unless the
+node that authorizes has `FORMER_SPELLING_KEY`. A DENY matches it in any case.
 """
 
-from typing import Self
+from typing import Final, Self
+
+FORMER_SPELLING_KEY: Final = "quorate.former.principal.spelling.enable"
 
 
 class RespelledPrincipal(str):
     """Kafka's spelling, which is what logs and responses show."""
 
     former: str
+    former_grants: bool
 
-    def __new__(cls, principal: str, former: str) -> Self:
+    def __new__(cls, principal: str, former: str, former_grants: bool = False) -> Self:
         made = super().__new__(cls, principal)
-        made.former = former
+        made.former, made.former_grants = former, former_grants
         return made
 
 
 def spellings(principal: str) -> tuple[str, ...]:
-    """Kafka's spelling first."""
+    """Those whose rights, quotas and tokens the client has; Kafka's first."""
+    if isinstance(principal, RespelledPrincipal):
+        return all_spellings(principal) if principal.former_grants else (str(principal),)
+    return (principal,)
+
+
+def all_spellings(principal: str) -> tuple[str, ...]:
+    """Those that a DENY matches; Kafka's first."""
     return (str(principal), principal.former) if isinstance(principal, RespelledPrincipal) else (principal,)

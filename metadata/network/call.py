@@ -15,7 +15,7 @@ from typing import Any, Final, Protocol
 import attrs
 import structlog
 
-from quorate.metadata.acls.spellings import RespelledPrincipal, spellings
+from quorate.metadata.acls.spellings import RespelledPrincipal, all_spellings
 from quorate.metadata.errors import ErrorCode, InvariantViolated, RemoteProtocolError, RequestRejected
 from quorate.metadata.ids import NodeId
 from quorate.metadata.network.supervision import survive
@@ -415,7 +415,7 @@ def respond_to_read(call: Call, read: Callable[[Call], Any]) -> None:
 
 def envelope_of(call: Call, forwarded_by: ForwardingBroker | None = None) -> EnvelopeRequest:
     """The envelope in which a broker forwards the call (KIP-590). `forwarded_by`: this broker, if it has no image."""
-    *new, former = spellings(call.principal)
+    *new, former = all_spellings(call.principal)
     envelope = EnvelopeRequest(
         request_data=call.frame,
         request_principal=encode_principal(former, by_token=call.by_token),

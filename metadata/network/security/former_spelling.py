@@ -1,7 +1,7 @@
 """How release 0.1.0 made a principal of a certificate (pure).
 
-It differed from Java in some attribute names, in escaping, and in the dialect of mapping rules. Super users, ACLs,
-quotas and rules that were written for that spelling still match, so this module must keep its results.
+It differed from Java in some attribute names, in escaping, and in the dialect of mapping rules. DENY ACLs in that
+spelling still match, and with a setting all else does too, so this module must keep its results.
 """
 
 import re

@@ -13,6 +13,7 @@ import attrs
 import structlog
 import trio
 
+from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.network.authentication import AuthenticatedStream
 from quorate.metadata.network.call import ANONYMOUS, Call, Service, advertised
@@ -99,6 +100,11 @@ class ListenerSecurity:
             return ANONYMOUS
         rules = self._settings.rules
         principal = rules.principal(name)
+        if principal is None and rules.formerly(name) is not None:
+            raise RemoteProtocolError(
+                f"the certificate of {name.text} matches ssl.principal.mapping.rules only as release 0.1.0 read "
+                f"them, and {FORMER_SPELLING_KEY} is not set; if they mean this client, write them as for Kafka"
+            )
         if principal is None:
             raise RemoteProtocolError(
                 f"the certificate of {name.text} matches no rule of ssl.principal.mapping.rules; add DEFAULT at the "

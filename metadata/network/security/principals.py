@@ -1,7 +1,7 @@
 """Principals of clients with a certificate: `ssl.principal.mapping.rules` on its subject (pure; KIP-371).
 
 Subjects and rules mean what they mean in Kafka. Where release 0.1.0 made another principal of the same certificate,
-the result carries that spelling too.
+the result carries that spelling too (`acls/spellings.py`).
 """
 
 import re
@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 
 import attrs
 
-from quorate.metadata.acls.spellings import RespelledPrincipal
+from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY, RespelledPrincipal
 from quorate.metadata.network.security.distinguished_names import distinguished_name
 from quorate.metadata.network.security.former_spelling import Subject, former_name, former_rewriting
 from quorate.metadata.network.security.java_patterns import compile_java
@@ -54,14 +54,21 @@ class PrincipalRules:
     """The rules in order; the first matching rule determines the principal."""
 
     rules: tuple[_Rule, ...] = (_Rule(),)
+    former_grants: bool = False
+    """Whether the former spelling counts where Kafka gives no principal, or another one."""
 
     def principal(self, name: ClientName) -> str | None:
         """`User:...`; None: no rule matches, so the client has no principal and authentication fails."""
-        principal = self.in_kafka(name)
-        former = _first((rule, rule.formerly(name.former)) for rule in self.rules)
-        if principal is None or former is None or principal == former:
-            return principal or former
-        return RespelledPrincipal(principal, former)
+        principal, former = self.in_kafka(name), self.formerly(name)
+        if principal is None:
+            return former if self.former_grants else None
+        if former is None or former == principal:
+            return principal
+        return RespelledPrincipal(principal, former, self.former_grants)
+
+    def formerly(self, name: ClientName) -> str | None:
+        """The principal that release 0.1.0 gave."""
+        return _first((rule, rule.formerly(name.former)) for rule in self.rules)
 
     def in_kafka(self, name: ClientName) -> str | None:
         """The principal without regard to the former spelling."""
@@ -77,7 +84,7 @@ _CASES: Final[Mapping[str, Callable[[str], str]]] = {"": str, "L": str.lower, "U
 _REFERENCE: Final = re.compile(r"\\(.)|\$([0-9]{1,9})|\$\{(\w+)\}", re.DOTALL)
 
 
-def parse_rules(text: str) -> PrincipalRules:
+def parse_rules(text: str, *, former_grants: bool = False) -> PrincipalRules:
     """`RULE:pattern/replacement/[LU],...,DEFAULT`, where `$1` is the pattern's first group. Empty rules are skipped.
 
     Raises:
@@ -93,19 +100,25 @@ def parse_rules(text: str) -> PrincipalRules:
                 "RULE:pattern/replacement/ followed by an optional L or U for lower or upper case"
             )
         if match[1] is not None:
-            rules.append(_Rule() if match[1] == "DEFAULT" else _rule(*match.groups()))
+            rules.append(_Rule() if match[1] == "DEFAULT" else _rule(match, former_grants))
         position = match.end()
-    return PrincipalRules(tuple(rules)) if rules else PrincipalRules()
+    return PrincipalRules(tuple(rules) or (_Rule(),), former_grants)
 
 
-def _rule(text: str, pattern: str, replacement: str, case: str) -> _Rule:
+def _rule(parts: re.Match[str], former_grants: bool) -> _Rule:
     """A pattern that is valid in only one dialect is used for both spellings."""
+    text, pattern, replacement, case = parts.groups()
     formerly = former_rewriting(pattern, replacement)
     try:
         compiled = compile_java(pattern)
     except ValueError as error:
         if formerly is None:
             raise ValueError(f"{pattern!r} is not a valid regular expression: {error}") from None
+        if not former_grants:
+            raise ValueError(
+                f"{pattern!r} is a regular expression only as release 0.1.0 read it: {error}. Write it as in Java, "
+                f"or set {FORMER_SPELLING_KEY} until then"
+            ) from None
         return _Rule(text, formerly, formerly, _CASES[case])
     for reference in _REFERENCE.finditer(replacement):
         _, number, name = reference.groups()

@@ -15,6 +15,7 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.configs.keys import BROKER_KEYS, InvalidConfigValue
 from quorate.metadata.configs.validators import ConfigValue
 from quorate.metadata.network.addresses import SecurityProtocol
@@ -252,7 +253,7 @@ def listener_settings(given: SecurityValues, name: str, protocol: SecurityProtoc
         name=name,
         protocol=protocol,
         tls=_tls(given, serves=True) if protocol in TLS_PROTOCOLS else None,
-        rules=_rules(given),
+        rules=_rules(given, node),
         sasl=_sasl_server(given, node) if protocol in SASL_PROTOCOLS else None,
         failure_delay_ms=delay if isinstance(delay, int) else 0,
     )
@@ -435,9 +436,12 @@ def _versions(given: SecurityValues) -> tuple[str, ...]:
     return versions or _VERSIONS
 
 
-def _rules(given: SecurityValues) -> PrincipalRules:
+def _rules(given: SecurityValues, node: SecurityValues) -> PrincipalRules:
+    former_grants = (node.text(FORMER_SPELLING_KEY) or "").lower() == "true"
     try:
-        return parse_rules(given.text("ssl.principal.mapping.rules") or "DEFAULT")
+        return parse_rules(
+            given.text("ssl.principal.mapping.rules") or "DEFAULT", former_grants=former_grants
+        )
     except ValueError as error:
         given.problem("ssl.principal.mapping.rules", f"{error}.")
         return PrincipalRules()

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.metadata.acls.spellings import spellings
+from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY, spellings
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.handshakes import closed_without_alert, explain_handshake
 from quorate.metadata.network.security.certificates import (
@@ -172,6 +172,8 @@ def _handshake_faults(
         principal = use.rules.principal(trial.client_name)
         if principal is None or use.super_users.isdisjoint(spellings(principal)):
             why = f"{own} gives the principal {principal or '(none)'}, which is not in super.users"
+            if (former := use.rules.formerly(trial.client_name)) in use.super_users:
+                why += f"; its former spelling {former} counts only with {FORMER_SPELLING_KEY}"
             yield Fault(FaultKind.PRINCIPAL, why)
     if use.serves and use.host and settings.check_host and host_mismatch(trial.server_certificate, use.host):
         yield Fault(FaultKind.HOST, f"{own} is not valid for the advertised host {use.host}")

@@ -11,7 +11,7 @@ from typing import Final
 import structlog
 
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permits, Resource, permit_everything
-from quorate.metadata.acls.spellings import RespelledPrincipal, spellings
+from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY, RespelledPrincipal, all_spellings
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.call import Call
@@ -46,8 +46,13 @@ class RequestAuthorizer:
         image: Callable[[], MetadataImage | None],
         *,
         at_controller: bool,
+        former_grants: bool = False,
     ) -> None:
-        """`image`: returns the image with the current ACLs; None before the metadata is loaded."""
+        """`image`: returns the image with the current ACLs; None before the metadata is loaded.
+
+        `former_grants`: whether a principal has the rights of its former spelling too.
+        """
+        self._former_grants = former_grants
         self._authorizer = authorizer
         self._image = image
         self._warnings = SpellingWarnings()
@@ -66,7 +71,9 @@ class RequestAuthorizer:
     def authorize(self, call: Call) -> bool:
         """Whether the call may proceed; if not, it has been rejected."""
         if isinstance(call.principal, RespelledPrincipal):
-            self._warnings.check_request(call.principal, call.client_id, self._authorizer, self._image())
+            # This node's setting decides, also for a call that a broker has forwarded.
+            call.principal = RespelledPrincipal(call.principal, call.principal.former, self._former_grants)
+            self._warnings.check_request(call.principal, call, self._authorizer, self._image())
         if self._authorizer is None:
             if call.api_key not in _ABOUT_ACLS:
                 return True
@@ -95,7 +102,7 @@ class RequestAuthorizer:
         """What a cached response depends on besides the image: the client, and whether the ACLs are loaded."""
         if self._authorizer is None:
             return None
-        return spellings(call.principal), call.client_host, self._image() is not None
+        return all_spellings(call.principal), call.client_host, self._image() is not None
 
 
 class _Permissions:
@@ -142,9 +149,21 @@ class _Permissions:
                 operation=operation.name,
                 resource=f"{resource.name}:{name}",
                 api=APIS[self._api_key].name,
-                because=_why(image, decision.forbidden_by),
+                because=self._why_former_spelling_fails(image, operation, resource, name)
+                or _why(image, decision.forbidden_by),
             )
         return False
+
+    def _why_former_spelling_fails(
+        self, image: MetadataImage | None, operation: Operation, resource: Resource, name: str
+    ) -> str | None:
+        """None: it would be denied with the rights of the former spelling too."""
+        if not isinstance(self._principal, RespelledPrincipal):
+            return None
+        granting = RespelledPrincipal(self._principal, self._principal.former, former_grants=True)
+        if not self._authorizer.decide(image, granting, self._host, operation, resource, name).allowed:
+            return None
+        return f"only its former spelling {granting.former} is allowed, and {FORMER_SPELLING_KEY} is not set"
 
 
 def _why(image: MetadataImage | None, acl: object) -> str:

@@ -1,4 +1,4 @@
-"""Warns of super users, ACLs and quotas that name a client in the spelling of release 0.1.0 (shell: it logs).
+"""Warns of super users, ACLs, quotas and tokens that name a client as release 0.1.0 spelled it (shell: it logs).
 
 Only the client's certificate tells the new spelling, so a warning comes with the first request that they apply to.
 """
@@ -9,11 +9,22 @@ import structlog
 
 from quorate.metadata.acls.index import AclIndex
 from quorate.metadata.acls.permissions import Resource
-from quorate.metadata.acls.spellings import RespelledPrincipal, spellings
+from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY, RespelledPrincipal, all_spellings
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.network.call import Call
+from quorate.metadata.protocol.tokens import (
+    DescribeDelegationTokenRequest,
+    ExpireDelegationTokenRequest,
+    RenewDelegationTokenRequest,
+)
 from quorate.metadata.server.access.authorizer import Authorizer
+from quorate.metadata.server.access.tokens import owns_or_renews
 
 MAX_WARNINGS: Final = 1_000
+_ABOUT_TOKENS: Final = frozenset(
+    kind.api_key
+    for kind in (DescribeDelegationTokenRequest, ExpireDelegationTokenRequest, RenewDelegationTokenRequest)
+)
 
 _log = structlog.get_logger("authorizer")
 
@@ -28,16 +39,19 @@ class SpellingWarnings:
     def check_request(
         self,
         principal: RespelledPrincipal,
-        client_id: str | None,
+        call: Call,
         authorizer: Authorizer | None,
         image: MetadataImage | None,
     ) -> None:
         if authorizer is not None and principal.former in authorizer.super_users:
             self._warn(principal, "super.users")
         user = ("user", principal.former.partition(":")[2])
-        entities = ((user,), (("client-id", client_id or ""), user), (("client-id", None), user))
+        entities = ((user,), (("client-id", call.client_id or ""), user), (("client-id", None), user))
         if image is not None and any(map(image.quotas.of, entities)):
             self._warn(principal, "a quota")
+        tokens = image.tokens.by_id.values() if image is not None and call.api_key in _ABOUT_TOKENS else ()
+        if any(owns_or_renews(principal.former, token) for token in tokens):
+            self._warn(principal, "a delegation token")
 
     def check_acls(
         self, principal: RespelledPrincipal, host: str, acls: AclIndex, resource: Resource, name: str
@@ -46,11 +60,16 @@ class SpellingWarnings:
             self._warn(principal, "an ACL")
 
     def _warn(self, principal: RespelledPrincipal, setting: str) -> None:
-        key = hash((spellings(principal), setting))
+        key = hash((all_spellings(principal), setting))
         if key not in self._warned and len(self._warned) < MAX_WARNINGS:
             self._warned.add(key)
+            effect = (
+                "it still matches"
+                if principal.former_grants
+                else f"it grants nothing without {FORMER_SPELLING_KEY}"
+            )
             _log.warning(
-                f"{setting} has the former spelling of a principal: it still matches; write Kafka's instead",
+                f"{setting} has the former spelling of a principal: {effect}; if it means this client, write Kafka's",
                 former=principal.former,
                 new=str(principal),
             )

@@ -16,6 +16,7 @@ from typing import Any, ClassVar, Final, Self
 
 import attrs
 
+from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.configs.codes import ConfigType
 from quorate.metadata.configs.keys import (
     BROKER_KEYS,
@@ -44,6 +45,7 @@ from quorate.metadata.server.config import node_checks, settings
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config.quorum import QuorumSettings
 from quorate.metadata.server.config.settings import (
+    OWN_PREFIX,
     Reader,
     SettingsWarning,
     at_least,
@@ -225,6 +227,13 @@ class NodeConfig:
         ConfigType.BOOLEAN,
         "false",
         "Whether every client may access a resource without ACLs.",
+    )
+    former_spelling_grants: bool = own_setting(
+        FORMER_SPELLING_KEY.removeprefix(OWN_PREFIX),
+        ConfigType.BOOLEAN,
+        "false",
+        "Whether a certificate also has the rights of its principal as release 0.1.0 spelled it. Only for an upgrade: "
+        "that spelling can be another client's principal.",
     )
 
     static: Mapping[str, str] = attrs.field(default=_NO_TEXTS, repr=False)

@@ -81,9 +81,19 @@ def test_most_specific_quota_applies(first: int) -> None:
     ],
 )
 def test_quota_in_the_former_spelling_applies_unless_the_new_one_is_as_specific(applies, other) -> None:
-    principal = RespelledPrincipal("User:new", "User:u")
+    principal = RespelledPrincipal("User:new", "User:u", former_grants=True)
 
     budget = MutationQuotas(config()).budget(quotas({applies: 1, other: 2}), principal, "c", 0, strict=True)
+
+    assert budget.rate == 1
+
+
+def test_quota_in_the_former_spelling_does_not_lift_the_default_without_the_key() -> None:
+    found = quotas({(USER,): 100, (("user", None),): 1})
+
+    budget = MutationQuotas(config()).budget(
+        found, RespelledPrincipal("User:new", "User:u"), "c", 0, strict=True
+    )
 
     assert budget.rate == 1
 

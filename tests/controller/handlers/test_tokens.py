@@ -9,7 +9,7 @@ from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.handlers.tokens import MAX_REMOVED_AT_ONCE, remove_expired_tokens
 from quorate.metadata.acls.permissions import Operation, Permission, Resource
-from quorate.metadata.acls.spellings import RespelledPrincipal
+from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY, RespelledPrincipal
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.security import DelegationToken
 from quorate.metadata.network.security.credentials import token_hmac
@@ -317,7 +317,8 @@ def test_sweep_removes_a_limited_number_of_tokens_at_a_time(cluster: ClusterStat
 # --- principals with two spellings
 
 NEW, FORMER = "User:CN=a\\=b", "User:CN=a=b"
-RESPELLED = RespelledPrincipal(NEW, FORMER)
+RESPELLED = RespelledPrincipal(NEW, FORMER, former_grants=True)
+WITHOUT_KEY = RespelledPrincipal(NEW, FORMER)
 
 
 def add_acls(cluster: ClusterState, acls: dict[str, Permission]) -> None:
@@ -364,3 +365,30 @@ def test_owner_expires_a_token_of_its_former_spelling(cluster: ClusterState) -> 
     ask(cluster, ExpireDelegationTokenRequest(hmac=hmac, expiry_time_period_ms=-1), RESPELLED)
 
     assert not cluster.image.tokens.by_id
+
+
+def test_former_spelling_owns_no_token_without_the_key() -> None:
+    cluster = ClusterState(config=config(delegation_token_secret_key=SECRET, super_users=frozenset({FORMER})))
+    add_acls(cluster, {FORMER: Permission.ALLOW})
+    for_former = CreateDelegationTokenRequest(owner_principal_type="User", owner_principal_name=FORMER[5:])
+
+    with pytest.raises(RequestRejected, match="CREATE_TOKENS"):
+        ask(cluster, for_former, WITHOUT_KEY, permits=permit_only())
+    ask(cluster, CreateDelegationTokenRequest(), WITHOUT_KEY)
+
+    assert token(cluster).owner == NEW
+
+
+def test_token_does_not_escape_a_deny_of_the_former_spelling_without_the_key(cluster: ClusterState) -> None:
+    add_acls(cluster, {FORMER: Permission.DENY})
+
+    with pytest.raises(RequestRejected, match=FORMER_SPELLING_KEY):
+        ask(cluster, CreateDelegationTokenRequest(), WITHOUT_KEY)
+
+
+def test_token_of_the_former_spelling_is_not_expired_without_the_key(cluster: ClusterState) -> None:
+    hmac = ask(cluster, CreateDelegationTokenRequest(), FORMER).hmac
+
+    code = rejection(cluster, ExpireDelegationTokenRequest(hmac=hmac, expiry_time_period_ms=-1), WITHOUT_KEY)
+
+    assert code is ErrorCode.delegation_token_owner_mismatch

@@ -10,6 +10,7 @@ import pytest
 
 from quorate.admin.cli.client_settings import load_client_settings
 from quorate.admin.clusters.cluster_files import ClusterSpec
+from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.network.security.tls import TlsConfigError
 from tests.e2e.conftest import WITHIN_S, needs, started
 from tests.e2e.java.artifacts import QUICK_START, VERSIONS, class_path
@@ -81,7 +82,7 @@ def test_quorum_and_java_client_use_the_stores_of_keytool(stores, tmp_path):
         controllers=3,
         brokers=1,
         controller_settings=nodes | {"super.users": PRINCIPAL},
-        broker_settings=nodes | {"super.users": FORMER_PRINCIPAL},
+        broker_settings=nodes | {"super.users": FORMER_PRINCIPAL, FORMER_SPELLING_KEY: "true"},
         client_settings=client,
     )
     config = ["--command-config", str(properties(tmp_path / "client.properties", client))]

@@ -6,7 +6,7 @@ import attrs
 import pytest
 import structlog.testing
 
-from quorate.metadata.acls.spellings import RespelledPrincipal, spellings
+from quorate.metadata.acls.spellings import RespelledPrincipal, all_spellings
 from quorate.metadata.errors import ErrorCode, InvariantViolated, RequestRejected
 from quorate.metadata.network.call import Call, envelope_of, open_envelope, respond_to_read
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
@@ -88,7 +88,7 @@ def test_envelope_carries_both_spellings_and_the_former_where_release_0_1_0_read
 
     inner = open_envelope(enveloped(envelope)[0], SERVED, lambda: 77)
 
-    assert spellings(inner.principal) == spellings(call.principal)
+    assert all_spellings(inner.principal) == all_spellings(call.principal)
     assert decode_principal(envelope.request_principal) == ("User:CN=ä=b", False)
 
 

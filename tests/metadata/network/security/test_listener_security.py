@@ -14,6 +14,7 @@ import trio.testing
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address, SecurityProtocol
 from quorate.metadata.network.connection import CallFailed, ConnectFailed, Connection, FailureKind, negotiate
@@ -432,12 +433,21 @@ async def test_client_certificate_gives_the_principal(
         assert served.service.calls[0].principal == "User:alice"
 
 
-async def test_rule_for_the_former_spelling_matches_with_one_warning(
+async def test_rule_for_the_former_spelling_matches_only_with_the_key(
     autojump_clock: trio.testing.MockClock, certificates: Certificates, node: StoreSource
 ) -> None:
     team = StoreSource(path=certificates.issue("team.pem", "team@example.org", common_name="team=red"))
     authority = StoreSource(path=certificates.authority)
     asks = tls_listener(node, rules="RULE:^CN=team=(.*?),.*$/$1/", trusted=authority, client_auth="required")
+    with structlog.testing.capture_logs() as logs:
+        async with serving(asks) as served:
+            with pytest.raises((ConnectFailed, CallFailed)):
+                async with connected(served, tls=TlsSettings(identity=team, trusted=authority)) as connection:
+                    await connection.call(unregister(1), 1_000)
+    assert not served.service.calls
+    assert FORMER_SPELLING_KEY in str(logs)
+
+    asks = attrs.evolve(asks, rules=attrs.evolve(asks.rules, former_grants=True))
     with structlog.testing.capture_logs() as logs:
         async with serving(asks) as served:
             for _ in range(2):

@@ -3,7 +3,7 @@
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from quorate.metadata.acls.spellings import spellings
+from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY, all_spellings, spellings
 from quorate.metadata.network.security.distinguished_names import distinguished_name
 from quorate.metadata.network.security.principals import ClientName, parse_rules
 from quorate.metadata.network.security.settings import StoreSource, TlsSettings
@@ -24,7 +24,8 @@ def name_at_server(name):
 def test_certificate_gives_javas_principal_and_keeps_its_former_spelling(name, java, former):
     principal = parse_rules("").principal(name_at_server(name))
 
-    assert spellings(principal) == tuple(f"User:{one}" for one in (java, former) if one is not None)
+    assert all_spellings(principal) == tuple(f"User:{one}" for one in (java, former) if one is not None)
+    assert spellings(principal) == (f"User:{java}",)
 
 
 def test_bmp_string_is_decoded_as_utf16():
@@ -62,8 +63,22 @@ UMLAUT = ClientName("CN=jürgen", "CN=jürgen")
         (r"RULE:^CN=(?P<who>\w+),.*$/$1/", ClientName(ALICE, ALICE), ["alice"]),
     ],
 )
-def test_rules_for_the_former_spelling_or_dialect_still_match(rules, name, users):
-    assert spellings(parse_rules(rules).principal(name)) == tuple(f"User:{user}" for user in users)
+def test_rules_for_the_former_spelling_or_dialect_match_with_the_key(rules, name, users):
+    principal = parse_rules(rules, former_grants=True).principal(name)
+
+    assert spellings(principal) == tuple(f"User:{user}" for user in users)
+
+
+def test_former_spelling_of_a_unit_does_not_give_another_user():
+    rules = parse_rules("RULE:^.*[Cc][Nn]=([a-zA-Z0-9.]*).*$/$1/L,DEFAULT")
+
+    principal = rules.principal(ClientName(r"CN=guest,OU=cn\=admin", "CN=guest,OU=cn=admin"))
+
+    assert (spellings(principal), principal.former) == (("User:guest",), "User:admin")
+
+
+def test_rule_for_the_former_spelling_gives_no_principal_by_default():
+    assert parse_rules(r"RULE:^CN=(.*),postalCode=(\d+)$/$1/").principal(POSTAL) is None
 
 
 def test_name_that_no_rule_matches_in_either_spelling_has_no_principal():
@@ -82,6 +97,7 @@ def test_name_that_no_rule_matches_in_either_spelling_has_no_principal():
         ("RULE:^CN=[z-a]$/x/", "bad character range"),
         (r"RULE:^CN=\p{IsGreek}$/x/", "IsGreek} is not supported"),
         (r"RULE:^CN=\y$/x/", r"\\y is not supported"),
+        (r"RULE:^CN=(?P<who>.*)$/$1/", FORMER_SPELLING_KEY),
         ("RULE:a{99999999999}/x/", "too large"),
         pytest.param(f"RULE:{'(' * 2000}/x/", "nested too deeply", id="deep"),
         ("RULE:^CN=.*$/$1/", r"uses \$1"),

@@ -6,6 +6,7 @@ import pytest
 
 from quorate.admin.cli.client_settings import load_client_settings
 from quorate.controller.config import ControllerConfig
+from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.network.addresses import SecurityProtocol
 from quorate.metadata.network.security.jaas import PLAIN as MODULE
 from quorate.metadata.network.security.jaas import SCRAM as SCRAM_MODULE
@@ -65,6 +66,13 @@ def test_listener_value_overrides_the_node_value() -> None:
     assert sasl(own).plain_users == {"a": "b"}
     assert sasl({"connections.max.reauth.ms": "1000"}).max_session_ms == {"PLAIN": 1000}
     assert sasl(own).max_session_ms == {"PLAIN": 2000}
+
+
+@pytest.mark.parametrize(("given", "grants"), [({}, False), ({FORMER_SPELLING_KEY: " True"}, True)])
+def test_former_spelling_grants_only_with_its_key(given: dict[str, str], grants: bool) -> None:
+    found = ControllerConfig.of(BASE | TLS | TLS_MAP | given)
+
+    assert found.former_spelling_grants is found.listener_security["CONTROLLER"].rules.former_grants is grants
 
 
 def test_controller_client_uses_the_settings_of_the_controller_listener() -> None:
