@@ -501,7 +501,7 @@ def _store(keys: _Keys, store: str) -> StoreSource | None:
     names = StoreKeys(
         location=f"{store}.location", store_password=f"{store}.password", key_password=f"{store}.password"
     )
-    return StoreSource(path=path.absolute(), store_password=password, key_password=password, keys=names)
+    return StoreSource(path=path.absolute(), store_password=password or "", key_password=password, keys=names)
 
 
 def _first_line(text: str) -> str:

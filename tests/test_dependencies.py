@@ -25,7 +25,7 @@ FLOORS = {
         ("structlog", (22, 2), "structlog.typing"),
         ("kio", (0, 6, 3), "the newest of Kafka's schemas"),
         ("typer", (0, 18), "a missing argument as a usage error under click 8.3"),
-        ("cryptography", (42,), "not_valid_after_utc"),
+        ("cryptography", (43,), "hazmat.decrepit"),
     ],
 )
 def test_the_oldest_allowed_dependency_has_the_feature_that_we_use(

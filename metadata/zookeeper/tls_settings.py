@@ -19,9 +19,11 @@ def tls_settings(settings: ConnectSettings) -> TlsSettings | None:
 
 
 def _source(store: str, file: str | None, password: str | None) -> StoreSource | None:
-    """ZooKeeper has one password for a store and its key."""
+    """ZooKeeper has one password for a store and its key. It is empty by default."""
     if not file:
         return None
     key = f"zookeeper.ssl.{store}.password"
     keys = StoreKeys(location=f"zookeeper.ssl.{store}.location", store_password=key, key_password=key)
-    return StoreSource(path=pathlib.Path(file), store_password=password, key_password=password, keys=keys)
+    return StoreSource(
+        path=pathlib.Path(file), store_password=password or "", key_password=password, keys=keys
+    )

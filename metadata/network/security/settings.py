@@ -218,6 +218,10 @@ class SecurityValues:
         """The key that the configuration uses for it; the key itself if there is none."""
         return next((prefix + key for prefix in self._prefixes if prefix + key in self._texts), key)
 
+    def has(self, key: str) -> bool:
+        """Also if it is empty."""
+        return self.key_of(key) in self._texts
+
     def text(self, key: str) -> str | None:
         """None: missing or empty."""
         return self._texts.get(self.key_of(key), "").strip() or None
@@ -404,7 +408,7 @@ def _source(
     return StoreSource(
         path=path,
         text=text,
-        store_password=given.text(f"{store}.password"),
+        store_password=given.text(f"{store}.password") or ("" if given.has(f"{store}.password") else None),
         key_password=given.text("ssl.key.password") if store == "ssl.keystore" else None,
         keys=StoreKeys(
             location=" and ".join(given.key_of(f"{store}.{name}") for name in names),

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat, pkcs12
 
 from quorate.metadata.network.security.certificates import certification_path, parse_certificates
-from quorate.metadata.network.security.distinguished_names import distinguished_name
+from quorate.metadata.network.security.pkcs12_trust import trusted_certificates
 from quorate.metadata.network.security.settings import StoreSource
 from quorate.metadata.network.security.store_formats import Block, UnusableStore
 
@@ -27,7 +27,7 @@ def keystore_as_pem(content: bytes, source: StoreSource) -> bytes:
     Raises:
         UnusableStore: with the reason.
     """
-    store = _open(content, source)
+    store, _ = _open(content, source)
     if store.key is None:
         raise UnusableStore(
             "this PKCS12 store has no private key; it may be a truststore",
@@ -47,46 +47,50 @@ def keystore_as_pem(content: bytes, source: StoreSource) -> bytes:
 
 
 def truststore_as_pem(content: bytes, source: StoreSource) -> bytes:
-    """What Java trusts in a PKCS12 store: its certificate entries, and a key's certificate but not its issuers.
+    """What Java trusts in a PKCS12 store: see `pkcs12_trust`.
 
     Raises:
         UnusableStore: with the reason.
     """
-    store = _open(content, source)
-    trusted = store.additional_certs
-    if store.cert is not None:
-        trusted = [store.cert, *filter(_has_alias, trusted)]
+    _, password = _open(content, source)
+    try:
+        trusted = trusted_certificates(content, None if source.store_password is None else password)
+    except (ValueError, TypeError, LookupError, RecursionError) as error:
+        raise UnusableStore(
+            f"the entries of this PKCS12 store cannot be read: {str(error).splitlines()[0]:.100}",
+            "write it again with keytool -importkeystore, or use PEM",
+        ) from None
     if not trusted:
         raise UnusableStore(
-            "this PKCS12 store has no certificate", "import the authority's with keytool -importcert"
+            "this PKCS12 store has no certificate that is marked as trusted, so Java trusts nothing in it",
+            "import the authority's with keytool -importcert, or use its PEM file"
+            + (
+                f"; encrypted entries need {source.keys.store_password}"
+                if source.store_password is None
+                else ""
+            ),
         )
-    return _pem(trusted)
-
-
-def _has_alias(entry: pkcs12.PKCS12Certificate) -> bool:
-    """Java names the issuers in a key's chain by their subjects, and OpenSSL does not name them."""
-    subject = distinguished_name(entry.certificate.public_bytes(Encoding.DER))
-    return entry.friendly_name not in (None, subject.encode())
+    return b"".join(Block("CERTIFICATE", one).pem for one in trusted)
 
 
 def _pem(entries: Sequence[pkcs12.PKCS12Certificate]) -> bytes:
     return b"".join(one.certificate.public_bytes(Encoding.PEM) for one in entries)
 
 
-def _open(content: bytes, source: StoreSource) -> pkcs12.PKCS12KeyAndCertificates:
-    """A PKCS12 store has one password, or none: Java's own `cacerts` opens with any."""
-    given = [one.encode(errors="replace") for one in (source.store_password, source.key_password) if one]
-    for password in dict.fromkeys([*given, None]):
+def _open(content: bytes, source: StoreSource) -> tuple[pkcs12.PKCS12KeyAndCertificates, str]:
+    """The store, and the password that opened it. It has one, or none: Java's own `cacerts` opens with any."""
+    given = [one for one in (source.store_password, source.key_password) if one]
+    for password in dict.fromkeys([*given, ""]):
         with warnings.catch_warnings(), contextlib.suppress(*_UNREADABLE):
             warnings.simplefilter("ignore")  # of BER, and of negative serial numbers
-            return pkcs12.load_pkcs12(content, password)
+            return pkcs12.load_pkcs12(content, password.encode(errors="replace") or None), password
     key = source.keys.store_password
     if len(content) < _declared_length(content):
         raise UnusableStore(
             f"this PKCS12 store is cut off: it has {len(content)} of {_declared_length(content)} bytes",
             "copy it again in full",
         )
-    if source.store_password is None:
+    if not source.store_password:
         raise UnusableStore("this PKCS12 store needs a password", f"set {key}")
     raise UnusableStore(
         f"{key} is not the password of this PKCS12 store, or the file is damaged",

@@ -29,7 +29,7 @@ from quorate.metadata.zookeeper.znodes import (
     WatchEvent,
     ZooKeeperError,
 )
-from tests import pki
+from tests import pkcs12_stores, pki
 
 PATIENCE_S: Final = 30.0
 
@@ -84,7 +84,7 @@ async def test_tls_reads_pkcs12_stores_and_names_a_wrong_password(tmp_path: path
     ca = pki.authority("ca")
     (tmp_path / "server.pem").write_text(pki.issue("zookeeper", ca).keystore())
     (tmp_path / "mine.p12").write_bytes(pki.p12(pki.issue("me", ca), password="mine"))
-    (tmp_path / "trust.p12").write_bytes(pki.p12(None, ca, password="trust"))
+    (tmp_path / "trust.p12").write_bytes(pkcs12_stores.truststore(ca, password="trust"))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "server.pem")
     context.load_verify_locations(cadata=ca.pem)

@@ -15,6 +15,8 @@ from quorate.metadata.network.security.settings import TlsUse
 from quorate.metadata.network.security.tls import TlsConfigError, make_context, read_stores
 from quorate.metadata.network.security.tls_contexts import TlsContexts
 from quorate.metadata.server.config.settings import InvalidSettings
+from tests.pkcs12_stores import CIPHERS, certificate_bag, key_bag, truststore
+from tests.pkcs12_stores import store as pkcs12
 from tests.pki import NOW, authority, handshake, issue, p12, presented_by
 
 ROOT, STRANGER = authority("root"), authority("stranger")
@@ -114,19 +116,54 @@ def test_pkcs12_keystore_gives_its_chain_in_order_without_other_entries(tmp_path
     assert read_stores(tls).keystore.pem.decode() == CHAIN + ROOT.pem + NODE.key()
 
 
-@pytest.mark.parametrize(
-    ("content", "names"),
-    [
-        (p12(None, (b"a", ROOT), (b"b", STRANGER)), {"root", "stranger"}),
-        (p12(None, ROOT, password=None), {"root"}),
-        (p12(ISSUING, (b"CN=root", ROOT), (b"caroot", STRANGER)), {"issuing", "stranger"}),
-        (p12(ISSUING, ROOT), {"issuing"}),
-        (ROOT.pem + "".join(f"# {line}\n" for line in STRANGER.pem.splitlines()), {"root"}),
-        (ROOT.pem + NODE.key(SECRET), {"root"}),
-    ],
-    ids=["entries", "no password", "keystore of Java", "keystore of OpenSSL", "comment", "with a key"],
+OF_JAVA_8 = base64.b64decode(
+    "MIIClgIBAzCCAk8GCSqGSIb3DQEHAaCCAkAEggI8MIICODCCAjQGCSqGSIb3DQEHBqCCAiUwggIhAgEAMIICGgYJKoZIhvcNAQcBMCkG"
+    "CiqGSIb3DQEMAQYwGwQUBhdOacYipm5KZbqEVmqAfZxLtmUCAwDDUICCAeAsORRuF/4fRPyHYJMfd79A5adNhmMmJE1mORoTA4HdbEUU"
+    "aNGvovBr66O4nGVpWaZWXVXDehgsAtRzMdmRGIMIqo2C0touPX99nhf7dZLf8SydrhjuWw7FuGg+ORdgOVD5x3TC4AS2Z2+JXQqH77R7"
+    "KNgqoC770GegnGOjdRMjjJhzLGuqPQ3YRoaZR9RDfuoK3+nqSbBN5DhJCR9N1LOHB0EjSo845ZovSCKtvPgNkRSBwgeRm4h+4Ej09NVE"
+    "vAWII878YD7bua6QYg1YLZGPgeZl+31j3/5jy24TqhhJYTSxgI4stSfSF3MTBO0zgNOB1QzFky6AQ+9nmsJ2i8zzsJsX+r8N4WBnI1DR"
+    "j7aoGdY/NdYUQFd9q04CPfHEUcCesTPygQKaTgA8KEaQpblkuWII8jiK18BjiGiV7VuXZ+obqOI6+nz497iE86ggjYbAeo77XulUH8QQ"
+    "dLvGdoOINCyVdu5rc92TL/K/BXtCGBFc4eDn5/KXtk3ha0S4BlZYGuZep/ON1fB/tRgMmSk/wNbpWD4VLuX/WWWJhgLEoaVd2/ISDY3Z"
+    "jyxbAfomrorgXaPkRZuxlpaytKh43hTSubq42rIki514h9wzxzDhkpa0q5EQm8j/W/0BEonb7BswPjAhMAkGBSsOAwIaBQAEFIIsFEhl"
+    "nU0gBCJ2L4gwyYNGR4wmBBS1/ff/CEadHXYQ0LSDj+YiK7vKLQIDAYag"
 )
-def test_truststore_trusts_its_entries_and_nothing_else(tmp_path, content, names):
+"""By `keytool -J-Dkeystore.pkcs12.legacy -importcert`: CN=legacy, encrypted by RC2 with 40 bits."""
+OWN = (key_bag(ISSUING, "own", b"1"), certificate_bag(ISSUING, "own", b"1"))
+TRUSTSTORES = {
+    **{
+        f"entries in {one}": (truststore(ROOT, STRANGER, cipher=one), {"root", "stranger"}) for one in CIPHERS
+    },
+    "entries of Java 8": (OF_JAVA_8, {"legacy"}),
+    "no password": (truststore(ROOT, cipher=None, has_mac=False), {"root"}),
+    "an unmarked entry": (
+        pkcs12(certificate_bag(ROOT, "a"), certificate_bag(STRANGER, "b", trusted=True)),
+        {"stranger"},
+    ),
+    "one alias twice": (
+        pkcs12(certificate_bag(ROOT, "a", trusted=True), certificate_bag(STRANGER, "A", trusted=True)),
+        {"stranger"},
+    ),
+    "keystore of Java": (
+        pkcs12(*OWN, certificate_bag(ROOT, "CN=root"), certificate_bag(STRANGER, "caroot", trusted=True)),
+        {"issuing", "stranger"},
+    ),
+    "two keys": (
+        pkcs12(*OWN, key_bag(STRANGER, "b", b"2"), certificate_bag(STRANGER, "b", b"2")),
+        {"issuing", "stranger"},
+    ),
+    "keystore of OpenSSL": (p12(ISSUING, ROOT), {"issuing"}),
+    "keystore of OpenSSL with a named issuer": (p12(ISSUING, (b"root", ROOT)), {"issuing"}),
+    "comment": (ROOT.pem + "".join(f"# {line}\n" for line in STRANGER.pem.splitlines()), {"root"}),
+    "with a key": (ROOT.pem + NODE.key(SECRET), {"root"}),
+}
+
+
+@pytest.mark.parametrize("case", TRUSTSTORES)
+def test_truststore_trusts_its_entries_and_nothing_else(tmp_path, monkeypatch, case):
+    content, names = TRUSTSTORES[case]
+    (tmp_path / "system.pem").write_text(authority("system").pem)
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "system.pem"))
+
     assert trusted(settings(tmp_path, f"ssl.truststore.password={SECRET}", truststore=content)) == names
 
 
@@ -182,6 +219,13 @@ UNUSABLE = [  # the store, its content, further settings, words of the error
     ("keystore", ISSUING.pem + NODE.keystore(), "", "belongs to certificate 2, not to the first"),
     ("keystore", p12(NODE), "", "needs a password\n  what to do: set ssl.keystore.password"),
     ("truststore", p12(None, ROOT), STORE_PASSWORD, "set ssl.truststore.password"),
+    (
+        "truststore",
+        p12(None, (b"a", ROOT)),
+        f"ssl.truststore.password={SECRET}",
+        "no certificate that is marked as trusted",
+    ),
+    ("truststore", truststore(ROOT, password=""), "", "encrypted entries need ssl.truststore.password"),
     ("keystore", p12(NODE, password="other"), STORE_PASSWORD, "ssl.keystore.password is not the password"),
     ("keystore", p12(NODE)[:300], STORE_PASSWORD, "cut off: it has 300 of"),
     ("keystore", p12(None, ROOT), STORE_PASSWORD, "it may be a truststore"),
