@@ -142,6 +142,7 @@ class ControllerConfig(NodeConfig):
             reader.values.get("zookeeper.connect") or "",
             texts,
             lambda key, why: reader.problem(key, f"{why}.", hide=key in SECRET),
+            reader.warn,
         )
         return fields
 

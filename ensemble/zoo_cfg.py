@@ -124,6 +124,10 @@ class _Keys:
         return raw.texts
 
     def add(self, texts: Mapping[str, Text]) -> None:
+        for key, text in texts.items():
+            if f"zookeeper.{key}" in texts:
+                why = "it is given with and without the prefix zookeeper.; the last value is used"
+                self.warnings.append(SettingsWarning(origin=text.origin, key=key[:200], why=why))
         self.texts.update({key.removeprefix("zookeeper."): text for key, text in texts.items()})
 
     def is_given(self, key: str) -> bool:
@@ -494,6 +498,8 @@ def _store(keys: _Keys, store: str) -> StoreSource | None:
     """Its content decides its format. One password opens the store and its key, as in ZooKeeper."""
     path = keys.get(f"{store}.location", parse_path, None)
     password = keys.get(f"{store}.passwordPath", _first_line, keys.get(f"{store}.password", str, None))
+    if keys.is_given(f"{store}.passwordPath") and keys.is_given(f"{store}.password"):
+        keys.ignore(f"{store}.password", f"{store}.passwordPath is set too")
     if keys.get(f"{store}.type", str.upper, "PEM") not in ("PEM", "PKCS12", "JKS"):
         keys.problem(f"{store}.type", "It must be PEM or PKCS12.")
     if path is None:

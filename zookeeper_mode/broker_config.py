@@ -90,7 +90,7 @@ class ZooKeeperBrokerConfig(BrokerConfig):
         hosts = reader.values.get(zookeeper.CONNECT, "")
         texts = {key: text.value.strip() for key, text in reader.raw.texts.items()}
         ways["zookeeper"] = connect_settings(
-            hosts, texts, lambda key, why: reader.problem(key, f"{why}.", hide=key in SECRET)
+            hosts, texts, lambda key, why: reader.problem(key, f"{why}.", hide=key in SECRET), reader.warn
         )
         return ways
 

@@ -85,11 +85,15 @@ def read_command_config(path: pathlib.Path) -> ClientSettings:
     for key in _FIELDS.keys() & raw.texts.keys():
         reader.read(_FIELDS[key])
     texts = {key: text.value.strip() for key, text in raw.texts.items()}
-    security = client_settings(texts, lambda key, why: reader.problem(key, why, hide=_may_be_secret(key)))
+    dropped: dict[str, str] = {}
+    security = client_settings(
+        texts, lambda key, why: reader.problem(key, why, hide=_may_be_secret(key)), dropped.__setitem__
+    )
     for key in raw.texts:
         _check_unused(reader, key, security.protocol)
     reader.check()
     warn(one for one in reader.warnings if one.key not in _KNOWN - REFUSED.keys())
+    warn(f"{raw.texts[key].origin}: {key}: {why}" for key, why in dropped.items())
     warn(one for one in config_providers.unresolved(raw) if one.key in _USED | SECURITY_KEYS)
     if (why := security.password_warning()) is not None:
         warn([f"{raw.file}: sasl.jaas.config: {why}"])

@@ -56,7 +56,7 @@ def load_zookeeper_settings(
                 reject(key, "Quorate does not support this setting of TLS; remove it")
         elif key.startswith(("zookeeper.", "quorate.zookeeper.")) and key not in _KNOWN:
             check_unknown(reader, key, _KNOWN | _UNSUPPORTED, _PROTECTIVE, "client of ZooKeeper")
-    found = connect_settings(hosts, texts, reject)
+    found = connect_settings(hosts, texts, reject, reader.warn)
     if problems or reader.problems:
         raise InvalidSettings([*reader.problems, *problems])
     warn(one for one in reader.warnings if one not in raw.warnings)

@@ -40,8 +40,13 @@ ReportProblem = Callable[[str, str], None]
 """(key, why its value is invalid)"""
 
 
-def connect_settings(hosts: str, texts: Mapping[str, str], report: ReportProblem) -> ConnectSettings:
-    """Reads `KEYS`, ignores others. Invalid values are passed to `report`, and replaced by defaults."""
+def connect_settings(
+    hosts: str, texts: Mapping[str, str], report: ReportProblem, warn: ReportProblem | None = None
+) -> ConnectSettings:
+    """Reads `KEYS`, ignores others. Invalid values are passed to `report`, and replaced by defaults.
+
+    `warn` gets the keys that another key leaves without effect.
+    """
     timeouts = [_timeout(texts, key, report) for key in _TIMEOUTS]
     session_ms = timeouts[0] or ConnectSettings(hosts=hosts).session_timeout_ms
     digest = texts.get(DIGEST)
@@ -67,7 +72,23 @@ def connect_settings(hosts: str, texts: Mapping[str, str], report: ReportProblem
             f"it requires authentication to ZooKeeper: add {DIGEST}, {_SASL_PREFIX}username and .password, "
             "or a certificate (zookeeper.ssl.keystore.location)",
         )
+    if hosts and warn is not None:
+        _warn_of_unused_stores(settings, texts, warn)
     return settings
+
+
+def _warn_of_unused_stores(settings: ConnectSettings, texts: Mapping[str, str], warn: ReportProblem) -> None:
+    for store, without in (
+        ("keystore", "no certificate is presented"),
+        ("truststore", "the system's authorities are trusted"),
+    ):
+        location, password = f"zookeeper.ssl.{store}.location", f"zookeeper.ssl.{store}.password"
+        if texts.get(location) and not settings.tls:
+            warn(
+                location, "it has no effect: zookeeper.ssl.client.enable is not true, so nothing is encrypted"
+            )
+        elif texts.get(password) and not texts.get(location) and settings.tls:
+            warn(password, f"it has no effect: {location} is not set, so {without}")
 
 
 def _authenticates(settings: ConnectSettings) -> bool:

@@ -158,6 +158,23 @@ def test_tls_needs_its_stores_and_certificates_of_peers(read):
     assert {one.key for one in found} == {*stores, "ssl.quorum.clientAuth"}
 
 
+def test_key_of_tls_that_loses_against_another_gets_a_warning(read, tmp_path):
+    (tmp_path / "own.pem").write_text(issue("own").keystore())
+    (tmp_path / "secret").write_text("b")
+    lines = [
+        "secureClientPort=2281",
+        "ssl.clientAuth=need",
+        "zookeeper.ssl.clientAuth=none",
+        "ssl.keyStore.location=own.pem",
+        "ssl.keyStore.password=a",
+        "ssl.keyStore.passwordPath=secret",
+    ]
+
+    _, warnings = read(SERVERS + "\n".join(lines))
+
+    assert [one.key for one in warnings] == ["ssl.clientAuth", "ssl.keyStore.password"]
+
+
 def test_no_secret_is_shown(read):
     found = problems(
         read, "DigestAuthenticationProvider.superDigest=super:sesame\nssl.keystore.password=sesame"

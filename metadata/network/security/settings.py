@@ -205,14 +205,19 @@ def listener_prefix(name: str) -> str:
 class SecurityValues:
     """The values of a configuration, for one listener."""
 
-    def __init__(self, texts: Mapping[str, str], problem: OnProblem, *prefixes: str) -> None:
+    def __init__(
+        self, texts: Mapping[str, str], problem: OnProblem, *prefixes: str, warn: OnProblem | None = None
+    ) -> None:
+        """`warn` gets the keys that lose against another one, if that changes neither trust nor identity."""
         self._texts = texts
         self._problem = problem
+        self._warn = warn
         self._prefixes = (*prefixes, "")
 
     def within(self, prefix: str) -> "SecurityValues":
         """The same, with overriding values under a further prefix."""
-        return SecurityValues(self._texts, self._problem, self._prefixes[0] + prefix, *self._prefixes[:-1])
+        prefixes = (self._prefixes[0] + prefix, *self._prefixes[:-1])
+        return SecurityValues(self._texts, self._problem, *prefixes, warn=self._warn)
 
     def key_of(self, key: str) -> str:
         """The key that the configuration uses for it; the key itself if there is none."""
@@ -247,6 +252,10 @@ class SecurityValues:
 
     def problem(self, key: str, why: str) -> None:
         self._problem(self.key_of(key), why)
+
+    def warn(self, key: str, why: str) -> None:
+        if self._warn is not None:
+            self._warn(self.key_of(key), why)
 
 
 def listener_settings(given: SecurityValues, name: str, protocol: SecurityProtocol) -> ListenerSettings:
@@ -308,14 +317,19 @@ def _node_client_settings(
     )
 
 
-def client_settings(texts: Mapping[str, str], problem: OnProblem) -> ClientSettings:
+def client_settings(
+    texts: Mapping[str, str], problem: OnProblem, warn: OnProblem | None = None
+) -> ClientSettings:
     """From a client's file: `security.protocol`, `sasl.mechanism`, `sasl.jaas.config`, `ssl.*`."""
-    given = SecurityValues(texts, problem)
+    given = SecurityValues(texts, problem, warn=warn)
     word = texts.get("security.protocol", "PLAINTEXT").strip()
     protocol = SecurityProtocol.named(word)
     if protocol is None:
         problem("security.protocol", f"It must be one of {', '.join(SecurityProtocol.__members__)}.")
         return ClientSettings()
+    for key in (*STORE_KEYS, "sasl.jaas.config"):
+        if given.text(key) is not None and not uses(protocol, key):
+            given.warn(key, f"it has no effect: security.protocol is {protocol.name}")
     sasl = None
     if protocol in SASL_PROTOCOLS:
         mechanism = texts.get("sasl.mechanism", "").strip()
@@ -345,6 +359,9 @@ def _tls(given: SecurityValues, *, serves: bool) -> TlsSettings:
             "It is missing: client certificates are verified against the authorities in a truststore. Set it to a "
             "PKCS12 or PEM file.",
         )
+    for key in ("ssl.truststore.location", "ssl.truststore.certificates"):
+        if not serves and trusted is None and given.has(key):
+            given.problem(key, "It is empty. Set it, or remove it to trust the system's authorities.")
     algorithm = str(given.value("ssl.endpoint.identification.algorithm") or "").lower()
     if algorithm not in ("https", ""):
         given.problem(
@@ -372,16 +389,11 @@ def with_stores(settings: TlsSettings, given: SecurityValues) -> TlsSettings:
 
 def _identity(given: SecurityValues) -> StoreSource | None:
     chain, key = given.text("ssl.keystore.certificate.chain"), given.text("ssl.keystore.key")
-    location = given.path("ssl.keystore.location")
-    if chain is None and key is None and location is None:
-        return None
-    _check_type(given, "ssl.keystore")
-    if location is not None:
-        if chain is not None or key is not None:
-            given.problem(
-                "ssl.keystore.location", "Set either a keystore file or an inline certificate, not both."
-            )
+    _check_store(given, "ssl.keystore", "certificate.chain", "key")
+    if (location := given.path("ssl.keystore.location")) is not None:
         return _source(given, "ssl.keystore", "location", path=location)
+    if chain is None and key is None:
+        return None
     if chain is None or key is None:
         given.problem(
             "ssl.keystore.key" if key is None else "ssl.keystore.certificate.chain",
@@ -392,13 +404,11 @@ def _identity(given: SecurityValues) -> StoreSource | None:
 
 
 def _trusted(given: SecurityValues) -> StoreSource | None:
-    location, text = given.path("ssl.truststore.location"), given.text("ssl.truststore.certificates")
-    if location is None and text is None:
-        return None
-    _check_type(given, "ssl.truststore")
-    if location is not None:
+    _check_store(given, "ssl.truststore", "certificates")
+    if (location := given.path("ssl.truststore.location")) is not None:
         return _source(given, "ssl.truststore", "location", path=location)
-    return _source(given, "ssl.truststore", "certificates", text=text)
+    text = given.text("ssl.truststore.certificates")
+    return None if text is None else _source(given, "ssl.truststore", "certificates", text=text)
 
 
 def _source(
@@ -418,11 +428,29 @@ def _source(
     )
 
 
-def _check_type(given: SecurityValues, store: str) -> None:
-    if (given.text(f"{store}.type") or "JKS").upper() not in _STORE_TYPES:
+def _check_store(given: SecurityValues, store: str, *inline_names: str) -> None:
+    """Reports the keys of a store that contradict each other. Kafka starts with none of these pairs."""
+    location, password, type_key = (f"{store}.{name}" for name in ("location", "password", "type"))
+    inline = [given.key_of(key) for name in inline_names if given.text(key := f"{store}.{name}")]
+    kind = (given.text(type_key) or "").upper()
+    if not inline and not given.text(location):
+        if given.text(password):
+            given.problem(
+                password, f"There is no store for this password. Set {location}, or remove this key."
+            )
+        return
+    if inline and given.text(location):
         given.problem(
-            f"{store}.type", "It must be PKCS12 or PEM. Java's security providers cannot be loaded."
+            location,
+            f"{inline[0]} is set too, and a store is either a file or inline. Remove one of them, or give it an "
+            "empty value with the listener's prefix.",
         )
+    if kind not in ("", *_STORE_TYPES):
+        given.problem(type_key, "It must be PKCS12 or PEM. Java's security providers cannot be loaded.")
+    elif inline and kind not in ("", "PEM"):
+        given.warn(type_key, f"it has no effect: {inline[0]} is PEM")
+    if given.text(password) and (inline or kind == "PEM"):
+        given.warn(password, "it has no effect on a store in PEM")
 
 
 def _versions(given: SecurityValues) -> tuple[str, ...]:
@@ -437,6 +465,8 @@ def _versions(given: SecurityValues) -> tuple[str, ...]:
         )
     elif words and not versions:
         given.problem(key, f"Older versions are not supported. Add one or both of {', '.join(_VERSIONS)}.")
+    elif versions == _VERSIONS[1:] and given.text("ssl.protocol") == _VERSIONS[0]:
+        given.warn("ssl.protocol", f"it has no effect: {given.key_of(key)} does not have this version")
     return versions or _VERSIONS
 
 

@@ -241,7 +241,9 @@ def security_settings(reader: Reader, role: str) -> tuple[Mapping[str, ListenerS
     names = reader.values.get("controller.listener.names") or ()
     texts = {key: text.value for key, text in reader.raw.texts.items()}
     given = SecurityValues(
-        texts, lambda key, why: reader.problem(key, why, hide=is_sensitive(ResourceType.BROKER, key))
+        texts,
+        lambda key, why: reader.problem(key, why, hide=is_sensitive(ResourceType.BROKER, key)),
+        warn=reader.warn,
     )
     own = {
         one.name: listener_settings(given, one.name, protocols[one.name])

@@ -334,7 +334,7 @@ class Reader:
 
     @property
     def warnings(self) -> tuple[SettingsWarning, ...]:
-        return tuple(self._warnings)
+        return tuple(dict.fromkeys(self._warnings))
 
     def given(self, key: str) -> bool:
         return key in self.raw.texts

@@ -94,6 +94,13 @@ def _check_listener_of(reader: Reader, key: str) -> None:
         reader.warn(key, "no listener of that name is configured, so this key has no effect")
     elif not uses(protocols[named[0]], base_name(key)):
         reader.warn(key, f"that listener uses {protocols[named[0]].name}, so this key has no effect")
+    elif base_name(key).startswith("ssl.") and not any(
+        key == listener_prefix(one) + base_name(key) for one in named
+    ):
+        reader.warn(
+            key,
+            f"keys of TLS have no mechanism, so it has no effect; write {listener_prefix(named[0])}{base_name(key)}",
+        )
 
 
 def check_unused(reader: Reader, key: str, used: frozenset[str], role: str) -> None:

@@ -252,3 +252,82 @@ def test_invalid_client_file_reports_its_problems(
         load_client_settings(client(tmp_path, *lines))
 
     assert why in {one.key: one.why for one in refusal.value.problems}[key]
+
+
+OWN = "listener.name.controller."
+TRUST_FILE, TRUST_INLINE = "ssl.truststore.location", "ssl.truststore.certificates"
+
+
+@pytest.mark.parametrize("of_file", ["", OWN])
+@pytest.mark.parametrize("of_inline", ["", OWN])
+@pytest.mark.parametrize(
+    ("file", "inline"),
+    [
+        (TRUST_FILE, TRUST_INLINE),
+        ("ssl.keystore.location", "ssl.keystore.key"),
+        ("ssl.keystore.location", "ssl.keystore.certificate.chain"),
+    ],
+)
+def test_store_as_a_file_and_inline_is_rejected(of_file: str, of_inline: str, file: str, inline: str) -> None:
+    found = problems(TLS_MAP | TLS | {of_file + file: "a.pem", of_inline + inline: "hush"})
+
+    assert found[of_file + file].startswith(f"{of_inline}{inline} is set too")
+
+
+def test_listener_replaces_the_truststore_file_by_an_empty_value() -> None:
+    tls = listener(
+        **TLS_MAP | TLS | {TRUST_FILE: "a.pem", OWN + TRUST_FILE: "", OWN + TRUST_INLINE: "own"}
+    ).tls
+
+    assert (tls.trusted.path, tls.trusted.text) == (None, "own")
+
+
+@pytest.mark.parametrize(
+    ("more", "key", "why"),
+    [
+        ({"ssl.truststore.password": "hush"}, "ssl.truststore.password", "no store for this password"),
+        ({TRUST_FILE: ""}, TRUST_FILE, "It is empty"),
+        ({TRUST_INLINE: " "}, TRUST_INLINE, "It is empty"),
+        ({TRUST_FILE: "a.pem", OWN + TRUST_FILE: ""}, OWN + TRUST_FILE, "It is empty"),
+    ],
+)
+def test_half_a_truststore_does_not_fall_back_to_the_system(more: dict[str, str], key: str, why: str) -> None:
+    assert why in problems(TLS_MAP | TLS | more)[key]
+
+
+ZOOKEEPER = {"zookeeper.connect": "localhost:2181"}
+
+
+@pytest.mark.parametrize(
+    ("more", "key"),
+    [
+        ({TRUST_INLINE: "x"}, "ssl.truststore.type"),
+        ({OWN + TRUST_INLINE: "x"}, "ssl.truststore.password"),
+        ({}, "ssl.keystore.password"),
+        ({"ssl.enabled.protocols": "TLSv1.3"}, "ssl.protocol"),
+        ({}, OWN + "plain.ssl.client.auth"),
+        (ZOOKEEPER, "zookeeper.ssl.truststore.location"),
+        (ZOOKEEPER | {"zookeeper.ssl.client.enable": "true"}, "zookeeper.ssl.truststore.password"),
+    ],
+)
+def test_key_that_loses_against_another_gets_one_warning(more: dict[str, str], key: str) -> None:
+    value = {"ssl.truststore.type": "PKCS12", "ssl.protocol": "TLSv1.2"}.get(key, "required")
+
+    _, warnings = ControllerConfig.from_raw(RawSettings.of(BASE | TLS_MAP | TLS | more | {key: value}))
+
+    assert ["no effect" in one.why for one in warnings if one.key == key] == [True]
+
+
+@pytest.mark.parametrize(
+    ("lines", "words"),
+    [
+        ([f"{TRUST_FILE}=/a"], "security.protocol is PLAINTEXT"),
+        (["security.protocol=SSL", f"sasl.jaas.config={ENTRY}"], "security.protocol is SSL"),
+    ],
+)
+def test_client_file_warns_of_a_security_key_that_is_dropped(tmp_path, capsys, lines, words) -> None:
+    load_client_settings(client(tmp_path, *lines))
+
+    shown = " ".join(capsys.readouterr().err.split())
+    assert words in shown
+    assert "hush" not in shown

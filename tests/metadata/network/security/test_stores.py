@@ -218,7 +218,7 @@ UNUSABLE = [  # the store, its content, further settings, words of the error
     ("keystore", CHAIN + OTHER.key(), "", "the key does not belong to the certificate"),
     ("keystore", ISSUING.pem + NODE.keystore(), "", "belongs to certificate 2, not to the first"),
     ("keystore", p12(NODE), "", "needs a password\n  what to do: set ssl.keystore.password"),
-    ("truststore", p12(None, ROOT), STORE_PASSWORD, "set ssl.truststore.password"),
+    ("truststore", p12(None, ROOT), "", "set ssl.truststore.password"),
     (
         "truststore",
         p12(None, (b"a", ROOT)),
