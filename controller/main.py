@@ -13,6 +13,7 @@ import trio
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import BootstrapRead
+from quorate.controller.findings_watch import FindingsWatch
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.metrics import controller_samples
 from quorate.controller.partition_health import PartitionHealth
@@ -124,6 +125,7 @@ async def _run(
     scheduler = ReadScheduler()
     kafka = _kafka_broker_service(config, parts, active)
     older_readers = OlderReaderService(parts.node, config.metadata_log_dir)
+    watch = FindingsWatch(config, machine)
     server = ControllerServer(
         config=config,
         machine=machine,
@@ -133,6 +135,7 @@ async def _run(
         older_readers=older_readers,
         cluster_id=parts.cluster_id,
         migration_requests=migration,
+        findings=watch.findings,
     )
     listeners = make_listeners(config, certificates, server, lambda: machine.image, _WITH_FETCH_CODEC)
     async with trio.open_nursery() as nursery:
@@ -143,6 +146,7 @@ async def _run(
         supervise(nursery, "serving Kafka's brokers", kafka.run)
         supervise(nursery, "converting snapshots for earlier releases", older_readers.run)
         supervise(nursery, "collecting garbage", freeze_as_topics_change, machine.complete_image)
+        supervise(nursery, "checking brokers and ACLs", watch.run)
         if migration is not None:
             nursery.start_soon(migration.run)
         for listener, one in zip(listeners, bound, strict=True):

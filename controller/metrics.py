@@ -66,6 +66,15 @@ COUNTERS: Final[Mapping[str, Family]] = {
         "Time in which this process was paused or overloaded; it does not count for the brokers' sessions.",
         unit="seconds",
     ),
+    "unclean_elections": counter(
+        "controller_unclean_elections",
+        "Committed unclean leader elections, which may lose messages. Every controller counts each one.",
+        kafka="UncleanLeaderElectionsPerSec",
+    ),
+    "min_isr_lowered": counter(
+        "controller_min_isr_lowered",
+        "Feature upgrades that lowered min.insync.replicas, or replaced the brokers' unknown values by the default.",
+    ),
 }
 """By field of `Counters`. Fields in milliseconds become metrics in seconds."""
 

@@ -8,11 +8,15 @@ reads                            from the committed image: the active controller
                                  responses are never stale; those of standbys may be
 """
 
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+import attrs
+
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.requests import PendingRequest, timeout_ms
+from quorate.controller.findings import Finding
 from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.loggers import alter_log_levels, is_about_loggers
 from quorate.controller.state_machine import ControllerMachine
@@ -72,9 +76,11 @@ class ControllerServer:
         cluster_id: str,
         older_readers: OlderReaderService | None = None,
         migration_requests: "MigrationRequests | None" = None,
+        findings: Callable[[], Sequence[Finding]] = tuple,
     ) -> None:
         """`migration_requests`: handles requests for the migration from ZooKeeper; None: it is disabled here."""
         self._machine = machine
+        self._findings = findings
         self._node = node
         self._kafka = kafka
         self._older_readers = older_readers
@@ -256,4 +262,7 @@ class ControllerServer:
         )
 
     def _describe_quorum(self, call: Call, _image: MetadataImage) -> Any:
-        return self._quorum.describe_quorum(call.request)
+        response, findings = self._quorum.describe_quorum(call.request), self._findings()
+        problems = [*response.remarks.splitlines(), *(one.text for one in findings if one.is_outage)]
+        warnings = [one.text for one in findings if not one.is_outage]
+        return attrs.evolve(response, remarks="\n".join(problems), warnings="\n".join(warnings))

@@ -24,8 +24,10 @@ from quorate.controller.engine.events import (
 )
 from quorate.controller.engine.long_request import LongRequest
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest
+from quorate.controller.unclean_elections import UncleanElectionLog
 from quorate.metadata.acls.hosts import unmatched_host_warnings
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.image.committed import CommittedStep
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.supervision import survive
 from quorate.metadata.network.workers import Worker
@@ -74,12 +76,17 @@ class ControllerMachine(ImageMachine):
         self.active = active
         self._log = log
         self._wall_ms = wall_ms
-        self._on_change: Callable[[], None] = lambda: None
+        self._followers: list[Callable[[], None]] = []
         self._caught_up = False
+        self._unclean = UncleanElectionLog()
 
     def follow(self, on_change: Callable[[], None]) -> None:
         """`on_change` is called when the committed image or the active controller changes."""
-        self._on_change = on_change
+        self._followers.append(on_change)
+
+    def _on_change(self) -> None:
+        for follower in self._followers:
+            follower()
 
     @property
     def image(self) -> MetadataImage:
@@ -155,6 +162,8 @@ class ControllerMachine(ImageMachine):
         if effects.resign is not None:
             self.node.resign(self.node.leader.epoch, effects.resign)
         if effects.publications:
+            if self._caught_up:  # a start replays old elections
+                self._report_unclean_elections(effects.publications, now_ms)
             self._on_change()
         if effects.run is not None:
             self.run_in_worker(effects.run)
@@ -164,6 +173,14 @@ class ControllerMachine(ImageMachine):
             else:
                 self.node.confirm_read(partial(_respond_if_confirmed, outbound))
         return effects
+
+    def _report_unclean_elections(self, publications: Sequence[CommittedStep], now_ms: int) -> None:
+        """Standbys report them too: the controller that decided one may end before it is committed, or scraped."""
+        for step in publications:
+            for delta in step.deltas:
+                if elections := delta.unclean_elections:
+                    for warning in self._unclean.report(elections, self.active.counters, now_ms):
+                        self._log.warning(warning)
 
 
 def _respond_if_confirmed(outbound: OutboundResponse, leads: bool) -> None:

@@ -27,6 +27,7 @@ from quorate.controller.engine.faults import Situation
 from quorate.controller.engine.requests import PendingRequest
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.metrics import active_controller_samples
+from quorate.controller.unclean_elections import UncleanElectionLog
 from quorate.metadata.acls.hosts import unmatched_host_warnings
 from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.configs.keys import ConfigKey
@@ -128,6 +129,7 @@ class ZooKeeperController:
         self._policies = policies
         self._scheduler = ReadScheduler()
         self._counters = Counters()
+        self._unclean = UncleanElectionLog()
         self.loads = 0
         """Times the metadata was loaded: once per claim, and after writes by other clients."""
         self._active: _Active | None = None
@@ -463,6 +465,9 @@ class ZooKeeperController:
                 done = True
             if done or await claim.holds(self._zookeeper):
                 active.core.written(turn)
+                elections = [one for step in turn.steps for one in step.unclean_elections]
+                for warning in self._unclean.report(elections, self._counters, now_ms()):
+                    _log.warning(warning)
                 for outgoing in turn.responses:
                     outgoing.token.respond(outgoing.response)
             else:

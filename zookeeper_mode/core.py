@@ -38,6 +38,7 @@ from quorate.metadata.image.changes import Changes
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
+from quorate.metadata.image.unclean import UncleanElection
 from quorate.metadata.protocol.brokers import (
     BrokerHeartbeatRequest,
     BrokerRegistrationRequest,
@@ -86,6 +87,7 @@ class Step:
     before: MetadataImage
     after: MetadataImage
     changes: Changes
+    unclean_elections: Sequence[UncleanElection] = ()
 
 
 @attrs.frozen(kw_only=True)
@@ -130,7 +132,12 @@ class _Unwritten:
         delta = MetadataDelta(self.image)
         delta.replay_all(records)
         end = Provenance(offset=self.image.offset + len(records), epoch=self.epoch, append_time_ms=wall_ms)
-        step = Step(before=self.image, after=delta.apply(end), changes=delta.changes())
+        step = Step(
+            before=self.image,
+            after=delta.apply(end),
+            changes=delta.changes(),
+            unclean_elections=delta.unclean_elections,
+        )
         if validate is not None:
             validate(step.before, step.after, step.changes)
         self.steps.append(step)

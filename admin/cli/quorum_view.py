@@ -142,6 +142,8 @@ class QuorumView:
     """The quorum of each given server."""
     remarks: tuple[str, ...] = ()
     """Problems that the leader or a given server reports."""
+    warnings: tuple[str, ...] = ()
+    """What they report that does not make the quorum unhealthy."""
 
     @property
     def voters(self) -> list[Replica]:
@@ -202,6 +204,7 @@ class QuorumView:
             "recovery_id": None if self.recovery_id is None else uuid_to_text(self.recovery_id),
             "healthy": not problems,
             "problems": problems,
+            "warnings": list(self.warnings),
             "nodes": [one.document() for one in self.replicas],
             "quorums": [
                 {
@@ -292,6 +295,7 @@ async def quorum_view(session: Session) -> QuorumView:
         ),
         quorums=_quorums(session, responses),
         remarks=remarks([response, *responses.values()]),
+        warnings=warnings([response, *responses.values()]),
     )
 
 
@@ -308,12 +312,16 @@ def _quorums(session: Session, responses: Mapping[Any, Any]) -> dict[ReportedQuo
 
 def remarks(responses: Iterable[Any]) -> tuple[str, ...]:
     """The problems that these responses report, each once. Failures are skipped."""
-    lines = [
-        response.remarks.splitlines()
-        for response in responses
-        if isinstance(response, DescribeQuorumResponse)
-    ]
-    return tuple(dict.fromkeys(text for texts in lines for text in texts))
+    return _distinct_lines(one.remarks for one in responses if isinstance(one, DescribeQuorumResponse))
+
+
+def warnings(responses: Iterable[Any]) -> tuple[str, ...]:
+    """The same for their warnings."""
+    return _distinct_lines(one.warnings for one in responses if isinstance(one, DescribeQuorumResponse))
+
+
+def _distinct_lines(texts: Iterable[str]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(line for text in texts for line in text.splitlines()))
 
 
 def unreachable_reason(response: Any, *, has_leader: bool) -> str | None:
@@ -428,6 +436,7 @@ async def _leaderless(session: Session) -> QuorumView:
         ),
         quorums=_quorums(session, responses),
         remarks=remarks(responses.values()),
+        warnings=warnings(responses.values()),
     )
 
 

@@ -2,26 +2,43 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
+import trio
 import typer
 
 from quorate.admin.cli import parsing
 from quorate.admin.cli.command import Session, cluster_command
 from quorate.admin.cli.errors import WrongUsage
-from quorate.admin.cli.node_client import API_VERSIONS
+from quorate.admin.cli.node_client import API_VERSIONS, failure_text
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Table
+from quorate.admin.cli.quorum_view import call_nodes
 from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
-from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesRequest
-from quorate.metadata.records.features import METADATA_VERSION, METADATA_VERSIONS, parse_metadata_version
+from quorate.metadata.configs.codes import ConfigSource, ResourceType
+from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
+from quorate.metadata.protocol.features import (
+    FeatureUpdateKey,
+    UpdateFeaturesRequest,
+    UpdateFeaturesResponse,
+    pack_min_isr,
+)
+from quorate.metadata.records.features import (
+    ELR_VERSION,
+    METADATA_VERSION,
+    METADATA_VERSIONS,
+    parse_metadata_version,
+)
 
 app = command_group("Describe, upgrade and downgrade feature levels.")
 
 _UPGRADE: Final = 1
 _SAFE_DOWNGRADE: Final = 2
 _UNSAFE_DOWNGRADE: Final = 3
+_MIN_ISR: Final = "min.insync.replicas"
+_BROKERS_ASKED_AT_ONCE: Final = 50
 
 LevelsOption = Annotated[
     list[str] | None,
@@ -158,6 +175,8 @@ async def _update(
     before = {
         one.name: one.max_version_level for one in (await session.write(API_VERSIONS)).finalized_features
     }
+    enables_elr = levels.get(ELR_VERSION, 0) > 0 and before.get(ELR_VERSION, 0) == 0
+    min_isr = await _brokers_min_isr(session) if enables_elr else {}
     response = await session.write(
         UpdateFeaturesRequest(
             timeout_ms=session.timeout_ms,
@@ -166,6 +185,7 @@ async def _update(
                 for name, level in levels.items()
             ),
             validate_only=dry_run,
+            brokers_min_isr=pack_min_isr({id: value for id, value in min_isr.items() if value is not None}),
         )
     )
     outcomes = dict.fromkeys(levels, (response.error_code, response.error_message))
@@ -182,7 +202,10 @@ async def _update(
             lines.append(_outcome_line(name, before.get(name, 0), level, verb, dry_run=dry_run))
         else:
             errors.append(ItemError(item=f"feature {name}", code=code, message=message))
-    session.printer.show({"features": documents, "dry_run": dry_run}, *lines)
+    is_enabled = enables_elr and outcomes[ELR_VERSION][0] is ErrorCode.none
+    warnings = _min_isr_warnings(response, min_isr) if is_enabled else []
+    session.printer.show({"features": documents, "dry_run": dry_run, "warnings": warnings}, *lines)
+    session.printer.warn(warnings)
     check_response(
         "No feature was changed.",
         response.error_code,
@@ -190,6 +213,55 @@ async def _update(
         _remedy(response.error_message),
     )
     check_items(verb, errors, len(levels))
+
+
+async def _brokers_min_isr(session: Session) -> dict[int, int | None]:
+    """Each listed broker's min.insync.replicas, apart from the cluster's value. None: it did not respond in time."""
+    try:
+        brokers = (await session.brokers())[0].brokers
+    except RequestRejected:  # Kafka's controllers do not list brokers
+        return {}
+    found: dict[int, int | None] = dict.fromkeys(one.broker_id for one in brokers)
+    with trio.move_on_after(session.timeout_ms / 1000):
+        for first in range(0, len(brokers), _BROKERS_ASKED_AT_ONCE):
+            requests = {
+                one.broker_id: (Address(one.host, one.port), _min_isr_request(one.broker_id))
+                for one in brokers[first : first + _BROKERS_ASKED_AT_ONCE]
+            }
+            responses = await call_nodes(requests, session.request_options)
+            found |= {broker_id: _own_min_isr(response) for broker_id, response in responses.items()}
+    return found
+
+
+def _min_isr_request(broker_id: int) -> DescribeConfigsRequest:
+    resource = DescribeConfigsResource(
+        resource_type=ResourceType.BROKER, resource_name=str(broker_id), configuration_keys=(_MIN_ISR,)
+    )
+    return DescribeConfigsRequest(resources=(resource,))
+
+
+def _own_min_isr(response: Any) -> int | None:
+    for result in response.results if failure_text(response) is None else ():
+        for config in result.configs:
+            if config.name == _MIN_ISR and re.fullmatch(r"[0-9]{1,9}", config.value or ""):
+                return 1 if config.config_source == ConfigSource.DYNAMIC_DEFAULT_BROKER else int(config.value)
+    return None
+
+
+def _min_isr_warnings(response: UpdateFeaturesResponse, min_isr: Mapping[int, int | None]) -> list[str]:
+    """The controller's warning. Kafka's controllers and earlier releases have none, and do not tell their value."""
+    if response.min_isr_compared:
+        return [response.warning] if response.warning else []
+    if min_isr and set(min_isr.values()) == {1}:
+        return []
+    highest = max(filter(None, min_isr.values()), default=1)
+    of_highest = f"; the highest is {highest}" if highest > 1 else ""
+    warning = (
+        f"With eligible leader replicas, the brokers' own values of {_MIN_ISR} no longer count"
+        f"{of_highest}. Topics that do not set it get the cluster's value, "
+        "or else the one in the controller's file. Check it with `quorate configs describe --broker-defaults`."
+    )
+    return [warning]
 
 
 def _remedy(message: str | None) -> str | None:

@@ -12,7 +12,7 @@ from quorate.admin.cli.command import Session, cluster_command
 from quorate.admin.cli.errors import CommandError, Refused, TimedOut, Unhealthy, option_value
 from quorate.admin.cli.explain import translate
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.output import Table
+from quorate.admin.cli.output import Table, plural
 from quorate.admin.cli.quorum_registrations import check_stopped
 from quorate.admin.cli.quorum_view import (
     SHOWN_WORDS,
@@ -47,6 +47,7 @@ async def status(session: Session) -> None:
         )
     if view.is_reachable or not session.printer.for_people:
         session.printer.show(view.document(), *lines)
+    session.printer.warn(view.warnings)
     _end(view)
 
 
@@ -236,6 +237,8 @@ def _watch_line(session: Session, view: QuorumView) -> CommandError | None:
     )
     leader = "none" if view.leader_id is None else f"{view.leader_id} epoch {view.leader_epoch}"
     verdict = "healthy" if not problems else "; ".join(problems)
+    if view.warnings:
+        verdict += f" ({plural(len(view.warnings), 'warning')}: see `quorate quorum status`)"
     text = f"{_now()}  leader {leader}  hw {view.high_watermark}  {lags}  {verdict}"
     session.printer.line({"time": _now(), **view.document()}, text)
     try:

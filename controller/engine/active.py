@@ -280,6 +280,11 @@ class ActiveController:
         return {} if self._leadership is None else self._leadership.refused.recent(self._now_ms)
 
     @property
+    def sessions(self) -> BrokerSessions | None:
+        """None on a standby."""
+        return None if self._leadership is None else self._leadership.sessions
+
+    @property
     def queue_length(self) -> int:
         return 0 if self._leadership is None else len(self._leadership.queue)
 

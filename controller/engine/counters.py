@@ -27,3 +27,6 @@ class Counters:
     sessions_expired: int = 0
     sessions_extended_ms: int = 0
     """Pauses of this process, by which the brokers' sessions were extended."""
+    unclean_elections: int = 0
+    """Committed ones, whichever controller decided them [UncleanLeaderElectionsPerSec]."""
+    min_isr_lowered: int = 0

@@ -226,6 +226,7 @@ class Operations(abc.ABC, Generic[U]):
         outcome.records += len(result.records)
         if result.warning is not None:
             outcome.warnings.append(result.warning)
+            self.counters.min_isr_lowered += result.lowers_min_isr
         for delta in deltas:
             for broker_id, broker in delta.changed_brokers.items():
                 self.sessions.follow(broker_id, broker, outcome.now_ms)

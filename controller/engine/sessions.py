@@ -22,6 +22,9 @@ NOTHING_READ = -1
 _HEARTBEATS_OF_LIVE_PROCESS: Final = 2
 """Heartbeats after a duplicate registration that prove a living process. One may have been in flight when its sender
 died; the next is sent only after a response to that one."""
+_GAPS_KEPT: Final = 3
+_LONG_GAPS_OF_RARE: Final = 2
+"""A single gap between heartbeats that outlasts the session is a pause or an outage; two of three are a habit."""
 
 
 @attrs.define
@@ -46,6 +49,11 @@ class _Session:
     """Whether the connection of the last contact is open. None: no contact with this controller yet."""
     heartbeats_since_duplicate: dict[bool, int] = attrs.Factory(dict)
     """Heartbeats since another process first tried to register the id: with the same address (True), or another."""
+    gaps_ms: tuple[int, ...] = ()
+    """Between the last contacts, without the pauses of this process."""
+    was_unfenced: bool = False
+    has_expired: bool = False
+    """The broker is fenced because it fell silent, not because it asked to stop."""
 
 
 class BrokerSessions:
@@ -85,8 +93,11 @@ class BrokerSessions:
         if session is None:
             session = self._sessions[broker_id] = _Session(broker.epoch, now_ms)
         if broker.fenced:
-            self._unfenced.pop(broker_id, None)
+            if self._unfenced.pop(broker_id, None) is not None:
+                is_late = now_ms >= session.last_contact_ms + self._timeout_ms
+                session.has_expired = is_late and not broker.in_controlled_shutdown
         elif broker_id not in self._unfenced:
+            session.was_unfenced, session.has_expired = True, False
             session.last_contact_ms = now_ms
             session.extended_ms = 0
             self._unfenced[broker_id] = session
@@ -106,6 +117,8 @@ class BrokerSessions:
         session = self._sessions.get(broker_id)
         if session is None or session.broker_epoch != broker_epoch:
             return False
+        if session.connected is not None:
+            session.gaps_ms = (*session.gaps_ms[1 - _GAPS_KEPT :], now_ms - session.last_contact_ms)
         session.last_contact_ms = now_ms
         session.extended_ms = 0
         session.connected = connected
@@ -197,6 +210,26 @@ class BrokerSessions:
             if now_ms < session.last_contact_ms + self._timeout_ms:
                 return
             yield broker_id
+
+    def lost(self) -> list[int]:
+        """The brokers that this controller has fenced because their session expired."""
+        return sorted(broker_id for broker_id, session in self._sessions.items() if session.has_expired)
+
+    def is_any_starting(self) -> bool:
+        """Whether a broker in contact with this controller waits for its first unfencing."""
+        return any(one.connected is not None and not one.was_unfenced for one in self._sessions.values())
+
+    def rare_heartbeats(self, now_ms: int) -> dict[int, int]:
+        """The time between the heartbeats of each running broker that lets its session expire again and again.
+
+        It is measured, because a broker does not tell its interval.
+        """
+        found: dict[int, int] = {}
+        for broker_id, session in self._sessions.items():
+            long_ms = [gap_ms for gap_ms in session.gaps_ms if gap_ms >= self._timeout_ms]
+            if len(long_ms) >= _LONG_GAPS_OF_RARE and now_ms < session.last_contact_ms + 2 * min(long_ms):
+                found[broker_id] = min(long_ms)
+        return found
 
     def next_expiry_ms(self) -> int | None:
         """When the next session expires without further heartbeats."""

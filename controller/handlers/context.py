@@ -137,7 +137,7 @@ class Context:
             return None
         overrides = self.image.configs.of(ResourceType.TOPIC, topic.name)
         check(bool(topic.row(0)), f"topic {topic.name} has no partition 0")
-        wanted = _as_integer(effective_topic_value(MIN_ISR, overrides, self.node_configs()))
+        wanted = min_isr_number(effective_topic_value(MIN_ISR, overrides, self.node_configs()))
         return min(wanted, topic.replication_factor)
 
     def unclean_election_allowed(self, topic: str) -> bool:
@@ -145,7 +145,7 @@ class Context:
         return unclean_election_allowed(self.image, self.config, topic)
 
 
-def _as_integer(text: str | None) -> int:
+def min_isr_number(text: str | None) -> int:
     """Kafka's default if this node's configuration file has no valid number."""
     return int(text) if text is not None and text.strip().isdecimal() else 1
 

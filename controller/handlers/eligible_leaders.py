@@ -4,14 +4,18 @@ The number determines which replicas are eligible, so every controller must use 
 cluster, and none for single brokers. A list of eligible replicas is valid only for the number it was made with, and is
 cleared when that changes: a replica that left an ISR of two has every committed write while writes need two, and not
 any more once they need one.
+
+The cluster's value overrides the brokers' files, and comes from the controller's file if there is none yet. So enabling
+the feature may lower the number.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 from quorate.controller.config import ControllerConfig
-from quorate.controller.handlers.context import MIN_ISR, Context
+from quorate.controller.handlers.context import MIN_ISR, Context, min_isr_number
 from quorate.controller.handlers.result import reject
+from quorate.controller.wording import listed
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.effective import NodeConfigs, effective_topic_value
 from quorate.metadata.errors import ErrorCode
@@ -21,6 +25,17 @@ from quorate.metadata.records.features import ELR_VERSION
 
 CLUSTER: Final = ""
 """The BROKER resource with the configs of all brokers."""
+
+
+class MinIsrFall(NamedTuple):
+    """What enabling the feature takes from min.insync.replicas."""
+
+    warning: str | None
+    counts: bool
+    """It falls, or Kafka's default replaces unknown values."""
+
+
+NO_FALL: Final = MinIsrFall(None, counts=False)
 
 
 def first_records(image: MetadataImage, config: ControllerConfig) -> Iterator[ConfigRecord]:
@@ -33,6 +48,34 @@ def first_records(image: MetadataImage, config: ControllerConfig) -> Iterator[Co
     for (type_, name), values in image.configs.resources():
         if type_ == ResourceType.BROKER and name != CLUSTER and MIN_ISR in values:
             yield _min_isr(name, None)
+
+
+def min_isr_fall(context: Context, in_files: Mapping[int, int]) -> MinIsrFall:
+    """Compares the values before and after `first_records`. `in_files`: by broker, as far as the client knows them."""
+    image = context.image
+    of_cluster = image.configs.of(ResourceType.BROKER, CLUSTER).get(MIN_ISR)
+    after = min_isr_number(of_cluster or context.config.static.get(MIN_ISR))
+    before: dict[str, int | None] = {}
+    if of_cluster is None:
+        before = {str(broker_id): in_files.get(broker_id) for broker_id in sorted(image.cluster.brokers)}
+    for (type_, name), values in image.configs.resources():
+        if type_ == ResourceType.BROKER and name != CLUSTER and MIN_ISR in values:
+            before[name] = min_isr_number(values[MIN_ISR])
+    higher = {name: value for name, value in before.items() if value is not None and value > after}
+    unknown = [name for name, value in before.items() if value is None]
+    if not higher and not unknown:
+        return NO_FALL
+    words = [f"With eligible leader replicas, {MIN_ISR} is {after} for all topics that do not set it."]
+    if higher:
+        falls = [f"from {value} at broker {name}" for name, value in higher.items()]
+        words.append(f"It falls {listed(falls)}.")
+    if unknown:
+        words.append(f"It falls at broker {listed(unknown)} if that broker's file has a higher value.")
+    words.append(
+        f"To keep a value, run `quorate configs alter --broker-defaults --add-config "
+        f"{MIN_ISR}={max(higher.values(), default='N')}`."
+    )
+    return MinIsrFall(" ".join(words), counts=bool(higher) or MIN_ISR not in context.config.static)
 
 
 def is_enabled_by(records: Iterable[AnyDataRecord]) -> bool:

@@ -28,6 +28,7 @@ from quorate.metadata.protocol.features import (
     UpdatableFeatureResult,
     UpdateFeaturesRequest,
     UpdateFeaturesResponse,
+    unpack_min_isr,
 )
 from quorate.metadata.records import AnyDataRecord, FeatureLevelRecord, VersionRange
 from quorate.metadata.records.control import KRAFT_VERSION
@@ -70,11 +71,18 @@ def update_features(
             context, update.feature
         ):
             records.append(FeatureLevelRecord(name=update.feature, feature_level=update.max_version_level))
-    if eligible_leaders.is_enabled_by(records):
+    enables_elr, fall = eligible_leaders.is_enabled_by(records), eligible_leaders.NO_FALL
+    if enables_elr:
         records[:0] = eligible_leaders.first_records(context.image, context.config)
+        fall = eligible_leaders.min_isr_fall(context, unpack_min_isr(request.brokers_min_isr))
     named = request.feature_updates if context.api_version <= LAST_VERSION_WITH_RESULTS else ()
     results = tuple(UpdatableFeatureResult(feature=update.feature) for update in named)
-    return ControllerResult(() if request.validate_only else records, UpdateFeaturesResponse(results=results))
+    response = UpdateFeaturesResponse(
+        results=results, min_isr_compared=enables_elr, warning=fall.warning or ""
+    )
+    if request.validate_only:
+        return ControllerResult((), response)
+    return ControllerResult(records, response, warning=fall.warning, lowers_min_isr=fall.counts)
 
 
 def _rejected(

@@ -6,7 +6,8 @@ leader epoch if a replica is removed from the assignment, set the ISR, then assi
 - ONLINE: the leader stays if it is in the ISR and may lead, else the first such replica is elected.
 - PREFERRED: the first replica is elected if it is in the ISR and may lead, else as ONLINE.
 - UNCLEAN: as ONLINE, but if no replica in the ISR may lead, any other one that may. It is then alone in the ISR and in
-  state RECOVERING: writes that only other replicas had are lost.
+  state RECOVERING: writes that only other replicas had are lost. The record has that state also if the partition has
+  it already, so that the log shows every unclean election.
 
 Without eligible leader replicas the ISR never becomes empty: its last member stays in it while the partition is
 leaderless, since only that replica is known to have every committed write.
@@ -110,6 +111,8 @@ def change_partition(
     elif not isr and elected.leader != NO_LEADER:
         isr = (elected.leader,)
         eligible = () if min_isr is None else without(eligible, elected.leader)
+    if recovery == partition.leader_recovery_state and (leader is None or not elected.unclean):
+        recovery = None
     if leader is None and not set(partition.replicas) <= set(goal.replicas):
         # A removed replica must not continue to fetch: its leader epoch has to become stale.
         leader = partition.leader
@@ -125,9 +128,7 @@ def change_partition(
         replicas=_if_changed(goal.replicas, partition.replicas),
         removing_replicas=_if_changed(goal.removing, partition.removing_replicas),
         adding_replicas=_if_changed(goal.adding, partition.adding_replicas),
-        leader_recovery_state=(
-            UNCHANGED if recovery is None or recovery == partition.leader_recovery_state else recovery
-        ),
+        leader_recovery_state=UNCHANGED if recovery is None else recovery,
         directories=UNCHANGED if directories is None else _if_changed(directories, partition.directories),
         eligible_leader_replicas=_if_changed(eligible, partition.eligible_leader_replicas),
         last_known_elr=_last_known(partition, leader, keeps=min_isr is not None),

@@ -81,6 +81,8 @@ class ControllerResult(Generic[Response]):
     """A broker with more partitions than one operation checks; `isr.continue_change` changes the others."""
     warning: str | None = None
     """A warning for the log about a successful operation."""
+    lowers_min_isr: bool = False
+    """Writes need fewer replicas from now on, although nobody asked for that."""
 
 
 class TooLarge(RequestRejected):

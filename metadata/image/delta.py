@@ -9,7 +9,7 @@ and `committed.CommittedImage` handles transaction records.
 """
 
 import uuid
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from quorate.metadata.ids import NodeId
@@ -22,6 +22,7 @@ from quorate.metadata.image.rows import PartitionRegistration
 from quorate.metadata.image.security import AclsDelta, CredentialsDelta, TokensDelta
 from quorate.metadata.image.settings import FeaturesDelta, QuotasDelta
 from quorate.metadata.image.topics import PartitionRows, TopicImage, TopicsDelta
+from quorate.metadata.image.unclean import UncleanElection
 from quorate.metadata.records import (
     AccessControlEntryRecord,
     AnyRecord,
@@ -161,6 +162,10 @@ class MetadataDelta:
     def changed_topics(self) -> Mapping[uuid.UUID, Mapping[int, PartitionRegistration]]:
         """id -> number -> partition of all that were written, created ones included; decoded at each call."""
         return {} if self._topics is None else self._topics.changed()
+
+    @property
+    def unclean_elections(self) -> Sequence[UncleanElection]:
+        return () if self._topics is None else self._topics.unclean
 
     @property
     def changed_brokers(self) -> Mapping[NodeId, BrokerRegistration | None]:

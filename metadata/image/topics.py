@@ -47,6 +47,7 @@ from quorate.metadata.image.rows import (
 )
 from quorate.metadata.image.sorted_keys import SortedKeys
 from quorate.metadata.image.steps import Steps, at_once
+from quorate.metadata.image.unclean import UncleanElection, uncleanly_elected
 from quorate.metadata.records import (
     RECOVERED,
     RECOVERING,
@@ -325,7 +326,7 @@ def _with_changes(topic: TopicImage, changes: Mapping[int, Any]) -> _Rewritten |
 class TopicsDelta:
     """Changes to topics, replayed in order. The base image is not modified."""
 
-    __slots__ = ("_applied", "_base", "_created", "_deleted", "_names", "_rewritten", "_rows")
+    __slots__ = ("_applied", "_base", "_created", "_deleted", "_names", "_rewritten", "_rows", "unclean")
 
     def __init__(self, base: TopicsImage) -> None:
         self._base = base
@@ -336,6 +337,7 @@ class TopicsDelta:
         self._rows: dict[uuid.UUID, dict[int, bytes]] = {}
         self._rewritten: dict[int, _Rewritten] = {}
         """By topic id. Later changes of these topics are in `_rows`."""
+        self.unclean: list[UncleanElection] = []
 
     @property
     def created(self) -> Mapping[uuid.UUID, str]:
@@ -418,9 +420,13 @@ class TopicsDelta:
             raise ReplayError(f"{record} changes a partition that does not exist")
         change = as_isr_change(record)
         after = None if change is None else with_isr(before, change)
-        self._write(
-            record.topic_id, record.partition_id, after or pack_row(merge(unpack_row(before), record))
-        )
+        if not after:
+            partition = unpack_row(before)
+            after = pack_row(merge(partition, record))
+            if (elected := uncleanly_elected(partition, record)) is not None:
+                name = self._name_of(record.topic_id) or ""
+                self.unclean.append(UncleanElection(name, record.partition_id, elected))
+        self._write(record.topic_id, record.partition_id, after)
 
     def replay_clear_elr(self, record: ClearElrRecord) -> None:
         if record.topic_name:

@@ -406,6 +406,8 @@ class DescribeQuorumResponse:
     nodes: tuple[DescribeQuorumNode, ...] = ()
     remarks: str = own_tag(10_000, "string", default="")
     """Problems that the node reports to the operator, one per line."""
+    warnings: str = own_tag(10_001, "string", default="")
+    """The same for what needs attention, although the quorum is healthy."""
 
 
 @attrs.frozen(kw_only=True)

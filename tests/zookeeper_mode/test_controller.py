@@ -10,6 +10,7 @@ from trio.testing import MockClock
 from quorate.metadata.acls.permissions import Operation, Permission, Resource
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.acls import AclCreation, CreateAclsRequest
 from quorate.metadata.protocol.coordinators import InitProducerIdRequest
@@ -290,6 +291,28 @@ async def test_last_isr_member_stays_in_the_isr_when_it_dies(autojump_clock: Moc
         await until(lambda: cluster.state("orders", mine)[0].leader == NO_LEADER)
 
         assert list(cluster.state("orders", mine)[0].isr) == [3]
+
+
+async def test_unclean_election_is_logged_and_counted(
+    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # A lightweight broker is outside an ISR only until its slice is changed; here it stays outside.
+    monkeypatch.setattr(BrokerRegistration, "is_lightweight", False)
+    async with broker_cluster() as cluster:
+        leader = await cluster.leader()
+        await leader.create("orders", partitions=3, replicas=2)
+        await leader.set_config(ResourceType.TOPIC, "orders", "unclean.leader.election.enable", "true")
+        index = next(i for i in range(3) if set(cluster.state("orders", i)[0].isr) == {2, 3})
+        cluster.kill(cluster.brokers[3])
+        await until(lambda: list(cluster.state("orders", index)[0].isr) == [2])
+        await cluster.start(3)
+        with capture_logs() as logs:
+            cluster.kill(cluster.brokers[2])
+            await until(lambda: any("Unclean" in one["event"] for one in logs))
+
+        assert cluster.state("orders", index)[0].leader == 3
+        assert sum(f"orders-{index} (broker 3)" in one["event"] for one in logs) == 1
+        assert leader.controller._counters.unclean_elections == 1
 
 
 async def test_new_controller_removes_a_broker_that_died_with_the_old_one(

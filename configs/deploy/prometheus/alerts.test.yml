@@ -277,3 +277,37 @@ tests:
           - exp_labels: {job: quorate, severity: warning, instance: a}
             exp_annotations:
               summary: A renewal would not work; the node's log says why. Correct it before the next restart.
+
+  # Controller a counts at minute 80, and ends. The first sample of b, at minute 200, is not 0.
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_controller_unclean_elections_total{job="quorate", instance="a"}', values: 0x79 1x1 stale}
+      - {series: 'quorate_controller_unclean_elections_total{job="quorate", instance="b"}', values: _x200 1x99}
+    alert_rule_test:
+      - {alertname: QuorateUncleanElection, eval_time: 79m, exp_alerts: []}
+      - alertname: QuorateUncleanElection
+        eval_time: 100m
+        exp_alerts: &unclean-elections
+          - exp_labels: {job: quorate, severity: critical}
+            exp_annotations:
+              summary: Acknowledged messages may be lost. The controllers' logs name the partitions.
+      - {alertname: QuorateUncleanElection, eval_time: 150m, exp_alerts: []}
+      - {alertname: QuorateUncleanElection, eval_time: 210m, exp_alerts: *unclean-elections}
+      - {alertname: QuorateUncleanElection, eval_time: 270m, exp_alerts: []}
+
+  # Controller a counts at minute 80, and ends. The first sample of b, at minute 200, is not 0.
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_controller_min_isr_lowered_total{job="quorate", instance="a"}', values: 0x79 1x1 stale}
+      - {series: 'quorate_controller_min_isr_lowered_total{job="quorate", instance="b"}', values: _x200 1x99}
+    alert_rule_test:
+      - {alertname: QuorateMinInsyncReplicasLowered, eval_time: 79m, exp_alerts: []}
+      - alertname: QuorateMinInsyncReplicasLowered
+        eval_time: 100m
+        exp_alerts: &min-isr-lowered
+          - exp_labels: {job: quorate, severity: critical}
+            exp_annotations:
+              summary: Writes may be acknowledged with fewer replicas than before. The controller's log has the values and the remedy.
+      - {alertname: QuorateMinInsyncReplicasLowered, eval_time: 150m, exp_alerts: []}
+      - {alertname: QuorateMinInsyncReplicasLowered, eval_time: 210m, exp_alerts: *min-isr-lowered}
+      - {alertname: QuorateMinInsyncReplicasLowered, eval_time: 270m, exp_alerts: []}

@@ -71,6 +71,23 @@ groups:
         annotations:
           summary: Partitions have no leader. Start the brokers that hold them.
 
+      # The second line is for a controller whose first sample has the election already.
+      - alert: QuorateUncleanElection
+        expr: |
+          max by (job) (increase(quorate_controller_unclean_elections_total[1h])) > 0
+          or max by (job) (quorate_controller_unclean_elections_total unless last_over_time(quorate_controller_unclean_elections_total[1d] offset 1h)) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: Acknowledged messages may be lost. The controllers' logs name the partitions.
+
+      - alert: QuorateMinInsyncReplicasLowered
+        expr: |
+          max by (job) (increase(quorate_controller_min_isr_lowered_total[1h])) > 0
+          or max by (job) (quorate_controller_min_isr_lowered_total unless last_over_time(quorate_controller_min_isr_lowered_total[1d] offset 1h)) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: Writes may be acknowledged with fewer replicas than before. The controller's log has the values and the remedy.
+
       - alert: QuorateBrokerFenced
         expr: max by (job) (quorate_metadata_brokers{state="fenced"} and on (job, instance) quorate_controller_active == 1) > 0
         for: 2m

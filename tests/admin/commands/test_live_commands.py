@@ -613,7 +613,7 @@ def test_a_feature_is_upgraded_and_downgraded(ask, settled):
 
     code, tried = ask("features upgrade --feature metadata.version=22 --dry-run")
     changed = {"name": "metadata.version", "level": 22, "level_name": "4.0-IV0", "error": None}
-    assert (code, tried) == (0, {"features": [changed], "dry_run": True})
+    assert (code, tried) == (0, {"features": [changed], "dry_run": True, "warnings": []})
     assert level(ask("features describe")[1]) == 21
     assert ask("features upgrade --metadata 4.0-IV0")[0] == 0
     settled("features describe", lambda document: level(document) == 22)

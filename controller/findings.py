@@ -1,0 +1,150 @@
+"""What a controller finds wrong with its cluster as a whole, for `quorum status` and for its log (pure).
+
+The active controller judges the brokers, since only it has their sessions. Every controller judges its own authorizer.
+"""
+
+from collections.abc import Hashable, Iterable, Iterator
+from contextlib import suppress
+from ipaddress import IPv6Address
+from itertools import islice
+from typing import Final
+
+import attrs
+
+from quorate.controller.config import ControllerConfig
+from quorate.controller.engine.sessions import BrokerSessions
+from quorate.controller.wording import MAX_LISTED, listed, one_line
+from quorate.metadata.image.cluster import ClusterImage
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.network.addresses import Address
+
+RETURNS_LOGGED: Final = 3
+"""How often the log has a finding that comes and goes."""
+FORGET_AFTER_MS: Final = 600_000
+"""A finding that was absent for this time is a new one."""
+MAX_REMEMBERED: Final = 1_000
+_LISTENERS_COMPARED: Final = 32
+"""Of each broker; a registration may have thousands."""
+
+
+@attrs.frozen
+class Finding:
+    """One line. Findings with the same `subject` are the same, whatever their numbers."""
+
+    subject: Hashable
+    text: str
+    is_outage: bool = False
+    """It makes `quorum status` fail; other findings are its warnings."""
+    is_logged: bool = True
+
+
+def unenforced_acls(image: MetadataImage, config: ControllerConfig) -> Iterator[Finding]:
+    """ACLs come without an authorizer from an import, a migration, a restore, or another controller."""
+    if len(image.acls) > 0 and not config.has_authorizer:
+        yield Finding(
+            "ACLs",
+            f"Controller {config.node_id} holds ACLs ({len(image.acls)}) and has no authorizer, so it allows every "
+            "request, also those that brokers forward. Set authorizer.class.name and super.users in its file.",
+        )
+
+
+def all_fenced(
+    cluster: ClusterImage, sessions: BrokerSessions, config: ControllerConfig
+) -> Iterator[Finding]:
+    """An outage only if this controller saw a session expire: the log does not say why a broker is fenced."""
+    if not cluster.brokers or not all(broker.fenced for broker in cluster.brokers.values()):
+        return
+    fenced = f"All brokers are fenced ({listed(sorted(cluster.brokers))}), so no partition is served."
+    if lost := sessions.lost():
+        yield Finding(
+            "all fenced by expiry",
+            f"{fenced} Controller {config.node_id} got no heartbeat from broker {listed(lost)} within "
+            f"broker.session.timeout.ms ({config.broker_session_timeout_ms} ms). Check that the brokers run, and "
+            "that they reach this controller.",
+            is_outage=True,
+        )
+    else:
+        yield Finding(
+            "all fenced",
+            f"{fenced} Unless they are stopped or starting, check that they reach controller {config.node_id}.",
+            is_logged=not sessions.is_any_starting(),
+        )
+
+
+def rare_heartbeats(sessions: BrokerSessions, config: ControllerConfig, now_ms: int) -> Iterator[Finding]:
+    """Brokers that are fenced between their heartbeats."""
+    rare = sorted(sessions.rare_heartbeats(now_ms).items())
+    for broker_id, gap_ms in rare[:MAX_LISTED]:
+        yield Finding(
+            ("heartbeats", broker_id),
+            f"Broker {broker_id} is fenced again and again: its heartbeats arrive {gap_ms} ms apart, and "
+            f"broker.session.timeout.ms of controller {config.node_id} is {config.broker_session_timeout_ms} ms. "
+            "Lower broker.heartbeat.interval.ms in the broker's file, or raise broker.session.timeout.ms in the "
+            "controllers' files: a broker's own value does not count. If both are right, check the broker's pauses "
+            "and its network.",
+        )
+    if more := [broker_id for broker_id, _ in rare[MAX_LISTED:]]:
+        yield Finding("heartbeats", f"The heartbeats of broker {listed(more)} are as rare.")
+
+
+def shared_addresses(cluster: ClusterImage) -> Iterator[Finding]:
+    """Among unfenced brokers: a new broker may take over the address of one that is gone."""
+    owners: dict[tuple[str, int], dict[int, None]] = {}
+    for broker_id, broker in sorted(cluster.brokers.items()):
+        for listener in () if broker.fenced else broker.listeners[:_LISTENERS_COMPARED]:
+            owners.setdefault((_canonical(listener.host), listener.port), {})[broker_id] = None
+    shared = [(address, [*ids]) for address, ids in owners.items() if len(ids) > 1]
+    for (host, port), ids in islice(shared, MAX_LISTED):
+        address = Address(one_line(host), port)
+        yield Finding(
+            ("address", str(address)),
+            f"Brokers {listed(ids)} advertise the same address, {address}, so clients reach only one of them there. "
+            "Correct advertised.listeners in their files.",
+        )
+    if len(shared) > MAX_LISTED:
+        yield Finding("address", f"Brokers share {len(shared) - MAX_LISTED} more addresses.")
+
+
+def _canonical(host: str) -> str:
+    """Names are not resolved: only the clients know what they mean."""
+    if ":" in host:
+        with suppress(ValueError):
+            return str(IPv6Address(host.strip("[]")))
+    return host.lower().removesuffix(".")
+
+
+@attrs.define
+class _Seen:
+    times: int = 0
+    absent_since_ms: int | None = None
+
+
+class FindingsLog:
+    """Chooses the findings to log: each when it appears, and not for ever if it comes and goes."""
+
+    def __init__(self) -> None:
+        self._seen: dict[Hashable, _Seen] = {}
+
+    def news(self, findings: Iterable[Finding], now_ms: int) -> list[str]:
+        """The warnings for these findings, which are all that there are now."""
+        present = {one.subject: one.text for one in findings if one.is_logged}
+        for subject, seen in [*self._seen.items()]:
+            if seen.absent_since_ms is None:
+                seen.absent_since_ms = None if subject in present else now_ms
+            elif now_ms >= seen.absent_since_ms + FORGET_AFTER_MS:
+                del self._seen[subject]
+        lines = []
+        for subject, text in present.items():
+            if subject not in self._seen and len(self._seen) < MAX_REMEMBERED:
+                self._seen[subject] = _Seen(absent_since_ms=now_ms)
+            known = self._seen.get(subject)
+            if known is None or known.absent_since_ms is None:
+                continue
+            known.times, known.absent_since_ms = known.times + 1, None
+            if known.times < RETURNS_LOGGED:
+                lines.append(text)
+            elif known.times == RETURNS_LOGGED:
+                lines.append(
+                    f"{text} This keeps returning; from now on only `quorate quorum status` reports it."
+                )
+        return lines

@@ -1,0 +1,64 @@
+"""Keeps a controller's findings, and logs new ones (shell).
+
+They cost a pass over all brokers, so they are made in a task of their own, and not in the turn that changes a broker.
+"""
+
+from typing import Final
+
+import structlog
+import trio
+
+from quorate.controller import findings
+from quorate.controller.config import ControllerConfig
+from quorate.controller.findings import Finding, FindingsLog
+from quorate.controller.state_machine import ControllerMachine
+from quorate.metadata.image.cluster import ClusterImage
+
+_REST: Final = 19
+"""The ratio of pause to work: the task uses a twentieth of the event loop at most."""
+
+_log = structlog.get_logger("controller")
+
+
+class FindingsWatch:
+    """Looks again whenever a registration, an ACL or the active controller changes."""
+
+    def __init__(self, config: ControllerConfig, machine: ControllerMachine) -> None:
+        self._config = config
+        self._machine = machine
+        self._logged = FindingsLog()
+        self._changed = trio.Event()
+        self._judged: tuple[object, object, object] = (None, None, None)
+        self._addresses: tuple[ClusterImage, tuple[Finding, ...]] = (ClusterImage.EMPTY, ())
+        machine.follow(self._on_change)
+
+    def findings(self) -> list[Finding]:
+        """Those of this moment; none while the node replays old records."""
+        image, sessions, config = self._machine.caught_up_image, self._machine.active.sessions, self._config
+        if image is None:
+            return []
+        found = [*findings.unenforced_acls(image, config)]
+        if sessions is not None:
+            if self._addresses[0] is not image.cluster:
+                self._addresses = image.cluster, tuple(findings.shared_addresses(image.cluster))
+            found += findings.all_fenced(image.cluster, sessions, config)
+            found += findings.rare_heartbeats(sessions, config, self._machine.node.now_ms())
+            found += self._addresses[1]
+        return found
+
+    async def run(self) -> None:
+        """Until cancelled."""
+        while True:
+            self._changed, began, machine = trio.Event(), trio.current_time(), self._machine
+            if (image := machine.caught_up_image) is not None:
+                self._judged = image.cluster, image.acls, machine.active.sessions
+                for warning in self._logged.news(self.findings(), machine.node.now_ms()):
+                    _log.warning(warning)
+            await trio.sleep((trio.current_time() - began) * _REST)
+            await self._changed.wait()
+
+    def _on_change(self) -> None:
+        active, (cluster, acls, sessions) = self._machine.active, self._judged
+        image = active.committed_image
+        if image.cluster is not cluster or image.acls is not acls or active.sessions is not sessions:
+            self._changed.set()

@@ -1,0 +1,33 @@
+"""Recognises unclean elections in the records of the log, so that every controller finds the same ones (pure).
+
+An election is unclean if it gives a partition to a replica that may lack committed messages. Kafka counts every new
+leader that was neither in the ISR nor eligible. That includes a replica which joins the ISR in the record that ends its
+reassignment; this one has all messages, and does not count here.
+"""
+
+from typing import NamedTuple
+
+from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.records import RECOVERING, UNCHANGED, PartitionChangeRecord
+
+
+class UncleanElection(NamedTuple):
+    """A partition, and the replica whose log it has from now on."""
+
+    topic: str
+    partition: int
+    replica: int
+
+
+def uncleanly_elected(before: PartitionRegistration, change: PartitionChangeRecord) -> int | None:
+    """The replica that this record elects uncleanly. Such a record changes more than the ISR and the leader."""
+    if change.leader_recovery_state == RECOVERING and change.leader is not UNCHANGED:
+        return change.leader
+    if not before.adding_replicas or change.isr is UNCHANGED or change.replicas is UNCHANGED:
+        return None
+    # A cancelled reassignment that removes all complete replicas. Its new ISR leads now, or when its broker returns.
+    removed = set(before.replicas).difference(change.replicas)
+    complete = before.isr or before.eligible_leader_replicas
+    if removed != set(before.adding_replicas) or not removed.issuperset(complete):
+        return None
+    return next((one for one in change.isr if one not in before.eligible_leader_replicas), None)

@@ -1,0 +1,95 @@
+"""`quorum status` and `features upgrade` show what a running controller finds."""
+
+import json
+import time
+
+import attrs
+import pytest
+import trio
+
+from quorate.admin.cli.node_client import RequestOptions, call_node
+from quorate.admin.clusters.cluster_files import ClusterSpec
+from quorate.admin.commands.features import _min_isr_warnings
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.network.addresses import parse_server
+from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
+from quorate.metadata.protocol.features import UpdateFeaturesResponse
+from tests.admin.command import dev_cluster
+from tests.controller.stepped_controller import registration
+
+ENABLE = ("features", "upgrade", "--metadata", "4.1", "--feature", "eligible.leader.replicas.version=1")
+
+
+@pytest.mark.e2e
+@pytest.mark.slow
+def test_features_upgrade_warns_of_the_min_isr_in_the_brokers_files(tmp_path, run):
+    spec = ClusterSpec(controllers=1, brokers=2, broker_settings={"min.insync.replicas": "2"})
+    with dev_cluster(tmp_path / "cluster", spec) as ready:
+        dry = run(*ENABLE, "--dry-run", "--bootstrap", ready["bootstrap_controllers"], "--output", "json")
+        real = run(*ENABLE, "--bootstrap", ready["bootstrap"])
+        again = run(*ENABLE, "--bootstrap", ready["bootstrap"])
+
+    (warning,) = json.loads(dry.out)["warnings"]
+    assert "It falls from 2 at broker 101, from 2 at broker 102." in warning
+    assert (real.code, real.err) == (0, f"warning: {warning}\n")
+    assert (again.code, again.err) == (0, "")
+
+
+@pytest.mark.parametrize(
+    ("values", "said"),
+    [
+        ({1: 1, 2: 1}, None),
+        ({1: 1, 2: 3}, "count; the highest is 3."),
+        ({1: 1, 2: None}, "count."),
+        ({}, "count."),
+    ],
+)
+def test_features_upgrade_warns_by_itself_if_the_controller_does_not_compare(values, said):
+    warnings = _min_isr_warnings(UpdateFeaturesResponse(), values)
+    assert [said in one for one in warnings] == ([] if said is None else [True])
+
+
+def _start_broker(ready, broker_id):
+    """A broker that sends one heartbeat. All have the same address."""
+    address, options = parse_server(ready["bootstrap_controllers"]), RequestOptions(timeout_ms=60_000)
+    request = attrs.evolve(registration(broker_id), cluster_id=ready["cluster_id"])
+    epoch = trio.run(call_node, address, request, options).broker_epoch
+    heartbeat = BrokerHeartbeatRequest(broker_id=broker_id, broker_epoch=epoch, current_metadata_offset=epoch)
+    while trio.run(call_node, address, heartbeat, options).error_code is ErrorCode.request_timed_out:
+        pass
+
+
+@pytest.mark.e2e
+@pytest.mark.slow
+def test_quorum_status_warns_of_a_shared_address_and_stays_healthy(tmp_path, run):
+    spec = ClusterSpec(controllers=1, brokers=0, controller_settings={"broker.session.timeout.ms": "600000"})
+    with dev_cluster(tmp_path / "cluster", spec) as ready:
+        status = ("quorum", "status", "--bootstrap", ready["bootstrap_controllers"])
+        empty = run(*status)
+        _start_broker(ready, 7)
+        _start_broker(ready, 8)
+        shared = run(*status, "--output", "json")
+        watched = run("quorum", "watch", "--until-healthy", *status[2:])
+
+    assert (empty.code, empty.err) == (0, "")
+    document = json.loads(shared.out)
+    (warning,) = document["warnings"]
+    assert warning.startswith("Brokers 7, 8 advertise the same address, here:9092")
+    assert (shared.code, shared.err, document["healthy"]) == (0, f"warning: {warning}\n", True)
+    assert "healthy (1 warning" in watched.out
+
+
+@pytest.mark.e2e
+@pytest.mark.slow
+def test_quorum_status_fails_when_the_sessions_of_all_brokers_have_expired(tmp_path, run):
+    spec = ClusterSpec(controllers=1, brokers=0, controller_settings={"broker.session.timeout.ms": "500"})
+    with dev_cluster(tmp_path / "cluster", spec) as ready:
+        _start_broker(ready, 7)
+        deadline = time.monotonic() + 60
+        while True:
+            ran = run("quorum", "status", "--bootstrap", ready["bootstrap_controllers"])
+            if "no heartbeat from broker 7" in ran.err or time.monotonic() > deadline:
+                break
+
+    assert ran.code == 10
+    assert "All brokers are fenced (7)" in ran.err
