@@ -191,7 +191,7 @@ class QuorumView:
             return SEVERAL_QUORUMS_REMEDY
         unreachable = [one for one in self.voters if one.error is not None]
         if self.leader_id is None and 2 * len(unreachable) >= len(self.voters) > 0:
-            return "start the voters that do not respond. If a majority of the disks is lost, see docs/recovery.md"
+            return "start the voters that do not respond, or repair the network to them"
         return None
 
     def document(self) -> dict[str, Any]:

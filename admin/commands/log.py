@@ -29,7 +29,7 @@ from quorate.admin.directories.diff import Divergence, compare
 from quorate.admin.directories.export import exported
 from quorate.admin.directories.log_format import Piece, UnreadableTail
 from quorate.admin.directories.log_source import LogSource, log_command, newest
-from quorate.admin.directories.offline_log import LogFiles, described, is_kafka_log, note_running
+from quorate.admin.directories.offline_log import LogFiles, described, note_running
 from quorate.admin.directories.verify import Verified, verify_directory
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.image.replay import ReplayError
@@ -289,12 +289,11 @@ def diff(printer: Printer, left: WholeDirectory, right: WholeDirectory) -> None:
     document = {"left": str(left), "right": str(right), "parting": divergence.document()}
     printer.show(document, *_divergence_lines(left, right, divergence))
     if divergence.diverge:
-        recovery = "" if is_kafka_log(left) else ". Without a quorum, see `quorate storage recover --dry-run`"
         raise Unhealthy(
             "The logs diverge.",
             why=f"they are equal up to offset {divergence.at.offset}; after it each has different records",
             remedy="records on a majority of the voters are committed. In a running quorum the others are truncated\n"
-            f"automatically{recovery}",
+            "automatically",
         )
 
 

@@ -93,6 +93,13 @@ def test_a_replica_that_never_fetched_has_no_lag_and_is_a_problem():
     assert view.problems() == ["voter 1 has not caught up since this leader was elected"]
 
 
+def test_voters_that_do_not_respond_suggest_no_recovery():
+    partition = _partition(_state(1, 10, _NOW), _state(2, 10, _NOW), _state(3, 10, _NOW))
+    view = _view(replicas_of(partition, {}, {1: "timed out", 2: "timed out"}), leader=None)
+
+    assert view.remedy == "start the voters that do not respond, or repair the network to them"
+
+
 def test_a_quorum_whose_voters_are_in_sync_is_healthy():
     view = _view(
         replicas_of(_partition(_state(1, 10, _NOW - 400), _state(2, 10, _NOW)), {}, {1: None, 2: None})
@@ -219,7 +226,7 @@ def test_without_a_leader_status_names_the_voters_and_the_needed_majority():
         "voter 2 does not respond: refused",
         "voter 3 does not respond: refused",
     ]
-    assert "docs/recovery.md" in lost.remedy
+    assert "start the voters" in lost.remedy
     assert "2 of 3 voters are reachable, 2 are needed: a leader should be elected soon" in voting.problems()
     assert voting.remedy is None
 
