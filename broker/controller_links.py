@@ -25,6 +25,7 @@ from quorate.metadata.network.connection import (
 )
 from quorate.metadata.network.link_pool import LinkPool
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
+from quorate.metadata.protocol.table import reports_not_controller
 
 CONNECT_MS: Final = 2_000
 """Timeout for connecting to a controller, ApiVersions included."""
@@ -86,7 +87,14 @@ class ControllerLinks:
         def on_response(reply: Any) -> None:
             unsent.on_response(reply)
             silent = isinstance(reply, Failure) and reply.kind is FailureKind.TIMED_OUT
+            if silent or (not isinstance(reply, Failure) and _is_not_controller(connection, unsent, reply)):
+                connection.pass_over()
             if silent and self._distrust_silence:
                 connection.close()
 
         connection.send(unsent.request, on_response, timeout_ms=left_ms)
+
+
+def _is_not_controller(connection: Connection, unsent: _Unsent, reply: Any) -> bool:
+    """Whether another address of the name may lead to the active controller."""
+    return connection.route.count > 1 and reports_not_controller(unsent.request.api_key, reply)

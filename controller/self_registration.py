@@ -79,6 +79,8 @@ async def _register(
             response = await connection.call(registration, _TIMEOUT_MS)
         except CallFailed:
             response = None
+        if response is None or response.error_code is ErrorCode.not_controller:
+            connection.pass_over()
         connection.close()
     if response is None or response.error_code is ErrorCode.not_controller:
         return False

@@ -16,7 +16,7 @@ from quorate.ensemble.zoo_keys import parse_member_id, parse_server
 from quorate.metadata.ids import NodeId
 from quorate.metadata.network.addresses import is_wildcard
 from quorate.metadata.network.background import background_tasks
-from quorate.metadata.network.connection import CallFailed, ClientSecurity, ConnectFailed, connect
+from quorate.metadata.network.connection import CallFailed, ClientSecurity, ConnectFailed, Connection, connect
 from quorate.metadata.protocol.ensemble import DescribeMemberRequest, DescribeMemberResponse
 from quorate.metadata.raft.core.voters import VoterSet
 
@@ -37,14 +37,35 @@ def describe_member(config: MemberConfig, cluster_id: str) -> DescribeMemberResp
 async def ask(
     config: MemberConfig, member_id: NodeId, security: ClientSecurity, timeout_ms: int
 ) -> DescribeMemberResponse | str:
-    """Whoever listens at this member's address."""
-    try:
-        connection = await connect(config.address(member_id), timeout_ms=timeout_ms, security=security)
+    """Whoever listens at this member's address; the member itself, if it is at any address of that name."""
+    request = DescribeMemberRequest(member_id=config.member_id)
+    answer: DescribeMemberResponse | str | None = None
+    tried: set[str] = set()
+    while True:
+        try:
+            connection = await connect(config.address(member_id), timeout_ms=timeout_ms, security=security)
+        except ConnectFailed as error:
+            return str(error)
+        if answer is not None and connection.route.host in tried:
+            await connection.discard()
+            return f"no address of {connection.address} leads to it; some do not respond"
+        tried.add(connection.route.host)
         async with background_tasks() as tasks:
             tasks.start_soon(connection.run)
-            request = DescribeMemberRequest(member_id=config.member_id)
-            response: DescribeMemberResponse = await connection.call(request, timeout_ms)
-    except (ConnectFailed, CallFailed) as error:
+            answer = await _describe(connection, request, timeout_ms)
+            if not isinstance(answer, str) and answer.member_id == member_id:
+                return answer
+            connection.pass_over()
+        if len(tried) >= connection.route.count:
+            return answer
+
+
+async def _describe(
+    connection: Connection, request: DescribeMemberRequest, timeout_ms: int
+) -> DescribeMemberResponse | str:
+    try:
+        response: DescribeMemberResponse = await connection.call(request, timeout_ms)
+    except CallFailed as error:
         return str(error)
     return response
 

@@ -4,7 +4,6 @@ It also answers what `quorate quorum` asks a controller.
 """
 
 from collections.abc import Callable
-from functools import partial
 from typing import Any, Final, NamedTuple
 
 import attrs
@@ -274,7 +273,13 @@ class ForwardLinks:
         request = ForwardRequest(
             cluster_id=self._cluster_id, epoch=forward.epoch, data=write_forward(forward)
         )
-        connection.send(request, partial(_on_response, on_result), timeout_ms=self._timeout_ms)
+
+        def on_response(response: Any) -> None:
+            if isinstance(response, Failure) or response.error_code is not ErrorCode.none:
+                connection.pass_over()
+            _on_response(on_result, response)
+
+        connection.send(request, on_response, timeout_ms=self._timeout_ms)
 
 
 def _on_response(on_result: OnResult, response: Any) -> None:

@@ -1,7 +1,8 @@
 """The network for Raft messages: it delays, drops, duplicates, reorders, partitions and resets.
 
 The sender gets a `PeerFailure` where a real connection would report one. It detects a dropped message only by
-timeout. Late responses are delivered, and the core must ignore them.
+timeout. Late responses are delivered, and the core must ignore them. On a narrow link the data of a response arrives
+in parts, which its receiver notices as on a real connection.
 """
 
 import random
@@ -24,10 +25,11 @@ from quorate.metadata.raft.core.events import (
     PeerFailure,
     RequestFailed,
     RequestReceived,
+    ResponseArriving,
     ResponseReceived,
     Token,
 )
-from quorate.metadata.raft.core.messages import FetchSnapshotResponse, Request, Response
+from quorate.metadata.raft.core.messages import FetchResponse, FetchSnapshotResponse, Request, Response
 
 if TYPE_CHECKING:
     from quorate.lab.sim.node import SimNode
@@ -36,6 +38,7 @@ CLUSTER_ID: Final = "a-simulated-cluster"
 LISTENER: Final = "CONTROLLER"
 FIRST_PORT: Final = 9090
 """A node's port is this number plus its id."""
+_PART_MS: Final = 200
 
 
 @attrs.define(eq=False)
@@ -72,6 +75,8 @@ class Network:
         self.delay_ms = options.delay_ms
         self.slow: dict[tuple[NodeId, NodeId], int] = {}
         """The extra delay of directed links, in milliseconds."""
+        self.narrow: dict[tuple[NodeId, NodeId], int] = {}
+        """The bytes of log and snapshots that directed links carry in a second."""
         self.clients: list[NodeId] = []
         """The ids of the clients, which partitions also affect."""
         self.on_reset: Callable[[NodeId, NodeId], None] = lambda source, target: None
@@ -146,7 +151,22 @@ class Network:
             return
         when = self.arrival(source, target)
         call.shown = self.trace.sent(source, target, label, when)
-        self._schedule.at(when, lambda: self._deliver_response(call, response))
+        size = _data_bytes(response) if self.narrow else 0
+        self._schedule.at(when, partial(self._transfer, call, response, size))
+
+    def _transfer(self, call: Call, response: Response | None, left: int) -> None:
+        """Carries the next part of a response, of which `left` bytes have not arrived."""
+        link = call.target.id, call.source.id
+        rate = self.narrow.get(link)
+        if call.over or rate is None or left * 1000 <= rate * _PART_MS:
+            self._deliver_response(call, response)
+        elif link in self.cut or call.correlation not in call.source.core.outstanding:
+            self.trace.failed(call.shown, "given up")
+            del self.calls[call.token]
+        else:
+            left -= max(1, rate * _PART_MS // 1000)
+            self._schedule.after(_PART_MS, partial(self._transfer, call, response, left))
+            call.source.deliver(ResponseArriving(call.correlation, rate))
 
     def _arrive(self, call: Call) -> None:
         if call.over:
@@ -262,5 +282,12 @@ class Network:
         self.cut.clear()
         self.broken.clear()
         self.slow.clear()
+        self.narrow.clear()
         self.loss = self.duplicate = self.damage = 0.0
         self.delay_ms = (1, 5)
+
+
+def _data_bytes(response: Response | None) -> int:
+    if isinstance(response, FetchResponse):
+        return sum(len(batch.data) for batch in response.batches)
+    return len(response.data) if isinstance(response, FetchSnapshotResponse) else 0

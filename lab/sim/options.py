@@ -128,6 +128,8 @@ class WorldOptions:
     slow_links: float = 0.0
     """The fraction of directed links with an extra delay."""
     slow_link_ms: tuple[int, int] = (20, 400)
+    narrow_links: float = 0.0
+    """The fraction of directed links that carry only 50 to 2,000 bytes of log and snapshots in a second."""
     drift: float = 0.0
     """The largest relative error of a clock's rate."""
     fsync_fails: float = 0.0
@@ -185,6 +187,11 @@ def draw(seed: int) -> WorldOptions:
 def draw_bare(seed: int) -> WorldOptions:
     """A bare quorum. Half have disk and clock faults, and some have voter changes."""
     return with_small_limits(_with_changes(_with_disks(draw_plain(seed), seed), seed), seed)
+
+
+def draw_narrow(seed: int) -> WorldOptions:
+    """A bare quorum in which many responses take longer than a timeout to arrive."""
+    return attrs.evolve(draw_bare(seed), narrow_links=(0.3, 0.6, 1.0)[seed % 3])
 
 
 def draw_plain(seed: int) -> WorldOptions:
@@ -538,6 +545,7 @@ WITHOUT: Final[Mapping[str, Mapping[str, Any]]] = {
     "duplicate": {"duplicate": 0.0},
     "damage": {"damage": 0.0},
     "slow-links": {"slow_links": 0.0},
+    "narrow-links": {"narrow_links": 0.0},
     "reordering": {"ordered": True},
     "shuffle": {"shuffle_ties": False},
     "drift": {"drift": 0.0},
@@ -592,6 +600,7 @@ KINDS: Final[Mapping[str, Callable[[int], WorldOptions]]] = {
     "any": draw,
     "plain": draw_plain,
     "bare": draw_bare,
+    "narrow": draw_narrow,
     "single": draw_single,
     "whole": draw_whole,
     "changing": draw_changing,

@@ -129,6 +129,7 @@ class World:
 
     def _begin(self) -> None:
         self._slow_links()
+        self._narrow_links()
         for node in self.nodes:
             self.schedule.after(self.rng.randint(0, 20), node.start_unless_up)
         if self.sessions is not None:
@@ -148,6 +149,14 @@ class World:
         for link in itertools.permutations(ids, 2):
             if rng.random() < self.options.slow_links:
                 self.network.slow[link] = rng.randint(*self.options.slow_link_ms)
+
+    def _narrow_links(self) -> None:
+        if not self.options.narrow_links:
+            return
+        rng = random.Random(f"narrow links {self.seed}")
+        for link in itertools.permutations((node.id for node in self.nodes), 2):
+            if rng.random() < self.options.narrow_links:
+                self.network.narrow[link] = int(50 * 40 ** rng.random())
 
     def _whole_cluster(self) -> "Sessions":
         """Builds the image checks, connections and clients of a whole cluster."""

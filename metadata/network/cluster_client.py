@@ -11,7 +11,7 @@ and raise `OutcomeUnknown`: a second CreateTopics would fail because the topic e
 
 import random
 from collections import Counter
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Collection, Iterator, Sequence
 from contextlib import asynccontextmanager
 from typing import Any, Final
 
@@ -22,6 +22,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import (
     CLIENT_ID,
+    LONGEST_TRANSFER_MS,
     CallFailed,
     ClientSecurity,
     ConnectFailed,
@@ -31,12 +32,13 @@ from quorate.metadata.network.connection import (
     connect,
 )
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest
+from quorate.metadata.protocol.raft import FetchRequest, FetchSnapshotRequest
 from quorate.metadata.protocol.table import APIS, reports_not_controller
 
 CONNECT_MS: Final = 3_000
 """The timeout of one node for the connection and its ApiVersions."""
 READ_MS: Final = 5_000
-"""The timeout of one node for a read, before another node is asked."""
+"""The timeout of one node for a read, before another node is asked. It does not run while the response arrives."""
 FIRST_PAUSE_MS: Final = 50
 LONGEST_PAUSE_MS: Final = 1_000
 MAX_DISCONNECTS: Final = 2
@@ -176,6 +178,7 @@ class ClusterClient:
                     self._asked_last.add(self._reporter)
                 if response is not None:
                     attempts.note(node.address, "is not the active controller any more")
+                    self._connections[node.address].pass_over()
             await attempts.pause()
 
     async def call_any(self, request: Any, timeout_ms: int) -> Any:
@@ -190,7 +193,7 @@ class ClusterClient:
         attempts = _Attempts(request, timeout_ms, self._rng)
         rejection: NeedsBroker | None = None
         while True:
-            for address in self._addresses():
+            for address in self._candidates():
                 try:
                     response = await self._try(address, request, attempts)
                 except NeedsBroker as error:
@@ -227,7 +230,7 @@ class ClusterClient:
         """
         attempts = _Attempts(DescribeClusterRequest(), timeout_ms, self._rng)
         while True:
-            for address in self._addresses():
+            for address in self._candidates():
                 view = await self._describe_at(address, attempts)
                 if view is not None:
                     return view
@@ -237,7 +240,7 @@ class ClusterClient:
     async def _look_for_controller(
         self, attempts: "_Attempts", unable: Collection[Address] = ()
     ) -> Node | None:
-        for address in self._addresses():
+        for address in self._candidates():
             view = await self._describe_at(address, attempts)
             if view is not None and view.controller is not None and view.controller.address not in unable:
                 self._controller, self._reporter = view.controller, address
@@ -276,10 +279,14 @@ class ClusterClient:
             raise NeedsBroker(address, APIS[request.api_key].name)
         reads = APIS[request.api_key].reads
         try:
-            return await connection.call(request, attempts.budget_ms(READ_MS if reads else None))
+            return await connection.call(
+                request, attempts.budget_ms(READ_MS if reads else None), longest_ms=attempts.longest_ms
+            )
         except CallFailed as error:
             failure = error.failure
         attempts.note(address, failure.text)
+        if failure.kind is FailureKind.TIMED_OUT:
+            connection.pass_over()
         if failure.kind is FailureKind.UNSUPPORTED_VERSION:
             raise RequestRejected(ErrorCode.unsupported_version, failure.text)
         if failure.written and not reads:
@@ -318,6 +325,20 @@ class ClusterClient:
         attempts.note(address, "did not accept a connection in time")
         return None
 
+    def _candidates(self) -> Iterator[Address]:
+        """For one round, which ends at the first node that helps. A name comes once for each of its addresses."""
+        for address in self._addresses():
+            tried: set[str] = set()
+            while True:
+                yield address
+                connection = self._connections.get(address)
+                if connection is None or connection.route.host in tried:
+                    break
+                tried.add(connection.route.host)
+                connection.pass_over()
+                if len(tried) >= connection.route.count:
+                    break
+
     def _addresses(self) -> list[Address]:
         """All known addresses, without duplicates: the last one that responded first, unreliable ones last."""
         first = () if self._preferred is None else (self._preferred,)
@@ -355,6 +376,12 @@ class _Attempts:
         """The remaining time, at most `most`, at least 1 ms."""
         left = max(1, int((self.deadline - trio.current_time()) * 1000))
         return left if most is None else min(left, most)
+
+    @property
+    def longest_ms(self) -> int:
+        """How long a response may keep arriving. The log and its snapshots take as long as the link needs."""
+        is_transfer = self._api.key in (FetchRequest.api_key, FetchSnapshotRequest.api_key)
+        return LONGEST_TRANSFER_MS if is_transfer else self.budget_ms(None)
 
     def check_deadline(self) -> None:
         """Raises NoResponse once the deadline is reached."""

@@ -2,122 +2,60 @@
 
 `connect` says exactly why it fails. `Connection.send` is synchronous and passes the result to a callback, so that the
 Raft shell needs no task per request; `call` waits for it. Many requests may be in flight. Responses are matched by
-correlation id; one that arrives after its request's timeout is dropped.
+correlation id; one that arrives after its request's timeout is dropped. A caller may let its timeout count silence
+only: a large response on a slow link is then awaited while its bytes arrive, because a retry would take as long.
 
 Every request ends exactly once: with a response, or with a `Failure` that says whether any byte of it may have reached
 the other side. Only an unwritten request may be retried blindly.
 """
 
-import errno
 import heapq
-import importlib.metadata
 import itertools
-import socket
+import math
 import ssl
 from collections import deque
 from collections.abc import Awaitable, Callable
-from enum import Enum
-from functools import cache, cached_property
+from functools import cached_property
 from typing import Any, Final, Protocol
 
 import attrs
 import trio
 
-from quorate.metadata.errors import ErrorCode, RemoteProtocolError
+from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.arrival import Arrival
 from quorate.metadata.network.direct_socket import DirectSocket
+from quorate.metadata.network.failures import CallFailed, ConnectFailed, Failure, FailureKind
 from quorate.metadata.network.handshakes import explain_handshake
-from quorate.metadata.network.poller import READ_BYTES
-from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse
+from quorate.metadata.network.hosts import Route, dial
+from quorate.metadata.network.versions import common_versions, learn_versions
+from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.convert import UnencodableValue
 from quorate.metadata.protocol.framing import FrameBuffer
-from quorate.metadata.protocol.own_tags import SOFTWARE_NAME
 from quorate.metadata.protocol.sasl import SaslHandshakeRequest
-from quorate.metadata.protocol.table import (
-    API_VERSIONS,
-    APIS,
-    correlation_id_of,
-    decode_response,
-    encode_request,
-)
+from quorate.metadata.protocol.table import APIS, correlation_id_of, decode_response, encode_request
+
+__all__ = ["CallFailed", "ConnectFailed", "Failure", "FailureKind"]  # besides what is defined here
 
 MAX_IN_FLIGHT: Final = 128
 """Requests in flight on one connection. Below the limit of a listener, so that it never stops reading."""
 MAX_RESPONSE_BYTES: Final = 256 * 1024 * 1024
-LOOKUP_ERRORS: Final = (ValueError, OverflowError, RuntimeError)
-"""Besides OSError, of a name lookup: an invalid name or port, or no thread for it."""
+LONGEST_TRANSFER_MS: Final = 15 * 60 * 1000
+"""The limit for one response with a part of the log or of a snapshot: the largest batch at 10 kB/s."""
 CLIENT_ID: Final = "quorate"
+_NUMBER_BYTES: Final = 4
+"""Of a correlation id."""
 _RENEW_MS: Final = 10_000
 """The timeout of one step of a reauthentication."""
 
 
-class FailureKind(Enum):
-    """Why there is no response."""
-
-    REFUSED = "refused"
-    """The connection was refused."""
-    RESET = "reset"
-    """The connection was open and broke."""
-    TIMED_OUT = "timed out"
-    UNREACHABLE = "unreachable"
-    """No route, or a name that does not resolve."""
-    NOT_KAFKA = "not Kafka"
-    """The other side does not speak the Kafka protocol."""
-    UNSUPPORTED_VERSION = "unsupported version"
-    """The node does not support the API, or no version with the required fields."""
-    TOO_MANY = "too many"
-    """`MAX_IN_FLIGHT` requests are in flight."""
-    CLOSED = "closed"
-    """This side closed the connection."""
-    AUTHENTICATION_FAILED = "authentication failed"
-    """Authentication failed on either side: a password, a certificate, a mechanism."""
-    DISCONNECTED = "disconnected"
-    """The other side disconnected during authentication: it expects another security protocol, or it crashed."""
-    WRONG_REPLICA = "wrong replica"
-    """Another node than the expected one responds."""
-
-    @property
-    def node_responded(self) -> bool:
-        """Whether the other side was reached and is incompatible, so that the same attempt would fail again."""
-        return self in (
-            FailureKind.NOT_KAFKA,
-            FailureKind.UNSUPPORTED_VERSION,
-            FailureKind.AUTHENTICATION_FAILED,
-        )
-
-
-@attrs.frozen(kw_only=True)
-class Failure:
-    """No response: the kind, whether the request may have been seen, and a text with reason and remedy."""
-
-    kind: FailureKind
-    written: bool
-    """False: no byte of the request was sent. True: it may have been executed, or may be later."""
-    text: str
-
-    def __str__(self) -> str:
-        return self.text
-
-
 OnResponse = Callable[[Any], None]
 """Gets the response, or a `Failure`. May be called before `send` returns; must not raise."""
-
-
-class ConnectFailed(Exception):
-    """Connecting failed, or the other side is not a Kafka node."""
-
-    def __init__(self, kind: FailureKind, text: str) -> None:
-        super().__init__(text)
-        self.failure = Failure(kind=kind, written=False, text=text)
-
-
-class CallFailed(Exception):
-    """A call ended without a response."""
-
-    def __init__(self, failure: Failure) -> None:
-        super().__init__(failure.text)
-        self.failure = failure
+OnArriving = Callable[[int], None]
+"""Gets the rate, in bytes a second, of a response that is not complete yet; must not raise."""
+Check = Callable[["Connection"], ConnectFailed | None]
+"""Why the node at one address is not the wanted one; None: it is."""
 
 
 class AuthenticationFailed(Exception):
@@ -181,36 +119,26 @@ async def connect(
     timeout_ms: int,
     client_id: str = CLIENT_ID,
     security: ClientSecurity | None = None,
-    host: str | None = None,
+    check: Check | None = None,
 ) -> "Connection":
     """Connects, authenticates, negotiates versions. The caller must then `run` the connection.
 
-    `host`: the address to use, if the name resolves to several.
+    All addresses of a name are tried, until one has a node that responds and passes `check`.
 
     Raises:
         ConnectFailed: with the failed step and a remedy.
     """
-    stream: trio.abc.Stream | None = None
-    try:
-        with trio.fail_after(timeout_ms / 1000):
-            stream = await _open_stream(host or address.host, address.port)
-            return await negotiate(stream, address, client_id=client_id, security=security)
-    except trio.TooSlowError:
-        said = "accepted the connection but did not respond" if stream else "did not accept a connection"
-        raise ConnectFailed(
-            FailureKind.TIMED_OUT,
-            f"{address} {said} within {timeout_ms} ms. "
-            "Check whether the node is overloaded, paused or behind a firewall",
-        ) from None
-    except OSError as error:
-        raise _connect_error(address, error) from error
 
+    async def greet(stream: trio.abc.Stream) -> Connection:
+        connection = await negotiate(stream, address, client_id=client_id, security=security)
+        if check is not None and (problem := check(connection)) is not None:
+            await connection.discard()
+            raise problem
+        return connection
 
-async def _open_stream(host: str, port: int) -> trio.SocketStream:
-    try:
-        return await trio.open_tcp_stream(host, port)
-    except LOOKUP_ERRORS as error:
-        raise socket.gaierror(socket.EAI_FAIL, str(error)) from error
+    connection, route = await dial(address, timeout_ms, greet, Connection.discard)
+    connection.route = route
+    return connection
 
 
 async def negotiate(
@@ -228,7 +156,7 @@ async def negotiate(
     buffer = FrameBuffer(MAX_RESPONSE_BYTES)
     try:
         secured = await (security or Plaintext()).handshake(stream, buffer, address)
-        peer = await _learn_versions(secured.stream, buffer, client_id)
+        peer = await learn_versions(secured.stream, buffer, client_id)
     except AuthenticationFailed as error:
         await trio.aclose_forcefully(stream)
         kind = (
@@ -298,6 +226,9 @@ class Connection:
         self.address = address
         self.peer = peer
         """The other side's ApiVersions response when the connection was opened."""
+        self.route = Route(address, address.host, 1)
+        self.out_of_use = trio.Event()
+        """Set once it is closed or passed over."""
         self._security = security
         self._renew_after_ms = secured.renew_after_ms
         takes_logins = any(one.api_key == SaslHandshakeRequest.api_key for one in peer.api_keys)
@@ -311,7 +242,7 @@ class Connection:
         self._idle = True  # whether the writer is not inside a write, which another write would corrupt
         self._buffer = buffer
         self._client_id = client_id
-        self._versions = _common_versions(peer)
+        self._versions = common_versions(peer)
         self._ids = itertools.count(1)
         self._last_id = 0
         self._in_flight: dict[int, _Request] = {}
@@ -321,6 +252,10 @@ class Connection:
         self._earlier = trio.lowlevel.ParkingLot()  # wakes the timer for an earlier deadline
         self._life = trio.CancelScope()
         self._loss: Failure | None = None
+        self._is_passed_over = False
+        self._arrival: Arrival | None = None  # of the incomplete frame
+        self._progress_at = -math.inf  # the last report of any arrival
+        self._on_late_arrival: OnArriving | None = None  # of the last request that had one and timed out
 
     @cached_property
     def replica(self) -> ReplicaKey | None:
@@ -330,7 +265,8 @@ class Connection:
 
     @property
     def is_open(self) -> bool:
-        return self._loss is None
+        """Whether new requests belong on this connection."""
+        return self._loss is None and not self._is_passed_over
 
     @property
     def in_flight(self) -> int:
@@ -344,6 +280,23 @@ class Connection:
     def close(self) -> None:
         """Closes the connection; requests in flight fail."""
         self._close_locally()
+
+    async def discard(self) -> None:
+        """Closes a connection that does not run."""
+        self._close_locally()
+        await trio.aclose_forcefully(self._stream)
+
+    def pass_over(self) -> None:
+        """This node cannot help, or is silent. If its name may lead to another one, the next connection goes there,
+        and this one closes when its requests have ended."""
+        if self.is_open and self.route.pass_over():
+            self._is_passed_over = True
+            self.out_of_use.set()
+            self._close_if_drained()
+
+    def _close_if_drained(self) -> None:
+        if self._is_passed_over and not self._in_flight:
+            self._close_locally()
 
     async def run(self) -> Failure:
         """Reads and writes until the connection ends, and returns the reason. Run it once, as a task."""
@@ -368,8 +321,14 @@ class Connection:
         *,
         timeout_ms: int | None = None,
         codec: "ApiCodec | None" = None,
+        longest_ms: int = 0,
+        on_arriving: OnArriving | None = None,
     ) -> None:
-        """Sends a request in the newest version that both sides support; `on_response` is called exactly once."""
+        """Sends a request in the newest version that both sides support; `on_response` is called exactly once.
+
+        Until `longest_ms`, the timeout starts again whenever a part of this response, or of an earlier one, arrives.
+        `on_arriving` is told of the parts of this response, even after its timeout.
+        """
         failure = self._loss or self._too_many()
         if failure is not None:
             on_response(attrs.evolve(failure, written=False))
@@ -387,7 +346,10 @@ class Connection:
         self._in_flight[number] = entry
         self._put(entry, data)
         if timeout_ms is not None:
-            self._set_deadline(number, trio.current_time() + timeout_ms / 1000)
+            now = trio.current_time()
+            entry.timeout_s, entry.latest = timeout_ms / 1000, now + longest_ms / 1000
+            entry.on_arriving = on_arriving
+            self._set_deadline(number, now + entry.timeout_s)
 
     def _put(self, entry: "_Request", data: bytes) -> None:
         """Writes immediately if no other write is running; the writer task writes the rest."""
@@ -400,8 +362,8 @@ class Connection:
         self._unwritten.append((entry, data))
         self._to_write.unpark()
 
-    async def call(self, request: Any, timeout_ms: int) -> Any:
-        """Sends a request and waits for the response. Cancelling it drops the response, not the request.
+    async def call(self, request: Any, timeout_ms: int, *, longest_ms: int = 0) -> Any:
+        """As `send`, and waits for the response. Cancelling it drops the response, not the request.
 
         Raises:
             CallFailed: there is no response.
@@ -413,7 +375,7 @@ class Connection:
             responses.append(response)
             done.set()
 
-        self.send(request, on_response, timeout_ms=timeout_ms)
+        self.send(request, on_response, timeout_ms=timeout_ms, longest_ms=longest_ms)
         await done.wait()
         if isinstance(responses[0], Failure):
             raise CallFailed(responses[0])
@@ -491,8 +453,22 @@ class Connection:
     def _take_arrived(self, data: bytes) -> bool:
         self._buffer.feed(data)
         while (frame := self._buffer.next_frame()) is not None:
+            self._arrival = None
             self._take(frame)
+        if self._buffer.size:
+            self._watch_arrival()
         return True
+
+    def _watch_arrival(self) -> None:
+        now, size = trio.current_time(), self._buffer.size
+        if self._arrival is None:
+            self._arrival = Arrival(now, size)
+        elif (rate := self._arrival.report(now, size)) is not None:
+            self._progress_at = now
+            entry = self._in_flight.get(correlation_id_of(self._buffer.peek(_NUMBER_BYTES)))
+            on_arriving = self._on_late_arrival if entry is None else entry.on_arriving
+            if on_arriving is not None:
+                on_arriving(rate)
 
     def _take(self, frame: bytes) -> None:
         number = correlation_id_of(frame)
@@ -509,6 +485,7 @@ class Connection:
         del self._in_flight[number]
         self._hint = ""  # it responds: the connection does not end for lack of authentication
         entry.on_response(response)
+        self._close_if_drained()
 
     async def _watch_deadlines(self) -> None:
         while True:
@@ -519,18 +496,24 @@ class Connection:
                 continue
             deadline, number = self._deadlines[0]
             if trio.current_time() >= deadline:
-                entry = self._in_flight.pop(number)
-                entry.given_up = True
-                entry.on_response(
-                    Failure(
-                        kind=FailureKind.TIMED_OUT,
-                        written=entry.written,
-                        text=f"{self.address} did not respond to {APIS[entry.api_key].name} in time",
-                    )
-                )
+                heapq.heappop(self._deadlines)
+                self._on_deadline(number)
                 continue
             with trio.move_on_at(deadline):
                 await self._earlier.park()
+
+    def _on_deadline(self, number: int) -> None:
+        entry = self._in_flight[number]
+        extended = min(self._progress_at + entry.timeout_s, entry.latest)
+        if extended > trio.current_time():
+            heapq.heappush(self._deadlines, (extended, number))
+            return
+        del self._in_flight[number]
+        entry.given_up = True
+        self._on_late_arrival = entry.on_arriving or self._on_late_arrival
+        text = f"{self.address} did not respond to {APIS[entry.api_key].name} in time"
+        entry.on_response(Failure(kind=FailureKind.TIMED_OUT, written=entry.written, text=text))
+        self._close_if_drained()
 
     def _close_locally(self) -> Failure:
         return self._lose(FailureKind.CLOSED, f"the connection to {self.address} was closed by this side")
@@ -546,6 +529,7 @@ class Connection:
             return self._loss
         self._loss = Failure(kind=kind, written=False, text=text)
         self._life.cancel()
+        self.out_of_use.set()
         requests = list(self._in_flight.values())
         self._in_flight.clear()
         self._unwritten.clear()
@@ -557,7 +541,9 @@ class Connection:
 class _Request:
     """A request in flight."""
 
-    __slots__ = ("api_key", "codec", "given_up", "on_response", "version", "written")
+    __slots__ = (
+        "api_key", "codec", "given_up", "latest", "on_arriving", "on_response", "timeout_s", "version", "written",
+    )  # fmt: skip
 
     def __init__(self, api_key: int, version: int, on_response: OnResponse, codec: "ApiCodec | None") -> None:
         self.api_key = api_key
@@ -566,93 +552,5 @@ class _Request:
         self.on_response = on_response
         self.written = False
         self.given_up = False
-
-
-def _common_versions(peer: ApiVersionsResponse) -> dict[int, int]:
-    """The newest version of each API that both sides support."""
-    common = {}
-    for offered in peer.api_keys:
-        api = APIS.get(offered.api_key)
-        if api is not None:
-            newest = min(api.last, offered.max_version)
-            if newest >= max(api.first, offered.min_version):
-                common[api.key] = newest
-    return common
-
-
-async def _learn_versions(
-    stream: trio.abc.Stream, buffer: FrameBuffer, client_id: str
-) -> ApiVersionsResponse:
-    """Sends ApiVersions in the newest version; an older node returns error 35 as v0, with its range (KIP-511)."""
-    version = APIS[API_VERSIONS].last
-    while True:
-        request = ApiVersionsRequest(client_software_name=SOFTWARE_NAME, client_software_version=_version())
-        await stream.send_all(encode_request(request, version, 0, client_id))
-        frame = await _next_frame(stream, buffer)
-        if correlation_id_of(frame) != 0:
-            raise RemoteProtocolError(
-                f"the first response has the correlation id {correlation_id_of(frame)}, not 0"
-            )
-        is_unsupported = frame[4:6] == ErrorCode.unsupported_version.to_bytes(2, "big")
-        response: ApiVersionsResponse = decode_response(API_VERSIONS, 0 if is_unsupported else version, frame)
-        if response.error_code is ErrorCode.none:
-            return response
-        if not is_unsupported or version == 0:
-            raise RemoteProtocolError(f"ApiVersions failed with {response.error_code.name.upper()}")
-        theirs = [api.max_version for api in response.api_keys if api.api_key == API_VERSIONS]
-        version = min(version - 1, max(0, *theirs, 0))
-
-
-async def _next_frame(stream: trio.abc.Stream, buffer: FrameBuffer) -> bytes:
-    while (frame := buffer.next_frame()) is None:
-        data = await stream.receive_some(READ_BYTES)
-        if not data:
-            raise trio.BrokenResourceError("end of stream")
-        buffer.feed(data)
-    return frame
-
-
-@cache
-def _version() -> str:
-    return importlib.metadata.version("quorate")
-
-
-_KINDS: Final = {
-    errno.ECONNREFUSED: FailureKind.REFUSED,
-    errno.ECONNRESET: FailureKind.RESET,
-    errno.ECONNABORTED: FailureKind.RESET,
-    errno.EPIPE: FailureKind.RESET,
-    errno.ETIMEDOUT: FailureKind.TIMED_OUT,
-}
-_ADVICE: Final = {
-    FailureKind.REFUSED: "the connection was refused. Check that the node is running and listens on this port.",
-    FailureKind.RESET: "the connection was reset at once. The node may be starting or stopping.",
-    FailureKind.TIMED_OUT: "the attempt timed out. Check that the host is up and that no firewall blocks the port.",
-    FailureKind.UNREACHABLE: "Check the name and the network.",
-}
-
-
-def _connect_error(address: Address, error: OSError) -> ConnectFailed:
-    """A name may have several addresses, each with its own error: reports the one that got furthest."""
-    causes = _leaves(error)
-    kinds = [_KINDS.get(cause.errno or 0, FailureKind.UNREACHABLE) for cause in causes]
-    order = (FailureKind.RESET, FailureKind.REFUSED, FailureKind.TIMED_OUT, FailureKind.UNREACHABLE)
-    kind = min(kinds, key=order.index)
-    cause = causes[kinds.index(kind)]
-    if kind is FailureKind.UNREACHABLE:
-        reason = (
-            "the name does not resolve"
-            if isinstance(cause, socket.gaierror)
-            else cause.strerror or str(cause)
-        )
-        return ConnectFailed(kind, f"cannot connect to {address}: {reason}. {_ADVICE[kind]}")
-    return ConnectFailed(kind, f"cannot connect to {address}: {_ADVICE[kind]}")
-
-
-def _leaves(error: BaseException) -> list[OSError]:
-    """The errors of all attempts; trio wraps them in one."""
-    if isinstance(error, BaseExceptionGroup):
-        return [leaf for one in error.exceptions for leaf in _leaves(one)]
-    if isinstance(error, OSError) and error.errno is None and error.__cause__ is not None:
-        return _leaves(error.__cause__) or [error]
-    return [error] if isinstance(error, OSError) else []
+        self.timeout_s = self.latest = 0.0
+        self.on_arriving: OnArriving | None = None

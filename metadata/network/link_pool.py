@@ -56,7 +56,7 @@ class LinkPool(Generic[D, R]):
             if self._nursery is None:
                 raise RuntimeError("LinkPool.send before run")
             link = self._links[destination] = _Link()
-            self._nursery.start_soon(self._serve, destination, link)
+            self._nursery.start_soon(self._serve, destination, link, self._nursery)
         if link.connection is not None and link.connection.is_open:
             self._put(link.connection, request)
         else:
@@ -67,7 +67,7 @@ class LinkPool(Generic[D, R]):
         link = self._links.get(destination)
         return None if link is None else link.connection
 
-    async def _serve(self, destination: D, link: _Link[R]) -> None:
+    async def _serve(self, destination: D, link: _Link[R], nursery: trio.Nursery) -> None:
         while True:
             with trio.move_on_after(_IDLE_S):
                 await link.wanted.wait()
@@ -83,13 +83,19 @@ class LinkPool(Generic[D, R]):
                 for _ in range(len(link.waiting)):
                     self._fail(link.waiting.popleft(), failure)
                 continue
-            with surviving(f"the connection to {destination}"):
-                async with trio.open_nursery() as nursery:
-                    nursery.start_soon(link.connection.run)
-                    while link.waiting:
-                        self._put(link.connection, link.waiting.popleft())
+            nursery.start_soon(_run, link.connection, destination)
+            while link.waiting:
+                with surviving(f"a request to {destination}"):
+                    self._put(link.connection, link.waiting.popleft())
+            await link.connection.out_of_use.wait()
             if link.waiting:
                 link.wanted.set()
+
+
+async def _run(connection: Connection, destination: object) -> None:
+    """A connection that was passed over runs beside its successor, until its requests have ended."""
+    with surviving(f"the connection to {destination}"):
+        await connection.run()
 
 
 def _failure_of(error: Exception, destination: object) -> Failure:

@@ -78,6 +78,11 @@ class FrameBuffer:
         self._data, self._start = self._data[self._start :], 0  # the connection may be idle for long
         return frame
 
+    def peek(self, count: int) -> bytes:
+        """The first bytes of the next frame, as far as they have arrived."""
+        begin = self._start + _LENGTH.size
+        return bytes(self._data[begin : begin + count])
+
     def rest(self) -> bytes:
         """Removes and returns the buffered bytes."""
         rest = bytes(self._data[self._start :])

@@ -145,6 +145,8 @@ class BeginQuorumEpochResponse:
     """The voter has reached the leader at its new endpoint."""
     replaying: bool = own_tag(10_001, "bool", default=False)
     """The voter is far behind with replaying its log."""
+    receiving: bool = own_tag(10_002, "bool", default=False)
+    """The response to the voter's last fetch is still arriving."""
 
 
 @attrs.frozen(kw_only=True)

@@ -366,6 +366,7 @@ def response_to_wire(response: raft.Response) -> WireResponse:
                 node_endpoints=nodes,
                 new_endpoint_works=response.new_endpoint_works,
                 replaying=response.replaying,
+                receiving=response.receiving,
             )
         case raft.FetchResponse():
             return _fetched_to_wire(response, leader_id, nodes)
@@ -460,6 +461,7 @@ def response_from_wire(response: WireResponse, listener: str) -> raft.Response:
                 error=begun.error_code,
                 new_endpoint_works=response.new_endpoint_works,
                 replaying=response.replaying,
+                receiving=response.receiving,
             )
         case wire.EndQuorumEpochResponse():
             ended = _only_response(_only_response(response.topics).partitions)

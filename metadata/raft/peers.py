@@ -3,9 +3,13 @@
 One link per address and expected replica, connected on demand. A peer reports its identity when the connection opens;
 another replica gets no requests (`core.addresses`). A link never retries: the core decides whether and when to do so,
 and needs to know immediately that a connection was refused (REFUSED) or broke (RESET).
+
+The response to a fetch is awaited while its bytes arrive (`core.transfers`). If the core has given up on it, the
+connection is closed: the rest would take the link, and later requests would wait for it.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 import structlog
@@ -15,7 +19,8 @@ from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.ids import Endpoint, NodeId, ReplicaKey
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import (
-    LOOKUP_ERRORS,
+    LONGEST_TRANSFER_MS,
+    Check,
     ClientSecurity,
     ConnectFailed,
     Connection,
@@ -25,14 +30,24 @@ from quorate.metadata.network.connection import (
 )
 from quorate.metadata.network.link_pool import LinkPool
 from quorate.metadata.network.supervision import survive
-from quorate.metadata.raft.core.effects import SendRequest
-from quorate.metadata.raft.core.events import Event, PeerFailure, RequestFailed, ResponseReceived
+from quorate.metadata.raft.core.effects import Peer, SendRequest
+from quorate.metadata.raft.core.events import (
+    Correlation,
+    Event,
+    PeerFailure,
+    RequestFailed,
+    ResponseArriving,
+    ResponseReceived,
+)
 from quorate.metadata.raft.core.messages import (
     FetchRequest,
     FetchResponse,
+    FetchSnapshotRequest,
     LeaderAndEpoch,
+    Response,
     VersionsRequest,
     VersionsResponse,
+    VoteRequest,
 )
 from quorate.metadata.raft.fetch_codec import FetchCodec
 from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire
@@ -56,6 +71,9 @@ _LOGGED: Final = (
     FailureKind.WRONG_REPLICA,
 )
 """The others occur on an open connection: the next attempt says more."""
+
+_STAYS_S: Final = 0.25
+"""A bootstrap server that cannot help keeps its connection this long: replicas without a leader ask very often."""
 
 Submit = Callable[[Event], None]
 
@@ -85,6 +103,8 @@ class PeerLinks:
         self._warned: dict[tuple[str, int], str] = {}
         self._outcomes: dict[tuple[str, int], LeaderAndEpoch | str] = {}
         self._submit: Submit | None = None
+        self._awaited_fetch: Correlation | None = None
+        """The core has one fetch at a time, and none while it asks for votes."""
 
     async def run(
         self, submit: Submit, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
@@ -96,48 +116,37 @@ class PeerLinks:
     def send(self, request: SendRequest) -> None:
         """Sends a request. Exactly one event reports the result, to the inbox of a node that may be in a turn."""
         endpoint, replica = request.peer.endpoint, request.peer.replica
+        if isinstance(request.request, FetchRequest | FetchSnapshotRequest):
+            self._awaited_fetch = request.correlation
+        elif isinstance(request.request, VoteRequest):
+            self._awaited_fetch = None
         self._pool.send((endpoint.host, endpoint.port, replica), request)
 
-    async def open(self, endpoint: Endpoint, host: str | None = None) -> Connection:
+    async def open(self, endpoint: Endpoint, check: Check) -> Connection:
         return await connect(
             Address(endpoint.host, endpoint.port),
             timeout_ms=self._timeout_ms,
             client_id=self._client_id,
             security=self._security,
-            host=host,
+            check=check,
         )
-
-    async def resolve(self, endpoint: Endpoint) -> Sequence[str | None]:
-        """The addresses of a host name; (None,) if there are fewer than two."""
-        try:
-            found = await trio.socket.getaddrinfo(endpoint.host, endpoint.port, type=trio.socket.SOCK_STREAM)
-        except (OSError, *LOOKUP_ERRORS):
-            return (None,)
-        hosts = list(dict.fromkeys(str(address[0]) for *_, address in found))
-        return hosts if len(hosts) > 1 else (None,)
 
     async def _find(self, destination: tuple[str, int, ReplicaKey | None]) -> Connection:
         """A connection to that replica, at any of the addresses to which the name resolves.
 
         Raises:
-            ConnectFailed: it is at none of them; with the last reason.
+            ConnectFailed: it is at none of them.
         """
         name, port, replica = destination
         endpoint = Endpoint(self._listener, name, port)
-        problem: ConnectFailed | None = None
-        for host in (None,) if replica is None else await self.resolve(endpoint):
-            try:
-                connection = await self.open(endpoint, host)
-            except ConnectFailed as failed:
-                problem = failed
-                continue
+
+        def check(connection: Connection) -> ConnectFailed | None:
             found = connection.replica
             if replica is None or found is None or found.matches(replica) or self._is_another_log(connection):
-                return connection
-            connection.close()
-            await connection.run()
-            problem = _wrong_replica(endpoint, replica, found)
-        raise problem or ConnectFailed(FailureKind.UNREACHABLE, f"{endpoint} has no address")
+                return None
+            return _wrong_replica(endpoint, replica, found)
+
+        return await self.open(endpoint, check)
 
     def _is_another_log(self, connection: Connection) -> bool:
         """A quorum that was recovered without this node, or another cluster: it rejects requests by quorum name."""
@@ -149,10 +158,11 @@ class PeerLinks:
         if not (request.peer.accepts(found) or (found and self._is_another_log(connection))):
             wanted = request.peer.replica
             why = (
-                _no_voter(endpoint, found)
+                _no_voter(request.peer, found)
                 if wanted is None
                 else _wrong_replica(endpoint, wanted, None).failure
             )
+            _pass_over(connection)
             self.fail(request, why)
             return
         if isinstance(request.request, VersionsRequest):  # known since the connection was opened
@@ -163,44 +173,66 @@ class PeerLinks:
             )
             self._tell(ResponseReceived(request.correlation, response))
             return
-
-        def on_response(received: Any) -> None:
-            if isinstance(received, Failure):
-                self.fail(request, received)
-                return
-            try:
-                response = (
-                    received
-                    if isinstance(received, FetchResponse)
-                    else response_from_wire(received, self._listener)
-                )
-            except RemoteProtocolError as error:
-                why = self._warn_unusable(endpoint, received, error)
-                self.fail(request, Failure(kind=FailureKind.NOT_KAFKA, written=True, text=why))
-                return
-            except Exception as error:  # noqa: BLE001  the core needs a result for each request
-                survive(f"reading a response of {endpoint}", error)
-                self.fail(request, Failure(kind=FailureKind.NOT_KAFKA, written=True, text=repr(error)))
-                return
-            self._outcomes[endpoint.host, endpoint.port] = response.leader
-            if self._warned:
-                self._warned.pop((endpoint.host, endpoint.port), None)
-            self._tell(ResponseReceived(request.correlation, response))
-
-        if isinstance(request.request, FetchRequest):
-            connection.send(request.request, on_response, timeout_ms=self._timeout_ms, codec=self._fetches)
+        on_response = partial(self._on_response, connection, request)
+        asked = request.request
+        is_fetch = isinstance(asked, FetchRequest)
+        if is_fetch or isinstance(asked, FetchSnapshotRequest):
+            connection.send(
+                asked if is_fetch else request_to_wire(asked, self._cluster_id),
+                on_response,
+                timeout_ms=self._timeout_ms,
+                codec=self._fetches if is_fetch else None,
+                longest_ms=LONGEST_TRANSFER_MS,
+                on_arriving=partial(self._on_arriving, connection, request.correlation),
+            )
         else:
-            asked = request_to_wire(request.request, self._cluster_id)
-            connection.send(asked, on_response, timeout_ms=self._timeout_ms)
+            connection.send(
+                request_to_wire(asked, self._cluster_id), on_response, timeout_ms=self._timeout_ms
+            )
+
+    def _on_arriving(self, connection: Connection, correlation: Correlation, bytes_per_s: int) -> None:
+        if correlation == self._awaited_fetch:
+            self._tell(ResponseArriving(correlation, bytes_per_s))
+        else:
+            connection.close()
+
+    def _on_response(self, connection: Connection, request: SendRequest, received: Any) -> None:
+        endpoint = request.peer.endpoint
+        response = (
+            received if isinstance(received, FetchResponse | Failure) else self._read(endpoint, received)
+        )
+        if isinstance(response, Failure):
+            _pass_over(connection)
+            self.fail(request, response)
+            return
+        is_bootstrap = request.peer.replica is None
+        if is_bootstrap and isinstance(response, FetchResponse) and response.error is not ErrorCode.none:
+            _pass_over(connection)  # it may be this node, or name a leader that is long gone
+        self._outcomes[endpoint.host, endpoint.port] = response.leader
+        if self._warned:
+            self._warned.pop((endpoint.host, endpoint.port), None)
+        self._tell(ResponseReceived(request.correlation, response))
+
+    def _read(self, endpoint: Endpoint, received: Any) -> Response | Failure:
+        try:
+            return response_from_wire(received, self._listener)
+        except RemoteProtocolError as error:
+            why = self._warn_unusable(endpoint, received, error)
+        except Exception as error:  # noqa: BLE001  the core needs a result for each request
+            survive(f"reading a response of {endpoint}", error)
+            why = repr(error)
+        return Failure(kind=FailureKind.NOT_KAFKA, written=True, text=why)
 
     def fail(self, request: SendRequest, failure: Failure) -> None:
-        endpoint = request.peer.endpoint
-        if failure.kind is not FailureKind.CLOSED:  # closed by this node at shutdown, not by the peer
-            self._outcomes[endpoint.host, endpoint.port] = failure.text
-        anywhere = request.peer.must_identify or request.peer.replica is None
-        looked_for_everywhere = anywhere and failure.kind is FailureKind.WRONG_REPLICA
-        if failure.kind in _LOGGED and not looked_for_everywhere:
-            self._warn_once(endpoint, failure.text)
+        peer, is_another_node = request.peer, failure.kind is FailureKind.WRONG_REPLICA
+        if request.correlation == self._awaited_fetch:
+            self._awaited_fetch = None
+        # A replica that does not respond is sought at all known addresses. Other nodes are expected there.
+        was_sought = is_another_node and (peer.is_guess or peer.must_identify)
+        if failure.kind is not FailureKind.CLOSED and not was_sought:  # CLOSED: by this node, not by the peer
+            self._outcomes[peer.endpoint.host, peer.endpoint.port] = failure.text
+        if failure.kind in _LOGGED and not was_sought and not (is_another_node and peer.replica is None):
+            self._warn_once(peer.endpoint, failure.text)
         self._tell(RequestFailed(request.correlation, _FAILURES.get(failure.kind, PeerFailure.TIMED_OUT)))
 
     def last_said(self) -> dict[Address, str]:
@@ -245,23 +277,40 @@ def _kraft_versions(connection: Connection) -> tuple[int, int] | None:
     return None
 
 
-def _no_voter(endpoint: Endpoint, found: ReplicaKey | None) -> Failure:
-    return Failure(
-        kind=FailureKind.WRONG_REPLICA,
-        written=False,
-        text=f"{Address(endpoint.host, endpoint.port)} is node {found}, which is not a voter in this node's log: it "
-        "may be of another quorum with the same cluster id. If all controllers were replaced while this node was "
-        "down, or formatted again: move its metadata.log.dir away, and run `quorate storage format` for it",
-    )
+def _pass_over(connection: Connection) -> None:
+    if connection.route.age_s >= _STAYS_S:
+        connection.pass_over()
+
+
+def _no_voter(peer: Peer, found: ReplicaKey | None) -> Failure:
+    """Only a voter's id with another directory shows a lost disk. Any other node may be a healthy observer."""
+    where = Address(peer.endpoint.host, peer.endpoint.port)
+    text = f"{where} is node {found}, which is not a voter in this node's log: "
+    if found is not None and peer.voters is not None and found.id in peer.voters.keys:
+        text += (
+            "it has another directory, and may be of another quorum with the same cluster id. If all controllers were "
+            "replaced while this node was down, or formatted again: move its metadata.log.dir away, and run "
+            "`quorate storage format` for it"
+        )
+    else:
+        text += (
+            "it may be an observer, a newer voter, or of another quorum with the same cluster id. Check the network "
+            "to the voters, which `quorate quorum status` lists (docs/recovery.md)"
+        )
+    return Failure(kind=FailureKind.WRONG_REPLICA, written=False, text=text)
 
 
 def _wrong_replica(endpoint: Endpoint, wanted: ReplicaKey, found: ReplicaKey | None) -> ConnectFailed:
     who = "a node that does not report its identity" if found is None else f"node {found}"
-    return ConnectFailed(
-        FailureKind.WRONG_REPLICA,
-        f"{Address(endpoint.host, endpoint.port)} is {who}, not node {wanted}: is this address, or that node's "
-        "advertised.listeners, a mistake? Or was its directory formatted again (`quorate quorum replace-controller`)?",
-    )
+    if found is not None and found.id == wanted.id:
+        advice = (
+            "it has another directory. Is this the address of another quorum's node? Or was its directory formatted "
+            "again (`quorate quorum replace-controller`)?"
+        )
+    else:
+        advice = "is this address, or that node's advertised.listeners, a mistake?"
+    where = Address(endpoint.host, endpoint.port)
+    return ConnectFailed(FailureKind.WRONG_REPLICA, f"{where} is {who}, not node {wanted}: {advice}")
 
 
 def _leader_named(leader: LeaderAndEpoch, own_id: NodeId) -> str:

@@ -2,7 +2,7 @@
 
 As in Kafka the oldest snapshots go first, and the log then starts at the end of the oldest remaining one. The newest
 snapshot and the records after it are always kept, whatever the limits. This module only proposes; the core knows which
-snapshots are being fetched, and decides (`snapshots.delete_before`).
+snapshots their readers hold, and decides (`snapshots.delete_before`).
 
 A large snapshot replaces the log only after about the time that a replica would need to fetch it. Otherwise each new
 snapshot would force every replica that lags by a second to fetch the whole state.

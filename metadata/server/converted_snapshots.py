@@ -27,6 +27,7 @@ from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.packed import PACKED_FORMAT
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol import raft
+from quorate.metadata.raft.core.holds import MAX_HELD
 from quorate.metadata.raft.core.log_interface import Log, SnapshotNotFound
 from quorate.metadata.raft.core.messages import FetchSnapshotRequest, FetchSnapshotResponse, Response
 from quorate.metadata.raft.disk.free_space import FreeSpace, NoRoom
@@ -39,12 +40,10 @@ from quorate.metadata.slices import Slices
 
 _SHARE: Final = 4
 """After each slice the conversion pauses this many times as long: it takes a fifth of the event loop at most."""
-_FILES: Final = 2
-"""How many are cached, by last use: a newer one may be requested while a reader still fetches the previous one."""
+_FILES: Final = MAX_HELD + 1
+"""How many are cached, by last use: the newest one, and those that slow readers hold."""
 _RETRY_S: Final = 10.0
 """After a failure no conversion begins for this long: readers ask again without a backoff."""
-_LEAST_BYTES: Final = 1
-"""Read from the stored snapshot, to check that it exists."""
 
 _log = structlog.get_logger("raft")
 
@@ -95,16 +94,16 @@ class ConvertedSnapshots:
     ) -> None:
         """Handles a FetchSnapshot whose position is one in the converted snapshot.
 
-        That position means nothing to the core, which only checks whether the snapshot may be read.
+        The core decides whether, and how much of it, may be read.
         """
 
         def on_checked(response: Response | None) -> None:
             if not isinstance(response, FetchSnapshotResponse):
                 call.reject(ErrorCode.inconsistent_cluster_id, f"this is cluster {node.config.cluster_id}")
-            elif response.error is not ErrorCode.none:
-                respond(attrs.evolve(response, position=asked.position))
+            elif response.converted_read is None:
+                respond(response)
             else:
-                most = min(max(asked.max_bytes, _LEAST_BYTES), node.config.observer_response_max_bytes)
+                most = min(max(response.converted_read.max_bytes, 1), node.config.observer_response_max_bytes)
                 deliver = call.guard(partial(on_chunk, response))
                 self.read(asked.snapshot_id, asked.position, most, deliver, call.connected)
 
@@ -112,10 +111,9 @@ class ConvertedSnapshots:
             error = ErrorCode.none
             if not data:
                 error = ErrorCode.position_out_of_range if size else ErrorCode.snapshot_not_found
-            respond(attrs.evolve(response, position=asked.position, error=error, size=size, data=data))
+            respond(attrs.evolve(response, error=error, size=size, data=data))
 
-        check = attrs.evolve(asked, position=0, max_bytes=_LEAST_BYTES)
-        node.receive(check, quorum_name, call.guard(on_checked))
+        node.receive(attrs.evolve(asked, is_converted=True), quorum_name, call.guard(on_checked))
 
     def read(
         self,
@@ -169,6 +167,8 @@ class ConvertedSnapshots:
             _deliver(request, converted)
 
     async def _convert(self, snapshot_id: OffsetAndEpoch) -> _Converted:
+        for deleted in self._converted.keys() - self._log.summary().snapshots:
+            self._converted.pop(deleted).file.close()
         file = tempfile.TemporaryFile(dir=self._directory)  # noqa: SIM115  kept until it leaves the cache
         try:
             size, slices = 0, Slices()

@@ -86,6 +86,7 @@ _EVENTS: Final = {
     KazooEventType.CHANGED: EventType.DATA_CHANGED,
     KazooEventType.CHILD: EventType.CHILDREN_CHANGED,
 }
+_SHORTEST_ATTEMPT_S: Final = 0.5
 _UNKNOWN_SESSION: Final = -12
 _PATH_BYTES_PER_REQUEST: Final = 500_000
 
@@ -130,6 +131,15 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is no
         super().__init__()
         self._settings = tls_settings(settings)
         self._tls = tls
+        self._connect_s = min(settings.session_timeout_ms, settings.connect_timeout_ms) / 1000
+        self.address_count = 1
+        """Of all servers' names together."""
+
+    def limit_attempt(self, timeout_s: float) -> float:
+        """kazoo tries the addresses in turn, and would give a silent one the time of all."""
+        if self.address_count < 2:
+            return timeout_s
+        return min(timeout_s, max(_SHORTEST_ATTEMPT_S, self._connect_s / self.address_count))
 
     def tls_context(self) -> ssl.SSLContext | None:
         """For the next connection; None: it is not encrypted. Raises TlsConfigError."""
@@ -140,6 +150,7 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is no
         return make_context(self._settings, read_stores(self._settings), serves=False)
 
     def create_connection(self, *args: Any, **options: Any) -> Any:
+        options["timeout"] = self.limit_attempt(options["timeout"])
         try:
             context = self.tls_context()
         except TlsConfigError as error:
@@ -192,6 +203,17 @@ class _Client(KazooClient):  # type: ignore[misc]
             return read_ms, connect_ms
 
         self._connection._connect = connect_and_note
+        expand, invoke = self._connection._expand_client_hosts, self._connection._invoke
+
+        def expand_and_count() -> Any:
+            addresses = expand()
+            self.handler.address_count = len(addresses)
+            return addresses
+
+        def invoke_in_time(timeout_s: float, request: Any, xid: int | None = None) -> Any:
+            return invoke(self.handler.limit_attempt(timeout_s) if xid is None else timeout_s, request, xid)
+
+        self._connection._expand_client_hosts, self._connection._invoke = expand_and_count, invoke_in_time
 
     def prefixed(self, path: str) -> str:
         """Prepends the chroot, without kazoo's normalization, which would repair invalid paths."""

@@ -46,8 +46,10 @@ def peer_of(core: CoreState, replica: ReplicaKey) -> Peer | None:
         if not candidates:
             return None
         endpoint = candidates[known.failures % len(candidates)]
-        must_identify = core.is_voter and endpoint not in (known.in_log, known.advertised)
-        known.current = Peer(replica.id, endpoint, known.replica, must_identify=must_identify)
+        is_guess = endpoint not in (known.in_log, known.advertised)
+        known.current = Peer(
+            replica.id, endpoint, known.replica, must_identify=core.is_voter and is_guess, is_guess=is_guess
+        )
     return known.current
 
 

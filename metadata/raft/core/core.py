@@ -13,6 +13,7 @@ them it writes. A module imports only those below it:
 - `resignation`   a leader steps down · `takeover` voters that still replay their log do not lead
 - `duplicates`    detection of a second process with the same directory · `history_ids` and of a second restore
 - `addresses`     the addresses of the other voters
+- `transfers`     the sizes of responses on slow links · `holds` the snapshots that are kept for their readers
 
 Writes: `disk_low`, `duplicate`, `outstanding`, `prompt_until_ms`, `replaying`, `shutting_down`.
 """
@@ -52,6 +53,7 @@ from quorate.metadata.raft.core.events import (
     RequestFailed,
     RequestReceived,
     ResignRequested,
+    ResponseArriving,
     ResponseReceived,
     RetentionReached,
     ShutdownRequested,
@@ -161,6 +163,8 @@ class RaftCore(CoreState):
                 self._on_request(event, now_ms)
             case ResponseReceived():
                 self._on_response(event.correlation, event.response, now_ms)
+            case ResponseArriving():
+                fetching.on_response_arriving(self, event, now_ms)
             case RequestFailed():
                 self._on_failure(event.correlation, event.failure, now_ms)
             case Proposed():
@@ -274,6 +278,7 @@ class RaftCore(CoreState):
                 elections.observe(self, response.leader, now_ms)
                 membership.on_begin_response(self, response, now_ms)
                 takeover.on_begin_response(self, pending.peer.id, response)
+                replication.on_begin_response(self, pending.peer.id, response, now_ms)
                 read_index.on_response(self, correlation, response, now_ms)
             case EndQuorumEpochRequest():
                 elections.on_end_quorum_response(self, pending.peer, response, now_ms)

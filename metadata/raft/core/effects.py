@@ -32,6 +32,8 @@ class Peer:
     """Whether a process that does not report its identity is rejected."""
     voters: VoterSet | None = None
     """With `replica` None: the accepted replicas. None: any replica."""
+    is_guess: bool = attrs.field(default=False, eq=False, repr=False)
+    """Neither the log nor the replica names this address: another node there is nobody's mistake."""
 
     def accepts(self, found: ReplicaKey | None) -> bool:
         """Whether a request may be sent to a process with this identity (None: not reported).

@@ -359,6 +359,7 @@ def on_vote_request(core: CoreState, token: Token, request: VoteRequest, now_ms:
         return _respond_to_vote(core, token, error=ErrorCode.fenced_leader_epoch)
     if request.epoch > core.election.epoch:
         _to_unattached(core, Why.HIGHER_EPOCH, request.epoch, now_ms)
+    _doubt_arriving_response(core, now_ms)
     decide = _grants_pre_vote if request.pre_vote else _grants_vote
     granted = not core.duplicate.is_passive and decide(core, request, now_ms)
     kind = "pre-vote" if request.pre_vote else "vote"
@@ -368,6 +369,13 @@ def on_vote_request(core: CoreState, token: Token, request: VoteRequest, now_ms:
     if not granted:
         _after_rejection(core, request, now_ms)
     return _respond_to_vote(core, token, granted=granted)
+
+
+def _doubt_arriving_response(core: CoreState, now_ms: int) -> None:
+    """Another voter has lost the leader. If this one hears only the rest of a response, its fetch timeout is over."""
+    role = core.role
+    if isinstance(role, Follower) and role.arriving_ms is not None:
+        role.fetch_deadline_ms = min(role.fetch_deadline_ms, role.heard_ms + core.config.fetch_timeout_ms)
 
 
 def _after_rejection(core: CoreState, request: VoteRequest, now_ms: int) -> None:
@@ -467,7 +475,7 @@ def on_begin_quorum_epoch(
     core: CoreState, token: Token, request: BeginQuorumEpochRequest, now_ms: int
 ) -> None:
     """Checks the receiver first, as for a Vote."""
-    error, new_endpoint_works = ErrorCode.none, False
+    error, new_endpoint_works, receiving = ErrorCode.none, False, False
     if not request.voter.matches(core.config.replica):
         error = ErrorCode.invalid_voter_key
     elif request.epoch < core.election.epoch:
@@ -480,6 +488,12 @@ def on_begin_quorum_epoch(
         observe(core, LeaderAndEpoch(request.epoch, leader.id, endpoint, leader.directory_id), now_ms)
         _return_to_leader(core, leader, endpoint, now_ms)
         addresses.on_leader_announced(core, endpoint)
+        role = core.role
+        if isinstance(role, Follower):
+            role.heard_ms = now_ms
+            receiving = (
+                role.arriving_ms is not None and now_ms - role.arriving_ms < core.config.fetch_timeout_ms
+            )
         if request.new_endpoint is not None:
             new_endpoint_works = addresses.try_new_endpoint(core, leader, request.new_endpoint, now_ms)
     response = BeginQuorumEpochResponse(
@@ -487,6 +501,7 @@ def on_begin_quorum_epoch(
         error=error,
         new_endpoint_works=new_endpoint_works,
         replaying=core.replaying,
+        receiving=receiving,
     )
     core.respond(token, response)
 
@@ -512,7 +527,7 @@ def on_end_quorum_epoch(core: CoreState, token: Token, request: EndQuorumEpochRe
     role = core.role
     if error is not ErrorCode.none or not isinstance(role, Follower) or not core.is_electable:
         return
-    role.has_fetched = False
+    role.has_fetched, role.leader_resigned = False, True
     position = _position(request.preferred, core.config.replica)
     if position == 0 and core.may_stand:
         _stand(core, Why.SUCCESSOR, now_ms)
@@ -604,6 +619,9 @@ def _to_follower(
     voted = core.election.voted if epoch == core.election.epoch else None
     missing = why is Why.PRE_VOTES_LOST_TO_LEADER
     role = Follower(leader, endpoint, now_ms + core.config.fetch_timeout_ms, remembered=missing)
+    old = core.role
+    if isinstance(old, Prospective) and old.leader is not None and epoch == core.election.epoch:
+        role.snapshot = old.leader.snapshot  # one lost response must not cost the whole transfer
     core.become(why, role, ElectionState(epoch, leader.id, voted), now_ms)
     addresses.on_advertised(core, leader, endpoint)
     if core.is_voter:

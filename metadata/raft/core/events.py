@@ -62,6 +62,14 @@ class ResponseReceived:
 
 
 @attrs.frozen
+class ResponseArriving:
+    """A part of the response to a fetch has arrived, and the rest takes time (`transfers`)."""
+
+    correlation: Correlation
+    bytes_per_s: int
+
+
+@attrs.frozen
 class RequestFailed:
     correlation: Correlation
     failure: PeerFailure
@@ -148,6 +156,7 @@ Event = (
     | TimePassed
     | RequestReceived
     | ResponseReceived
+    | ResponseArriving
     | RequestFailed
     | Proposed
     | ReadRequested

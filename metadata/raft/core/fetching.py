@@ -3,11 +3,13 @@
 A voter's Fetch at offset n acknowledges everything below n as durable. So a follower fetches again only when its
 appends are flushed.
 
-Writes: `fetch_at_ms`, `high_watermark`, `leader_high_watermark`, `log`, `role`.
+Writes: `fetch_at_ms`, `high_watermark`, `leader_high_watermark`, `log`, `outstanding`, `request_size`, `role`.
 """
 
 from collections.abc import Sequence
 from typing import Final
+
+import attrs
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated, check
 from quorate.metadata.ids import Offset, OffsetAndEpoch
@@ -22,7 +24,7 @@ from quorate.metadata.raft.core import (
     snapshots,
 )
 from quorate.metadata.raft.core.effects import Peer
-from quorate.metadata.raft.core.events import PeerFailure
+from quorate.metadata.raft.core.events import PeerFailure, ResponseArriving
 from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse, Response
 from quorate.metadata.raft.core.roles import Follower, Unattached
 from quorate.metadata.raft.core.state import CoreState
@@ -70,7 +72,7 @@ def _fetch(core: CoreState, now_ms: int) -> None:
         offset=core.log.end.offset,
         last_fetched_epoch=core.log.end.epoch,
         max_wait_ms=pacing.STEP_MS if now_ms < core.prompt_until_ms else core.config.fetch_max_wait_ms,
-        max_bytes=core.config.fetch_max_bytes,
+        max_bytes=core.request_size.of(core.config.fetch_max_bytes),
         high_watermark=Offset(-1) if core.high_watermark is None else core.high_watermark,
         history_id=core.election.history_id,
     )
@@ -83,6 +85,21 @@ def _fetch_peer(core: CoreState, now_ms: int) -> Peer | None:
     if isinstance(role, Follower) and (core.is_voter or not role.reconnecting):
         return addresses.leader_of(core, role)
     return addresses.any_server(core)
+
+
+def on_response_arriving(core: CoreState, event: ResponseArriving, now_ms: int) -> None:
+    """Only the leader of the request's epoch sends so much data. The timeouts start again (`transfers`)."""
+    pending, role, config = core.outstanding.get(event.correlation), core.role, core.config
+    if pending is None:
+        return
+    core.outstanding[event.correlation] = attrs.evolve(
+        pending, deadline_ms=now_ms + config.request_timeout_ms
+    )
+    core.request_size.on_arriving(event.bytes_per_s, min(config.request_timeout_ms, config.fetch_timeout_ms))
+    if isinstance(role, Follower) and not role.leader_resigned:
+        heard_ms = now_ms if role.arriving_ms is None else role.heard_ms
+        core.on_leader_response(role, now_ms)
+        role.heard_ms, role.arriving_ms = heard_ms, now_ms
 
 
 def on_fetch_response(
@@ -130,6 +147,8 @@ def on_fetch_response(
     elif response.snapshot_id is not None:
         snapshots.begin(core, role, response.snapshot_id)
     else:
+        if core.request_size.limit is not None:
+            core.request_size.on_complete(sum(len(batch.data) for batch in response.batches))
         replication.append(core, response.batches)
         _follow_high_watermark(core, response.high_watermark)
 

@@ -73,6 +73,8 @@ class BeginQuorumEpochResponse:
     """The voter has reached the leader at `new_endpoint`."""
     replaying: bool = False
     """The voter is far behind with replaying its log (`takeover`)."""
+    receiving: bool = False
+    """The response to the voter's last fetch is still arriving, so it cannot fetch again yet (`transfers`)."""
 
 
 @attrs.frozen(kw_only=True)
@@ -143,6 +145,8 @@ class FetchSnapshotRequest:
     max_bytes: int
     snapshot_format: int = attrs.field(default=1, repr=False)
     """The newest format that the sender reads. A server converts newer ones before the core sees the request."""
+    is_converted: bool = attrs.field(default=False, repr=False)
+    """Set by that server: `position` is one in its converted snapshot, which it reads itself."""
 
 
 @attrs.frozen
@@ -161,6 +165,8 @@ class FetchSnapshotResponse:
     position: int
     error: ErrorCode = ErrorCode.none
     read: SnapshotRead | None = None
+    converted_read: SnapshotRead | None = attrs.field(default=None, repr=False)
+    """In place of `read`, for a request that `is_converted`."""
     size: int = 0
     data: bytes = attrs.field(default=b"", repr=lambda data: f"<{len(data)} bytes>")
 

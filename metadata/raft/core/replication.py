@@ -16,8 +16,14 @@ from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.raft.core import addresses, history_ids, pacing, resignation
 from quorate.metadata.raft.core.effects import Flush
 from quorate.metadata.raft.core.events import LogFlushed, Token
-from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse, LogRead
-from quorate.metadata.raft.core.roles import Leader, Parked, Progress, SnapshotReading
+from quorate.metadata.raft.core.messages import (
+    BeginQuorumEpochResponse,
+    FetchRequest,
+    FetchResponse,
+    LogRead,
+    Response,
+)
+from quorate.metadata.raft.core.roles import Leader, Parked, Progress
 from quorate.metadata.raft.core.state import CoreState
 from quorate.metadata.raft.core.voters import BOOTSTRAP_OFFSET, VoterSet
 from quorate.metadata.records.batch import RecordBatch
@@ -152,27 +158,26 @@ def on_fetch(core: CoreState, token: Token, request: FetchRequest, now_ms: int) 
     if error is not ErrorCode.none or not isinstance(role, Leader):
         core.respond(token, core.fetch_error(error))
         return
-    progress = _progress(core, role, request.replica)
-    if progress is not None:
-        _seen(core, role, progress, now_ms)
+    progress = track(core, role, request.replica, now_ms)
+    reader = None if progress is None else progress.key
     snapshot = _needs_snapshot(core, request)
     diverging = None if snapshot is not None else _diverging(core, request)
-    if snapshot is not None and progress is not None:
-        _keep_snapshot(progress, snapshot, now_ms)
+    if snapshot is not None:
+        role.holds.on_offer(reader, snapshot, core.log.snapshots, now_ms)
     if snapshot is not None or diverging is not None:
         response = attrs.evolve(_empty_response(core, role), snapshot_id=snapshot, diverging=diverging)
         core.respond(token, response)
         return
-    parked = Parked(token, request, now_ms + request.max_wait_ms)
+    role.holds.on_log_read(reader, request.offset, core.high_watermark or 0, core.log.snapshots, now_ms)
     if progress is None:
-        core.respond(
-            token,
-            _response(core, role, request, _limit(core, is_voter=core.voters.contains(request.replica))),
-        )
+        limit = _limit(core, is_voter=core.voters.contains(request.replica))
+        max_bytes = response_bytes(core, request.replica, request.max_bytes)
+        core.respond(token, _response(core, role, request, limit, max_bytes))
         return
+    progress.size.on_request(request.offset, now_ms, core.config.request_timeout_ms, is_snapshot=False)
     if progress.parked is not None:  # a replica has one Fetch at a time: it abandoned this one
         core.respond(progress.parked.token, _empty_response(core, role))
-    _park(core, role, progress, parked, now_ms)
+    _park(core, role, progress, Parked(token, request, now_ms + request.max_wait_ms), now_ms)
 
 
 def is_paced(core: CoreState, request: FetchRequest) -> bool:
@@ -213,23 +218,25 @@ def _progress(core: CoreState, role: Leader, replica: ReplicaKey) -> Progress | 
     return progress
 
 
-def track_snapshot_fetch(
-    core: CoreState, replica: ReplicaKey, snapshot_id: OffsetAndEpoch, now_ms: int
-) -> None:
-    """A FetchSnapshot counts like a Fetch for check quorum, and keeps the snapshot from being deleted."""
-    role = core.role
-    progress = _progress(core, role, replica) if isinstance(role, Leader) else None
-    if progress is None or not isinstance(role, Leader):
-        return
-    _seen(core, role, progress, now_ms)
-    _keep_snapshot(progress, snapshot_id, now_ms)
+def track(core: CoreState, role: Leader, replica: ReplicaKey, now_ms: int) -> Progress | None:
+    """Notes a Fetch or a FetchSnapshot: both count for check quorum."""
+    progress = _progress(core, role, replica)
+    if progress is not None:
+        _seen(core, role, progress, now_ms)
+    return progress
 
 
-def _keep_snapshot(progress: Progress, snapshot_id: OffsetAndEpoch, now_ms: int) -> None:
-    """Retention spares a snapshot from its offer until the replica has fetched it."""
-    if progress.reads is None or progress.reads.snapshot_id != snapshot_id:
-        progress.reads = SnapshotReading(snapshot_id, began_ms=now_ms, last_ms=now_ms)
-    progress.reads.last_ms = now_ms
+def on_begin_response(core: CoreState, voter_id: NodeId, response: Response, now_ms: int) -> None:
+    """A voter that still receives a response of this leader counts as fetching (`transfers`)."""
+    role, key = core.role, core.voters.keys.get(voter_id)
+    is_receiving = isinstance(response, BeginQuorumEpochResponse) and response.receiving
+    if (
+        is_receiving
+        and isinstance(role, Leader)
+        and key is not None
+        and response.leader.epoch == core.election.epoch
+    ):
+        track(core, role, key, now_ms)
 
 
 def _seen(core: CoreState, role: Leader, progress: Progress, now_ms: int) -> None:
@@ -283,6 +290,7 @@ def _valid_fetch(
     end = core.log.end.offset
     if request.offset >= end:
         progress.last_caught_up_ms = now_ms
+        progress.size.limit = None
     elif request.offset >= progress.leader_end_at_last_fetch and progress.end_offset is not None:
         progress.last_caught_up_ms = progress.last_fetch_ms
     progress.leader_end_at_last_fetch = end
@@ -321,8 +329,9 @@ def response_bytes(core: CoreState, replica: ReplicaKey, asked: int) -> int:
     return min(asked, config.response_max_bytes, config.observer_response_max_bytes)
 
 
-def _response(core: CoreState, role: Leader, request: FetchRequest, limit: Offset) -> FetchResponse:
-    max_bytes = response_bytes(core, request.replica, request.max_bytes)
+def _response(
+    core: CoreState, role: Leader, request: FetchRequest, limit: Offset, max_bytes: int
+) -> FetchResponse:
     return FetchResponse(
         leader=core.leader_and_epoch,
         high_watermark=_reported_high_watermark(core, role),
@@ -352,7 +361,10 @@ def _complete_if_ready(core: CoreState, role: Leader, progress: Progress, now_ms
     if request.offset < limit or is_new or parked.deadline_ms <= now_ms:
         progress.parked = None
         progress.high_watermark_sent = reported
-        core.respond(parked.token, _response(core, role, request, limit))
+        max_bytes = response_bytes(core, request.replica, request.max_bytes)
+        if request.offset < limit:
+            max_bytes = progress.size.take(request.offset, max_bytes, now_ms, is_snapshot=False)
+        core.respond(parked.token, _response(core, role, request, limit, max_bytes))
 
 
 def _complete_prompt(core: CoreState, now_ms: int) -> None:
@@ -392,6 +404,7 @@ def poll(core: CoreState, role: Leader, now_ms: int) -> None:
         if is_silent and not core.voters.contains(key):
             del role.progress[key]
             role.prompt.pop(key, None)
+            role.holds.forget(key)
 
 
 def complete_parked_before(core: CoreState, start: Offset, now_ms: int) -> None:

@@ -8,6 +8,7 @@ import attrs
 
 from quorate.metadata.ids import FIRST_OFFSET, Endpoint, NodeId, Offset, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.raft.core.events import Correlation, PeerFailure, ReadId, Token
+from quorate.metadata.raft.core.holds import SnapshotHolds
 from quorate.metadata.raft.core.messages import (
     AddVoterRequest,
     FetchRequest,
@@ -16,6 +17,7 @@ from quorate.metadata.raft.core.messages import (
     VersionsResponse,
 )
 from quorate.metadata.raft.core.pacing import Pace
+from quorate.metadata.raft.core.transfers import ResponseSize
 from quorate.metadata.raft.core.transitions import RoleName
 
 
@@ -70,15 +72,6 @@ class Parked:
 
 
 @attrs.define(eq=False)
-class SnapshotReading:
-    """A snapshot that a replica fetches from this leader."""
-
-    snapshot_id: OffsetAndEpoch
-    began_ms: int
-    last_ms: int
-
-
-@attrs.define(eq=False)
 class Progress:
     """The leader's state for one replica.
 
@@ -93,8 +86,7 @@ class Progress:
     leader_end_at_last_fetch: Offset = FIRST_OFFSET
     high_watermark_sent: Offset | None = None
     parked: Parked | None = None
-    reads: SnapshotReading | None = None
-    """The last snapshot that it requested."""
+    size: ResponseSize = attrs.Factory(ResponseSize)
 
 
 @attrs.define(eq=False)
@@ -165,6 +157,7 @@ class Leader:
     prompt: dict[ReplicaKey, Progress] = attrs.Factory(dict)
     """The replicas whose last Fetch is not paced (`pacing`)."""
     pace: Pace = attrs.Factory(Pace)
+    holds: SnapshotHolds = attrs.Factory(SnapshotHolds)
     forget_at_ms: int = 0
     """The next search for observers that no longer fetch."""
     replaying: dict[NodeId, bool] = attrs.Factory(dict)
@@ -212,6 +205,11 @@ class Follower:
     """When the suspicion starts an election."""
     no_suspicion_before_ms: int = 0
     snapshot: SnapshotFetch | None = None
+    arriving_ms: int | None = None
+    """When a part of an incomplete response last arrived."""
+    heard_ms: int = 0
+    """The leader's last sign of life. Parts of a response are none: buffers deliver them long after its death."""
+    leader_resigned: bool = False
     update_at_ms: int = 0
     """The earliest time of the next request to update its voter entry."""
     join_backoff_ms: int = 0

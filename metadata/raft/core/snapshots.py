@@ -2,12 +2,10 @@
 
 A replica that is too far behind fetches a snapshot from the leader in chunks, by position, and sends no Fetch
 meanwhile. Then its log restarts at the snapshot's end. `snapshot_writer` creates this node's own
-snapshots. `retention` has the limits; this module keeps the snapshots that are being fetched.
+snapshots. `retention` has the limits; `holds` says which snapshots are kept for their readers.
 
-Writes: `fetch_at_ms`, `high_watermark`, `installing`, `log`, `role`.
+Writes: `fetch_at_ms`, `high_watermark`, `installing`, `log`, `request_size`, `role`.
 """
-
-from typing import Final
 
 from quorate.metadata.errors import ErrorCode, check
 from quorate.metadata.ids import Offset, OffsetAndEpoch
@@ -23,14 +21,8 @@ from quorate.metadata.raft.core.messages import (
     Response,
     SnapshotRead,
 )
-from quorate.metadata.raft.core.roles import Follower, Leader, SnapshotFetch
+from quorate.metadata.raft.core.roles import Follower, Leader, Progress, SnapshotFetch
 from quorate.metadata.raft.core.state import CoreState
-
-READER_TIMEOUT_MS: Final = 30_000
-"""A snapshot is kept if a replica has requested a chunk of it within this time…"""
-READER_LIMIT_MS: Final = 60 * 60 * 1000
-"""…and started to fetch it within this time: an endless fetch must not fill the disk."""
-
 
 # ---- fetching ----------------------------------------------------------------------------------------
 
@@ -40,11 +32,16 @@ def is_fetch(request: Request) -> bool:
 
 
 def begin(core: CoreState, role: Follower, snapshot_id: OffsetAndEpoch) -> None:
-    """Starts fetching the snapshot that the leader offers. It must not end below the high watermark."""
+    """Starts fetching the snapshot that the leader offers. It must not end below the high watermark.
+
+    A transfer that has begun goes on: an observer asks again after a failure, and the leader holds its snapshot.
+    """
     check(
         core.high_watermark is None or snapshot_id.offset >= core.high_watermark,
         f"the leader offers snapshot {snapshot_id}, below the high watermark {core.high_watermark}",
     )
+    if role.snapshot is not None and role.snapshot.position > 0:
+        return
     role.snapshot = SnapshotFetch(snapshot_id)
     core.note(f"fetches snapshot {snapshot_id}")
 
@@ -55,7 +52,7 @@ def fetch(core: CoreState, snapshot: SnapshotFetch, peer: Peer, now_ms: int) -> 
         epoch=core.election.epoch,
         snapshot_id=snapshot.snapshot_id,
         position=snapshot.position,
-        max_bytes=core.config.snapshot_max_bytes,
+        max_bytes=core.request_size.of(core.config.snapshot_max_bytes),
         snapshot_format=core.config.snapshot_format,
     )
     core.send(peer, request, now_ms)
@@ -84,6 +81,7 @@ def on_fetch_snapshot_response(
         core.fetch_at_ms = now_ms + core.config.retry_backoff_ms
         return
     core.on_leader_response(role, now_ms)
+    core.request_size.on_complete(len(response.data))
     core.effects.snapshot_chunk = SnapshotChunk(fetching.snapshot_id, fetching.position, response.data)
     fetching.position += len(response.data)
     if fetching.position >= response.size:
@@ -123,25 +121,36 @@ def _adopt(core: CoreState, summary: LogSummary) -> None:
 
 
 def on_fetch_snapshot(core: CoreState, token: Token, request: FetchSnapshotRequest, now_ms: int) -> None:
-    error = core.leadership_error(request.epoch)
-    if error is ErrorCode.none:
-        replication.track_snapshot_fetch(core, request.replica, request.snapshot_id, now_ms)
+    error, role, read = core.leadership_error(request.epoch), core.role, None
+    if error is ErrorCode.none and isinstance(role, Leader):
+        progress = replication.track(core, role, request.replica, now_ms)
         if request.snapshot_id not in core.log.snapshots or request.snapshot_id.offset == 0:
             error = ErrorCode.snapshot_not_found
         elif request.position < 0:
             error = ErrorCode.position_out_of_range
-    read = None
-    if error is ErrorCode.none:
-        max_bytes = replication.response_bytes(core, request.replica, request.max_bytes)
-        read = SnapshotRead(request.snapshot_id, request.position, max_bytes)
+        else:
+            read = _read(core, role, progress, request, now_ms)
     response = FetchSnapshotResponse(
         leader=core.leader_and_epoch,
         snapshot_id=request.snapshot_id,
         position=request.position,
         error=error,
-        read=read,
+        read=None if request.is_converted else read,
+        converted_read=read if request.is_converted else None,
     )
     core.respond(token, response)
+
+
+def _read(
+    core: CoreState, role: Leader, progress: Progress | None, request: FetchSnapshotRequest, now_ms: int
+) -> SnapshotRead:
+    reader = None if progress is None else progress.key
+    role.holds.on_snapshot_read(reader, request.snapshot_id, core.log.snapshots, now_ms)
+    max_bytes = replication.response_bytes(core, request.replica, request.max_bytes)
+    if progress is not None:
+        progress.size.on_request(request.position, now_ms, core.config.request_timeout_ms, is_snapshot=True)
+        max_bytes = progress.size.take(request.position, max_bytes, now_ms, is_snapshot=True)
+    return SnapshotRead(request.snapshot_id, request.position, max_bytes)
 
 
 # ---- this node's snapshots ---------------------------------------------------------------------------
@@ -165,13 +174,14 @@ def on_created(core: CoreState, snapshot_id: OffsetAndEpoch) -> None:
 
 
 def delete_before(core: CoreState, oldest_kept: OffsetAndEpoch, now_ms: int) -> None:
-    """Deletes older snapshots and the log before this one; keeps for a while what a replica is fetching."""
+    """Deletes older snapshots and the log before this one; spares what is held, and the log after that."""
     log = core.log
     if oldest_kept not in log.snapshots:
         return
-    needed = [oldest_kept, *_being_read(core, now_ms)]
-    first = log.snapshots.index(min(needed, key=lambda one: one.offset))
-    dropped, kept = log.snapshots[:first], log.snapshots[first:]
+    first = log.snapshots.index(oldest_kept)
+    older, role = log.snapshots[:first], core.role
+    held = role.holds.held(older, [*core.voters.keys.values()], now_ms) if isinstance(role, Leader) else []
+    dropped, kept = tuple(one for one in older if one not in held), (*held, *log.snapshots[first:])
     if kept[0].offset <= log.start and not dropped:
         return
     replication.complete_parked_before(core, kept[0].offset, now_ms)
@@ -179,22 +189,8 @@ def delete_before(core: CoreState, oldest_kept: OffsetAndEpoch, now_ms: int) -> 
     log.start = max(log.start, kept[0].offset)
     log.epochs = log.epochs.from_start(log.start, log.end.offset)
     core.effects.drop_prefix = DropPrefix(log.start, dropped)
-    core.note(f"deletes log and snapshots before {kept[0]}: its log now starts at {log.start}")
-
-
-def _being_read(core: CoreState, now_ms: int) -> list[OffsetAndEpoch]:
-    """Snapshots that replicas fetch: if one were deleted, its reader would restart, and might never finish."""
-    role = core.role
-    if not isinstance(role, Leader):
-        return []
-    return [
-        one.reads.snapshot_id
-        for one in role.progress.values()
-        if one.reads is not None
-        and one.reads.snapshot_id in core.log.snapshots
-        and now_ms - one.reads.last_ms < READER_TIMEOUT_MS
-        and now_ms - one.reads.began_ms < READER_LIMIT_MS
-    ]
+    spared = f", except for the readers of {', '.join(map(str, held))}" if held else ""
+    core.note(f"deletes log and snapshots before {oldest_kept}{spared}: its log now starts at {log.start}")
 
 
 def max_snapshot_end(core: CoreState) -> Offset:

@@ -50,6 +50,7 @@ from quorate.metadata.raft.core.roles import (
     Role,
     Unattached,
 )
+from quorate.metadata.raft.core.transfers import RequestSize
 from quorate.metadata.raft.core.transitions import RoleName, Why, next_role
 from quorate.metadata.raft.core.voters import VoterSet, voter_entry
 from quorate.metadata.records.control import Voter
@@ -202,6 +203,7 @@ class CoreState:
         self.outstanding: dict[Correlation, Outstanding] = {}
         self.fetch_at_ms = 0
         """The earliest time of the next Fetch: the backoff after a failure."""
+        self.request_size = RequestSize()
         self.elections_lost = 0
         self.counters = Counters()
         self.installing: OffsetAndEpoch | None = None
@@ -418,6 +420,7 @@ class CoreState:
         role.fetch_deadline_ms = now_ms + self.config.fetch_timeout_ms
         role.has_fetched, role.remembered = True, False
         role.reconnecting = False
+        role.heard_ms, role.arriving_ms = now_ms, None
         role.suspect_at_ms = None
         self.fetch_at_ms = now_ms
 

@@ -11,7 +11,6 @@ import trio
 import trio.testing
 
 from quorate.metadata.ids import ZERO_UUID
-from quorate.metadata.network import connection as connection_module
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import (
     MAX_IN_FLIGHT,
@@ -200,6 +199,10 @@ async def test_connect_reports_an_unresolvable_name_as_unreachable() -> None:
     assert "does not resolve" in str(caught.value)
 
 
+LOOPBACK = Address("127.0.0.1", 9093)
+"""Never dialled: the tests that use it replace `open_tcp_stream`."""
+
+
 def os_error(number: int) -> OSError:
     return OSError(number, errno.errorcode[number])
 
@@ -223,10 +226,10 @@ async def test_connect_reports_the_error_of_the_address_that_got_furthest(
         cause = errors[0] if len(errors) == 1 else ExceptionGroup("all failed", errors)
         raise OSError("all attempts to connect failed") from cause
 
-    monkeypatch.setattr(connection_module.trio, "open_tcp_stream", fail)
+    monkeypatch.setattr(trio, "open_tcp_stream", fail)
 
     with pytest.raises(ConnectFailed) as caught:
-        await connect(ADDRESS, timeout_ms=60_000)
+        await connect(LOOPBACK, timeout_ms=60_000)
 
     assert caught.value.failure.kind is kind
     assert "None" not in str(caught.value)
@@ -245,9 +248,9 @@ async def test_connect_timeout_tells_whether_the_connection_was_accepted(
 
     told = []
     for behaviour in (accepted, silent):
-        monkeypatch.setattr(connection_module.trio, "open_tcp_stream", behaviour)
+        monkeypatch.setattr(trio, "open_tcp_stream", behaviour)
         with pytest.raises(ConnectFailed) as caught:
-            await connect(ADDRESS, timeout_ms=1_500)
+            await connect(LOOPBACK, timeout_ms=1_500)
         assert caught.value.failure.kind is FailureKind.TIMED_OUT
         told.append(str(caught.value))
 

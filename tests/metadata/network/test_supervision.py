@@ -132,11 +132,13 @@ async def test_name_that_cannot_be_looked_up_is_unreachable(host):
 
 async def test_link_connects_again_after_a_bug(nursery, unexpected_errors):
     class Connection:
-        is_open = True
+        def __init__(self):
+            self.is_open, self.out_of_use = True, trio.Event()
 
         async def run(self):
             await trio.lowlevel.checkpoint()
             self.is_open = False
+            self.out_of_use.set()
             raise IndexError("bug")
 
     attempts, results = [], []
@@ -157,7 +159,7 @@ async def test_link_connects_again_after_a_bug(nursery, unexpected_errors):
         await trio.testing.wait_all_tasks_blocked()
 
     assert results == [FailureKind.UNREACHABLE, 1, 2]
-    assert taken(unexpected_errors) == [KeyError, ExceptionGroup, ExceptionGroup]
+    assert taken(unexpected_errors) == [KeyError, IndexError, IndexError]
 
 
 async def test_bug_in_the_encoding_worker_costs_its_connection(unexpected_errors):

@@ -1,7 +1,7 @@
 """Links to the other replicas: what becomes of a request, reported exactly once and in the words of the core."""
 
 import socket
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any, Final
 
@@ -14,7 +14,14 @@ import trio.testing
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import ConnectFailed, Connection, Failure, FailureKind, negotiate
+from quorate.metadata.network.connection import (
+    Check,
+    ConnectFailed,
+    Connection,
+    Failure,
+    FailureKind,
+    negotiate,
+)
 from quorate.metadata.protocol.cluster import ApiVersionsResponse, SupportedFeatureKey
 from quorate.metadata.protocol.raft import VoteResponse as WireVoteResponse
 from quorate.metadata.protocol.table import API_VERSIONS, decode_request, encode_response, offered
@@ -105,16 +112,9 @@ class MemoryLinks(PeerLinks):
         self.remotes: list[Remote] = []
         self.events: list[Event] = []
         self.attempts = 0
-        self.behind: dict[str | None, ApiVersionsResponse] = {}
-        """Who answers at each address behind the peer's name, where there are several."""
 
-    async def resolve(self, endpoint: Endpoint) -> Sequence[str | None]:
-        await trio.lowlevel.checkpoint()
-        return list(self.behind) or [None]
-
-    async def open(self, endpoint: Endpoint, host: str | None = None) -> Connection:
+    async def open(self, endpoint: Endpoint, check: Check) -> Connection:
         self.attempts += 1
-        self.offers = self.behind.get(host, self.offers)
         await trio.lowlevel.checkpoint()
         if self.refuses is not None:
             raise self.refuses
@@ -124,6 +124,9 @@ class MemoryLinks(PeerLinks):
             nursery.start_soon(remote.negotiate)
             connection = await negotiate(ours, Address(endpoint.host, endpoint.port))
         self.remotes.append(remote)
+        if (problem := check(connection)) is not None:
+            await connection.discard()
+            raise problem
         return connection
 
 
@@ -355,10 +358,10 @@ async def test_one_peer_that_cannot_be_reached_does_not_hold_up_another(mock_clo
     """Its attempt goes on and on."""
 
     class Stuck(MemoryLinks):
-        async def open(self, endpoint: Endpoint, host: str | None = None) -> Connection:
+        async def open(self, endpoint: Endpoint, check: Check) -> Connection:
             if endpoint.host == "stuck.example":
                 await trio.sleep_forever()
-            return await super().open(endpoint)
+            return await super().open(endpoint, check)
 
     links = Stuck()
     async with trio.open_nursery() as nursery:
@@ -486,11 +489,3 @@ async def test_a_request_for_any_voter_is_sent_only_to_a_voter(
         )
         if spoken_to:
             await links.remotes[-1].answer_next(response_to_wire(ANSWER))
-
-
-async def test_a_replica_is_found_at_any_address_behind_a_name() -> None:
-    async with linked() as links:
-        links.behind = {"10.0.0.1": says(1), "10.0.0.2": says(2), "10.0.0.3": says(3)}
-        assert await sent_to(links) == []
-        assert links.attempts == 2
-        await links.remotes[1].answer_next(response_to_wire(ANSWER))

@@ -2,17 +2,23 @@
 
 import pytest
 
-from quorate.metadata.ids import LOG_START, Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.raft.core.effects import DropPrefix, SendResponse
 from quorate.metadata.raft.core.events import RetentionReached, SnapshotCreated
+from quorate.metadata.raft.core.holds import (
+    LOG_READER_TIMEOUT_MS,
+    MAX_HELD,
+    READER_LIMIT_MS,
+    READER_TIMEOUT_MS,
+)
 from quorate.metadata.raft.core.log_interface import LogPart, LogUse, SnapshotUse
 from quorate.metadata.raft.core.messages import (
+    FetchRequest,
     FetchResponse,
     FetchSnapshotRequest,
     FetchSnapshotResponse,
     SnapshotRead,
 )
-from quorate.metadata.raft.core.snapshots import READER_LIMIT_MS, READER_TIMEOUT_MS
 from quorate.metadata.raft.retention import RetentionLimits, oldest_kept
 from tests.paper.rig import KEYS, CoreRig
 
@@ -85,25 +91,27 @@ def test_retention_deletes_a_snapshot_that_ends_before_the_log_start() -> None:
 # ---- the core
 
 
-def leading() -> tuple[CoreRig, list[OffsetAndEpoch]]:
-    """A leader with snapshots at 11, 12 and 13 of a log that ends at 14."""
+def leading(count: int = 3) -> tuple[CoreRig, list[OffsetAndEpoch]]:
+    """A leader with snapshots at 11, 12, 13 and so on, of a log that ends one record later."""
     rig = CoreRig()
     rig.become_leader()
-    for _ in range(3):
+    for _ in range(count):
         rig.propose()
     rig.flushed()
     rig.fetch(2)
-    made = [OffsetAndEpoch(Offset(end), rig.epoch) for end in (11, 12, 13)]
+    made = [OffsetAndEpoch(Offset(end), rig.epoch) for end in range(11, 11 + count)]
     for one in made:
         rig.step(SnapshotCreated(one))
         assert rig.last.drop_prefix is None
     return rig, made
 
 
-def read_part(rig: CoreRig, snapshot_id: OffsetAndEpoch, max_bytes: int = 10) -> SnapshotRead:
-    """Observer 4 asks for one; what it is answered with."""
+def read_part(
+    rig: CoreRig, snapshot_id: OffsetAndEpoch, max_bytes: int = 10, reader: ReplicaKey = KEYS[4]
+) -> SnapshotRead:
+    """What the reader of a part is answered with."""
     request = FetchSnapshotRequest(
-        replica=KEYS[4], epoch=rig.epoch, snapshot_id=snapshot_id, position=0, max_bytes=max_bytes
+        replica=reader, epoch=rig.epoch, snapshot_id=snapshot_id, position=0, max_bytes=max_bytes
     )
     answers = [one.response for one in rig.receive(request).send if isinstance(one, SendResponse)]
     (read,) = [one.read for one in answers if isinstance(one, FetchSnapshotResponse)]
@@ -136,7 +144,7 @@ def test_retention_keeps_a_snapshot_while_a_replica_fetches_it() -> None:
     rig, made = leading()
     read_part(rig, made[0])
     assert starts_after(rig, made[2], READER_TIMEOUT_MS - 1) == 11
-    assert rig.core.log.snapshots == tuple(made)
+    assert rig.core.log.snapshots == (made[0], made[2])
 
     assert starts_after(rig, made[2], 1) == 13
     assert rig.core.log.snapshots == (made[2],)
@@ -170,9 +178,112 @@ def test_retention_waits_a_limited_time_for_a_replica_that_keeps_fetching() -> N
     assert starts_after(rig, made[2], 1_000) == 13
 
 
+COMMAND = ReplicaKey(NodeId(-1), None)
+READERS = pytest.mark.parametrize("reader", [KEYS[3], KEYS[4], COMMAND], ids=["voter", "observer", "command"])
+
+
+def wait(rig: CoreRig, duration_ms: int) -> None:
+    """The leader keeps its majority meanwhile."""
+    for _ in range(duration_ms // 1_000):
+        rig.now_ms += 1_000
+        rig.fetch(2)
+    assert rig.role == "leader"
+
+
+def read_log(rig: CoreRig, reader: ReplicaKey, offset: int) -> None:
+    rig.receive(
+        FetchRequest(
+            replica=reader,
+            epoch=rig.epoch,
+            offset=Offset(offset),
+            last_fetched_epoch=rig.epoch,
+            max_wait_ms=0,
+            max_bytes=1,
+        )
+    )
+
+
+def kept_after_retention(rig: CoreRig) -> list[int]:
+    """The limits leave only the newest snapshot. The log starts at the first one that is kept."""
+    start = starts_after(rig, rig.core.log.snapshots[-1])
+    kept: list[int] = [one.offset for one in rig.core.log.snapshots]
+    assert start == kept[0]
+    return kept
+
+
+@READERS
+def test_a_reader_holds_its_snapshot_and_the_log_after_it_and_no_other_snapshot(reader: ReplicaKey) -> None:
+    rig, made = leading(6)
+    read_part(rig, made[1], reader=reader)
+
+    assert kept_after_retention(rig) == [12, 16]
+    assert rig.last.drop_prefix == DropPrefix(Offset(12), (made[0], *made[2:5]))
+    wait(rig, READER_TIMEOUT_MS)
+    assert kept_after_retention(rig) == [16]
+
+
+@READERS
+def test_a_hold_lasts_while_its_reader_fetches_the_log_after_the_snapshot(reader: ReplicaKey) -> None:
+    rig, made = leading(4)
+    read_part(rig, made[0], reader=reader)
+    for offset in (11, 12, 13):
+        read_log(rig, reader, offset)
+        wait(rig, LOG_READER_TIMEOUT_MS - 1_000)
+        assert kept_after_retention(rig) == [11, 14]
+
+    read_log(rig, reader, 14)
+    wait(rig, 1_000)
+    assert kept_after_retention(rig) == [14]
+
+
+def test_a_replica_that_has_caught_up_holds_nothing() -> None:
+    rig, made = leading()
+    read_part(rig, made[0])
+    rig.fetch(4)
+
+    assert kept_after_retention(rig) == [13]
+
+
+@READERS
+def test_a_reader_of_the_log_alone_holds_nothing(reader: ReplicaKey) -> None:
+    rig, _ = leading()
+    read_log(rig, reader, 11)
+
+    assert kept_after_retention(rig) == [13]
+
+
+def test_a_replica_holds_one_snapshot_and_keeps_it_when_another_is_offered() -> None:
+    rig, made = leading(4)
+    read_part(rig, made[0])
+    read_part(rig, made[1])
+    rig.fetch(4, offset=0, last_epoch=0)
+
+    assert kept_after_retention(rig) == [12, 14]
+
+
+def test_of_too_many_held_snapshots_those_of_voters_and_the_oldest_are_kept() -> None:
+    rig, made = leading(8)
+    for one in made:
+        read_part(rig, one, reader=COMMAND)
+    read_part(rig, made[5], reader=KEYS[3])
+
+    assert MAX_HELD == 3
+    assert kept_after_retention(rig) == [11, 12, 16, 18]
+
+
+def test_a_reader_that_changes_between_snapshots_does_not_prolong_their_holds() -> None:
+    rig, made = leading()
+    for turn in range(READER_LIMIT_MS // 20_000 + 2):
+        read_part(rig, made[turn % 2])
+        wait(rig, 20_000)
+
+    assert kept_after_retention(rig) == [13]
+
+
 def test_a_snapshot_response_is_capped_whatever_size_is_requested() -> None:
     rig, made = leading()
     assert read_part(rig, made[2], 100).max_bytes == 100
+    rig, made = leading()
     assert read_part(rig, made[2], 2**31 - 1).max_bytes == rig.core.config.observer_response_max_bytes
 
 

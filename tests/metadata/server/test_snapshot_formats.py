@@ -11,7 +11,7 @@ from quorate.broker.state_machine import BrokerMachine
 from quorate.metadata.image.image import Provenance
 from quorate.metadata.image.packed import FORMAT_BLOCK
 from quorate.metadata.image.writer import packed_snapshot_records, snapshot_records
-from quorate.metadata.raft.core.messages import FetchSnapshotRequest, FetchSnapshotResponse
+from quorate.metadata.raft.core.messages import FetchSnapshotRequest
 from quorate.metadata.raft.disk.free_space import FreeSpace
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.raft.messages_codec import request_to_wire
@@ -22,8 +22,8 @@ from quorate.metadata.server.image_machine import SNAPSHOT_FORMATS, nodes_withou
 from tests.metadata.image.test_loading import ID
 from tests.metadata.image.test_packed import LEVEL, SMALL, snapshot
 from tests.metadata.records.building import image_of
-from tests.metadata.server.kafka_brokers.test_fetch import BROKER, LEADER
-from tests.metadata.server.kafka_brokers.test_service import Node, Sent
+from tests.metadata.server.kafka_brokers.test_fetch import BROKER
+from tests.metadata.server.kafka_brokers.test_service import Node, Sent, decided
 from tests.paper.rig import CoreRig
 
 NEW = SNAPSHOT_FORMATS
@@ -129,7 +129,8 @@ async def test_an_older_reader_fetches_the_bytes_of_format_1(tmp_path):
         while len(fetched) < size:
             sent = asking(position=len(fetched))
             service.handle(sent.call)
-            node.received[-1][2](FetchSnapshotResponse(leader=LEADER, snapshot_id=ID, position=0))
+            request, _, reply = node.received[-1]
+            reply(decided(request))
             await sent.answered.wait()
             part = sent.answer.topics[0].partitions[0]
             assert part.position == len(fetched)

@@ -1,12 +1,13 @@
 """The session through kazoo, beyond what the contract shows: TLS, logins, a server restart."""
 
 import pathlib
+import random
 import socket
 import ssl
 import threading
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final
+from typing import Any, Final
 
 import attrs
 import pytest
@@ -328,3 +329,23 @@ async def test_loading_a_tree_keeps_its_data_and_versions(tmp_path: pathlib.Path
             assert {path: (node.data, node.stat.version) for path, node in again.items()} == {
                 path: (node.data, node.stat.version) for path, node in tree.items() if path != "/gone"
             }
+
+
+async def test_a_silent_address_of_a_name_leaves_time_for_the_others(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its attempt would otherwise last as long as the session's timeout."""
+    resolve = socket.getaddrinfo
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        async with running_server(tmp_path) as running:
+            ports = [silent.getsockname()[1], *[running.address.port] * 29]
+
+            def getaddrinfo(host: str, *rest: Any, **more: Any) -> Any:
+                if host != "all.test":
+                    return resolve(host, *rest, **more)
+                return [resolve("127.0.0.1", port, type=socket.SOCK_STREAM)[0] for port in ports]
+
+            monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
+            monkeypatch.setattr(random, "shuffle", lambda _: None)
+            async with connected(ConnectSettings(hosts="all.test:2181")) as zookeeper:
+                assert await zookeeper.create("/a", b"") == "/a"

@@ -11,7 +11,7 @@ from quorate.metadata.raft.core import state
 FOLDER = Path(state.__file__).parent
 RULE_MODULES = [path for path in sorted(FOLDER.glob("*.py")) if "state import CoreState" in path.read_text()]
 MUTATORS = {"add", "append", "clear", "discard", "intersection_update", "pop", "setdefault", "update"}
-MUTATORS |= {"on_commit", "wake_by"}
+MUTATORS |= {"on_arriving", "on_commit", "on_complete", "wake_by"}
 PART_OF = {
     **dict.fromkeys(("role", "progress", "parked", "current", "trial", "change", "fetching"), "role"),
     "resend_at_ms": "role",

@@ -5,6 +5,7 @@ from pathlib import Path
 from quorate.metadata.ids import Offset
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.segments import LogConfig, SegmentedLog
+from quorate.metadata.raft.retention import RetentionLimits, oldest_kept
 from tests.metadata.raft.log.building import batch, everything, point, row, snapshot_batches, write_snapshot
 
 
@@ -88,3 +89,24 @@ def test_a_log_that_is_never_flushed_preallocates_only_its_last_segment(tmp_path
 
     assert [(tmp_path / name).stat().st_size == 4096 for name in files_of(tmp_path)] == [False, False, True]
     log.close()
+
+
+def test_a_restart_accepts_a_held_snapshot_with_deleted_ones_after_it(tmp_path: Path) -> None:
+    config = LogConfig(preallocate_bytes=4096, reserve_bytes=4096)
+    log, _ = SegmentedLog.open(RealFiles(), tmp_path, config)
+    log.append(row(5), Offset(0))
+    log.flush()
+    first, held, *between, newest = (point(end, 1) for end in (2, 4, 6, 8, 10))
+    for one in (first, held, *between, newest):
+        write_snapshot(log, one)
+    log.drop_prefix(held.offset, [first, *between])
+    log.close()
+
+    again, _ = SegmentedLog.open(RealFiles(), tmp_path, config)
+
+    assert again.summary().snapshots == (held, newest)
+    assert everything(again)[-3:] == row(5)[-3:]
+    assert oldest_kept(again.use(), RetentionLimits(max_bytes=0), 0) == newest
+    again.drop_prefix(newest.offset, [held])
+    assert [path.name[:20] for path in tmp_path.glob("*.checkpoint")] == [f"{10:020}"]
+    again.close()

@@ -263,10 +263,18 @@ def test_the_conversion_cache_keeps_a_limited_number_of_batches(monkeypatch: pyt
 # --- snapshots
 
 
-def may(error: ErrorCode = ErrorCode.none) -> raft.FetchSnapshotResponse:
-    """The core's answer: of our own form, which nobody asked about."""
+def decided(
+    request: raft.FetchSnapshotRequest, error: ErrorCode = ErrorCode.none
+) -> raft.FetchSnapshotResponse:
+    """The core's response: it reads nothing for a converted snapshot."""
+    assert request.is_converted
+    read = raft.SnapshotRead(request.snapshot_id, request.position, min(request.max_bytes, 40))
     return raft.FetchSnapshotResponse(
-        leader=LEADER, snapshot_id=ID, position=0, error=error, size=99_999, data=b"" if error else b"x"
+        leader=LEADER,
+        snapshot_id=ID,
+        position=request.position,
+        error=error,
+        converted_read=None if error else read,
     )
 
 
@@ -280,11 +288,12 @@ async def test_a_part_of_a_snapshot_is_read_from_its_kafka_form(
             topic = attrs.evolve(asking_for_snapshot().topics[0], partitions=(partition,))
             sent = served.send(attrs.evolve(asking_for_snapshot(), topics=(topic,), max_bytes=50))
             request = served.node.received[-1][0]
-            assert (request.replica, request.snapshot_id, request.position) == (BROKER, ID, 0)
-            served.reply(may())
+            assert (request.replica, request.snapshot_id, request.position) == (BROKER, ID, len(whole))
+            served.reply(decided(request))
             await sent.answered.wait()
             part = sent.answer.topics[0].partitions[0]
             assert (part.error_code, part.position) == (ErrorCode.none, len(whole))
+            assert len(part.unaligned_records) == min(40, part.size - len(whole))  # the core's limit
             whole += part.unaligned_records
             if len(whole) >= part.size:
                 break
@@ -297,7 +306,7 @@ async def test_a_part_of_a_snapshot_is_read_from_its_kafka_form(
 async def test_a_snapshot_that_the_core_rejects_is_not_read(tmp_path: Any) -> None:
     async with serving(tmp_path) as served:
         sent = served.send(asking_for_snapshot())
-        served.reply(may(ErrorCode.snapshot_not_found))
+        served.reply(decided(served.node.received[-1][0], ErrorCode.snapshot_not_found))
         assert sent.answer.topics[0].partitions[0].error_code is ErrorCode.snapshot_not_found
         assert served.log.read == []
 
@@ -309,7 +318,7 @@ async def test_a_position_outside_the_snapshot_gets_position_out_of_range(
     topic = attrs.evolve(asking_for_snapshot().topics[0], partitions=(partition,))
     async with serving(tmp_path) as served:
         sent = served.send(attrs.evolve(asking_for_snapshot(), topics=(topic,)))
-        served.reply(may())
+        served.reply(decided(served.node.received[-1][0]))
         await sent.answered.wait()
         part = sent.answer.topics[0].partitions[0]
         assert (part.error_code, part.unaligned_records) == (ErrorCode.position_out_of_range, b"")

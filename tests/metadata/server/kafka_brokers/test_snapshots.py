@@ -12,6 +12,7 @@ import trio.lowlevel
 import trio.testing
 
 from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.raft.core.holds import MAX_HELD
 from quorate.metadata.raft.disk.free_space import FreeSpace
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.records import (
@@ -137,10 +138,11 @@ async def test_snapshot_conversion_leaves_no_files_behind(
 async def test_the_most_recently_read_conversions_are_kept(
     tmp_path: pathlib.Path, autojump_clock: trio.testing.MockClock
 ) -> None:
-    ids = [point(8, 3), point(20, 3), point(30, 4)]
+    """As many as slow readers can hold, and the newest."""
+    ids = [point(10 * number, 3) for number in range(1, MAX_HELD + 3)]
     log = holding(*ids)
     async with serving(log, tmp_path) as reader:
-        for one in (*ids, ids[2], ids[1], ids[2], ids[0], ids[2]):
+        for one in (*ids, *ids[:0:-1], ids[0], ids[1]):
             size, data = await reader.ask(one)
             assert size == len(data) > 0
     assert log.read == [*ids, ids[0]]

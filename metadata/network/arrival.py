@@ -1,0 +1,25 @@
+"""The progress of one frame that takes long to arrive (pure)."""
+
+from typing import Final
+
+REPORT_EVERY_S: Final = 0.1
+"""A frame that is complete within this time is never reported."""
+LEAST_BYTES: Final = 4096
+"""Between two reports: a peer that sends a byte now and then counts as silent."""
+
+
+class Arrival:
+    """Times are seconds; sizes are the bytes of the frame that have arrived."""
+
+    __slots__ = ("_began", "_began_size", "_reported", "_reported_size")
+
+    def __init__(self, now: float, size: int) -> None:
+        self._began = self._reported = now
+        self._began_size = self._reported_size = size
+
+    def report(self, now: float, size: int) -> int | None:
+        """The rate since the first bytes, in bytes a second; None: too little has happened since the last report."""
+        if now - self._reported < REPORT_EVERY_S or size - self._reported_size < LEAST_BYTES:
+            return None
+        self._reported, self._reported_size = now, size
+        return int((size - self._began_size) / (now - self._began))

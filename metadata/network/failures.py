@@ -1,0 +1,115 @@
+"""Why a request to another node got no response, in words for operators."""
+
+import errno
+import socket
+from enum import Enum
+from typing import Final
+
+import attrs
+
+from quorate.metadata.network.addresses import Address
+
+
+class FailureKind(Enum):
+    """Why there is no response."""
+
+    REFUSED = "refused"
+    """The connection was refused."""
+    RESET = "reset"
+    """The connection was open and broke."""
+    TIMED_OUT = "timed out"
+    UNREACHABLE = "unreachable"
+    """No route, or a name that does not resolve."""
+    NOT_KAFKA = "not Kafka"
+    """The other side does not speak the Kafka protocol."""
+    UNSUPPORTED_VERSION = "unsupported version"
+    """The node does not support the API, or no version with the required fields."""
+    TOO_MANY = "too many"
+    """`MAX_IN_FLIGHT` requests are in flight."""
+    CLOSED = "closed"
+    """This side closed the connection."""
+    AUTHENTICATION_FAILED = "authentication failed"
+    """Authentication failed on either side: a password, a certificate, a mechanism."""
+    DISCONNECTED = "disconnected"
+    """The other side disconnected during authentication: it expects another security protocol, or it crashed."""
+    WRONG_REPLICA = "wrong replica"
+    """Another node than the expected one responds."""
+
+    @property
+    def node_responded(self) -> bool:
+        """Whether the other side was reached and is incompatible, so that the same attempt would fail again."""
+        return self in (
+            FailureKind.NOT_KAFKA,
+            FailureKind.UNSUPPORTED_VERSION,
+            FailureKind.AUTHENTICATION_FAILED,
+        )
+
+
+@attrs.frozen(kw_only=True)
+class Failure:
+    """No response: the kind, whether the request may have been seen, and a text with reason and remedy."""
+
+    kind: FailureKind
+    written: bool
+    """False: no byte of the request was sent. True: it may have been executed, or may be later."""
+    text: str
+
+    def __str__(self) -> str:
+        return self.text
+
+
+class ConnectFailed(Exception):
+    """Connecting failed, or the other side is not a Kafka node."""
+
+    def __init__(self, kind: FailureKind, text: str) -> None:
+        super().__init__(text)
+        self.failure = Failure(kind=kind, written=False, text=text)
+
+
+class CallFailed(Exception):
+    """A call ended without a response."""
+
+    def __init__(self, failure: Failure) -> None:
+        super().__init__(failure.text)
+        self.failure = failure
+
+
+_KINDS: Final = {
+    errno.ECONNREFUSED: FailureKind.REFUSED,
+    errno.ECONNRESET: FailureKind.RESET,
+    errno.ECONNABORTED: FailureKind.RESET,
+    errno.EPIPE: FailureKind.RESET,
+    errno.ETIMEDOUT: FailureKind.TIMED_OUT,
+}
+_ADVICE: Final = {
+    FailureKind.REFUSED: "the connection was refused. Check that the node is running and listens on this port.",
+    FailureKind.RESET: "the connection was reset at once. The node may be starting or stopping.",
+    FailureKind.TIMED_OUT: "the attempt timed out. Check that the host is up and that no firewall blocks the port.",
+    FailureKind.UNREACHABLE: "Check the name and the network.",
+}
+
+
+def connect_error(address: Address, error: OSError) -> ConnectFailed:
+    """Of several errors, reports the one that got furthest."""
+    causes = _leaves(error)
+    kinds = [_KINDS.get(cause.errno or 0, FailureKind.UNREACHABLE) for cause in causes]
+    order = (FailureKind.RESET, FailureKind.REFUSED, FailureKind.TIMED_OUT, FailureKind.UNREACHABLE)
+    kind = min(kinds, key=order.index)
+    cause = causes[kinds.index(kind)]
+    if kind is FailureKind.UNREACHABLE:
+        reason = (
+            "the name does not resolve"
+            if isinstance(cause, socket.gaierror)
+            else cause.strerror or str(cause)
+        )
+        return ConnectFailed(kind, f"cannot connect to {address}: {reason}. {_ADVICE[kind]}")
+    return ConnectFailed(kind, f"cannot connect to {address}: {_ADVICE[kind]}")
+
+
+def _leaves(error: BaseException) -> list[OSError]:
+    """The errors of all attempts; trio wraps them in one."""
+    if isinstance(error, BaseExceptionGroup):
+        return [leaf for one in error.exceptions for leaf in _leaves(one)]
+    if isinstance(error, OSError) and error.errno is None and error.__cause__ is not None:
+        return _leaves(error.__cause__) or [error]
+    return [error] if isinstance(error, OSError) else []

@@ -1,0 +1,209 @@
+"""Reaches a node under a name with several addresses: all are tried, and a retry begins with another one (shell).
+
+One name may stand for all controllers, or for several routes to one of them. An accepted connection proves nothing: the
+process may be paused, or be another node. So an attempt counts only when the node has responded. Attempts overlap, as
+in RFC 8305, so that a silent address does not use up the timeout. An address that failed or was passed over is tried
+last from then on, by every connection of this process.
+"""
+
+import math
+import socket
+from collections.abc import Awaitable, Callable
+from typing import Final, Generic, TypeVar
+
+import trio
+
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.failures import ConnectFailed, FailureKind, connect_error
+
+MAX_HOSTS: Final = 64
+"""Of one attempt. The next attempt begins with the others."""
+HEAD_START_S: Final = 0.25
+"""Of each address before the next one, at most."""
+LOOK_AGAIN_S: Final = 10.0
+"""A name with one address is looked up again when its node has been of no use for this long."""
+_REMEMBERED: Final = 1024
+_LOOKUP_ERRORS: Final = (ValueError, OverflowError, RuntimeError)
+"""Besides OSError: an invalid name or port, or no thread for the lookup."""
+_TELLS_MOST_FIRST: Final = (
+    FailureKind.AUTHENTICATION_FAILED,
+    FailureKind.DISCONNECTED,
+    FailureKind.NOT_KAFKA,
+    FailureKind.RESET,
+    FailureKind.REFUSED,
+    FailureKind.TIMED_OUT,
+    FailureKind.WRONG_REPLICA,
+    FailureKind.UNREACHABLE,
+)
+
+_TRIED_LAST: Final = trio.lowlevel.RunVar[dict[tuple[Address, str], None]]("hosts that are tried last")
+
+T = TypeVar("T")
+
+
+class Route:
+    """The address `host` of a name, which had `count` addresses when a connection was opened there."""
+
+    def __init__(self, address: Address, host: str, count: int) -> None:
+        self.host: Final = host
+        self.count: Final = count
+        self._address = address
+        self._opened = trio.current_time()
+        self._useless_since = self._useless_last = -math.inf
+
+    @property
+    def age_s(self) -> float:
+        return trio.current_time() - self._opened
+
+    def pass_over(self) -> bool:
+        """Notes that the node there was of no use. True: a new connection may reach another one."""
+        now = trio.current_time()
+        if now - self._useless_last > LOOK_AGAIN_S:
+            self._useless_since = now
+        self._useless_last = now
+        may_have_moved = self.host != self._address.host and now - self._useless_since >= LOOK_AGAIN_S
+        if self.count < 2 and not may_have_moved:
+            return False
+        _try_last(self._address, self.host)
+        return True
+
+
+async def dial(
+    address: Address,
+    timeout_ms: int,
+    greet: Callable[[trio.abc.Stream], Awaitable[T]],
+    discard: Callable[[T], Awaitable[None]],
+) -> tuple[T, Route]:
+    """The first result of `greet` at any address of the name. `discard` gets the later ones.
+
+    `greet` raises ConnectFailed, and closes its stream unless it returns.
+
+    Raises:
+        ConnectFailed: all addresses failed; with the reason that tells most.
+    """
+    race = _Race(address, timeout_ms, greet, discard)
+    try:
+        with trio.move_on_after(timeout_ms / 1000):
+            await race.run(await _hosts_of(address))
+    except BaseException:
+        if race.won is not None:
+            await discard(race.won[0])
+        raise
+    return race.result()
+
+
+async def _hosts_of(address: Address) -> list[str]:
+    """In the resolver's order, except for those that are tried last. Raises ConnectFailed."""
+    try:
+        found = await trio.socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
+    except _LOOKUP_ERRORS as error:
+        raise connect_error(address, socket.gaierror(socket.EAI_FAIL, str(error))) from error
+    except OSError as error:
+        raise connect_error(address, error) from error
+    hosts = list(dict.fromkeys(_host_in(where) for *_, where in found))
+    if len(hosts) > 1:
+        places = {host: at for at, (name, host) in enumerate(_TRIED_LAST.get({})) if name == address}
+        hosts.sort(key=lambda host: places.get(host, -1))
+    return hosts
+
+
+def _host_in(where: tuple[object, ...]) -> str:
+    """A link-local IPv6 address needs its interface."""
+    host = str(where[0])
+    return f"{host}%{where[3]}" if len(where) > 3 and where[3] and "%" not in host else host
+
+
+def _try_last(address: Address, host: str) -> None:
+    last = _TRIED_LAST.get({})
+    last.pop((address, host), None)
+    last[address, host] = None
+    if len(last) > _REMEMBERED:
+        del last[next(iter(last))]
+    _TRIED_LAST.set(last)
+
+
+class _Race(Generic[T]):
+    """The attempts at the addresses of one name."""
+
+    def __init__(
+        self,
+        address: Address,
+        timeout_ms: int,
+        greet: Callable[[trio.abc.Stream], Awaitable[T]],
+        discard: Callable[[T], Awaitable[None]],
+    ) -> None:
+        self._address, self._timeout_ms, self._greet, self._discard = address, timeout_ms, greet, discard
+        self._count = 0
+        self._begun: list[str] = []
+        self._accepted: set[str] = set()
+        self._failed: dict[str, ConnectFailed] = {}
+        self.won: tuple[T, Route] | None = None
+
+    async def run(self, hosts: list[str]) -> None:
+        self._count, hosts = len(hosts), hosts[:MAX_HOSTS]
+        if len(hosts) == 1:
+            await self._attempt(hosts[0])
+            return
+
+        async def attempt(host: str, ended: trio.Event) -> None:
+            await self._attempt(host)
+            ended.set()
+            if self.won is not None:
+                nursery.cancel_scope.cancel()
+
+        async with trio.open_nursery() as nursery:
+            for host in hosts:
+                nursery.start_soon(attempt, host, ended := trio.Event())
+                with trio.move_on_after(min(HEAD_START_S, self._timeout_ms / 2000 / len(hosts))):
+                    await ended.wait()
+                await trio.lowlevel.checkpoint_if_cancelled()
+
+    async def _attempt(self, host: str) -> None:
+        self._begun.append(host)
+        try:
+            stream = await trio.open_tcp_stream(host, self._address.port)
+            self._accepted.add(host)
+            greeted = await self._greet(stream)
+        except OSError as error:
+            self._failed[host] = connect_error(self._address, error)
+        except ConnectFailed as failed:
+            self._failed[host] = failed
+        else:
+            if self.won is None:
+                self.won = greeted, Route(self._address, host, self._count)
+            else:
+                await self._discard(greeted)
+
+    def result(self) -> tuple[T, Route]:
+        """Raises ConnectFailed."""
+        for host in self._begun if self._count > 1 else ():
+            if self.won is not None and host == self.won[1].host:
+                break
+            if not self._has_another_node(host):  # which other connections may want
+                _try_last(self._address, host)
+        if self.won is not None:
+            return self.won
+        problems = {host: self._failed.get(host) or self._timed_out(host) for host in self._begun or [""]}
+
+        def rank(host: str) -> tuple[bool, int]:
+            is_reached = host in self._accepted and not self._has_another_node(host)
+            return not is_reached, _TELLS_MOST_FIRST.index(problems[host].failure.kind)
+
+        first = problems[min(problems, key=rank)]
+        other = next((problems[host] for host in problems if self._has_another_node(host)), None)
+        if other is None or first.failure.kind is FailureKind.WRONG_REPLICA:
+            raise first
+        text = f"{str(first).rstrip('.')}. At another address of that name: {other}"
+        raise ConnectFailed(first.failure.kind, text)
+
+    def _has_another_node(self, host: str) -> bool:
+        return host in self._failed and self._failed[host].failure.kind is FailureKind.WRONG_REPLICA
+
+    def _timed_out(self, host: str) -> ConnectFailed:
+        accepted = host in self._accepted
+        said = "accepted the connection but did not respond" if accepted else "did not accept a connection"
+        return ConnectFailed(
+            FailureKind.TIMED_OUT,
+            f"{self._address} {said} within {self._timeout_ms} ms. "
+            "Check whether the node is overloaded, paused or behind a firewall",
+        )

@@ -1,0 +1,120 @@
+"""The snapshots that a leader keeps for their readers, in spite of the limits of retention (pure).
+
+A reader whose snapshot is deleted starts again, and on a slow link it might never finish. So it holds that snapshot and
+the log after it: from the offer, until it has caught up, or has passed the newest one. It holds no other snapshot.
+Readers without a replica id cannot be told apart; those of one snapshot share a hold.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+import attrs
+
+from quorate.metadata.ids import Offset, OffsetAndEpoch, ReplicaKey
+
+READER_TIMEOUT_MS: Final = 30_000
+"""A hold ends this long after the last request for the snapshot…"""
+LOG_READER_TIMEOUT_MS: Final = 120_000
+"""…or for the log after it: the largest batch takes 84 s at 100 kB/s."""
+READER_LIMIT_MS: Final = 60 * 60 * 1000
+"""No snapshot is held for longer: an endless fetch must not fill the disk. The newest one is kept anyway, so reading
+that does not count."""
+MAX_HELD: Final = 3
+"""With more, those of voters are kept, then the oldest: their readers are closest to the end."""
+
+
+@attrs.define(eq=False)
+class _Hold:
+    snapshot_id: OffsetAndEpoch
+    until_ms: int
+
+
+@attrs.define(eq=False)
+class SnapshotHolds:
+    """`reader` is a replica that the leader tracks, or None. `snapshots` are the leader's, the newest last."""
+
+    _holds: dict[ReplicaKey | OffsetAndEpoch, _Hold] = attrs.Factory(dict)
+    _began_ms: dict[OffsetAndEpoch, int] = attrs.Factory(dict)
+
+    def on_offer(
+        self,
+        reader: ReplicaKey | None,
+        snapshot_id: OffsetAndEpoch,
+        snapshots: Sequence[OffsetAndEpoch],
+        now_ms: int,
+    ) -> None:
+        """A replica that asks again in the middle of a transfer may go on with it, so that hold stays."""
+        if (
+            reader is None
+            or not self._lasts(reader, now_ms)
+            or self._holds[reader].snapshot_id not in snapshots
+        ):
+            self.on_snapshot_read(reader, snapshot_id, snapshots, now_ms)
+
+    def on_snapshot_read(
+        self,
+        reader: ReplicaKey | None,
+        snapshot_id: OffsetAndEpoch,
+        snapshots: Sequence[OffsetAndEpoch],
+        now_ms: int,
+    ) -> None:
+        """The snapshot, which exists, is requested."""
+        if snapshot_id not in self._began_ms:
+            self._forget_ended(snapshots, now_ms)
+            self._began_ms[snapshot_id] = now_ms
+        elif snapshot_id == snapshots[-1]:
+            self._began_ms[snapshot_id] = now_ms
+        self._holds[reader or snapshot_id] = _Hold(snapshot_id, now_ms + READER_TIMEOUT_MS)
+
+    def on_log_read(
+        self,
+        reader: ReplicaKey | None,
+        offset: Offset,
+        high_watermark: int,
+        snapshots: Sequence[OffsetAndEpoch],
+        now_ms: int,
+    ) -> None:
+        """A valid Fetch. It continues a hold, and begins none."""
+        if not self._holds:
+            return
+        key: ReplicaKey | OffsetAndEpoch | None = reader
+        if key is None:
+            key = next(
+                (one for one in reversed(snapshots) if one.offset <= offset and self._lasts(one, now_ms)),
+                None,
+            )
+        hold = None if key is None else self._holds.get(key)
+        if hold is None:
+            return
+        newest = snapshots[-1]
+        is_done = offset >= high_watermark or (offset >= newest.offset and hold.snapshot_id != newest)
+        if not is_done and now_ms < hold.until_ms:
+            hold.until_ms = now_ms + LOG_READER_TIMEOUT_MS
+        elif reader is not None:
+            self.forget(reader)
+
+    def forget(self, reader: ReplicaKey) -> None:
+        self._holds.pop(reader, None)
+
+    def held(
+        self, older: Sequence[OffsetAndEpoch], voters: Sequence[ReplicaKey], now_ms: int
+    ) -> list[OffsetAndEpoch]:
+        """Which of these snapshots, the oldest first, are kept."""
+        lasting = {key: hold.snapshot_id for key, hold in self._holds.items() if now_ms < hold.until_ms}
+        read, by_voters = set(lasting.values()), {lasting.get(key) for key in voters}
+        wanted = [one for one in older if one in read and now_ms - self._began_ms[one] < READER_LIMIT_MS]
+        kept = sorted(wanted, key=lambda one: one not in by_voters)[:MAX_HELD]
+        return [one for one in wanted if one in kept]
+
+    def _lasts(self, key: ReplicaKey | OffsetAndEpoch, now_ms: int) -> bool:
+        hold = self._holds.get(key)
+        return hold is not None and now_ms < hold.until_ms
+
+    def _forget_ended(self, snapshots: Sequence[OffsetAndEpoch], now_ms: int) -> None:
+        existing = set(snapshots)
+        self._began_ms = {one: at_ms for one, at_ms in self._began_ms.items() if one in existing}
+        self._holds = {
+            key: hold
+            for key, hold in self._holds.items()
+            if hold.snapshot_id in existing and now_ms < hold.until_ms
+        }

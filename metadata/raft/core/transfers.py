@@ -1,0 +1,72 @@
+"""The sizes of responses with log or snapshot data, so that a slow link carries them too (pure).
+
+A response that takes longer than a timeout would fail at every retry. Four rules prevent that:
+
+- *Timeouts count silence.* While the bytes of a response arrive, neither its request nor the fetch timeout expires
+  (`fetching.on_response_arriving`). A batch cannot be split, so this is what carries the largest ones.
+- *The voter tells its leader*, in the BeginQuorumEpoch response, and counts for check quorum meanwhile.
+- *The replica asks for what its link carries* in a quarter of a timeout (`RequestSize`). So the leader hears from it
+  often, and other requests on that link do not wait long.
+- *The leader sends less to a replica that asks for the same data again* (`ResponseSize`). That serves Kafka's brokers
+  and earlier releases, which do neither.
+
+Neither size has a limit until a response was slow or lost.
+"""
+
+from typing import Final
+
+import attrs
+
+LEAST_BYTES: Final = 16 * 1024
+_NO_LIMIT_FROM: Final = 64 * 1024 * 1024
+_TURNS_PER_TIMEOUT: Final = 4
+_REQUEST_GROWTH: Final = 4
+_RETRY_SHARE: Final = 8
+
+
+@attrs.define(eq=False)
+class RequestSize:
+    """How much a replica asks for. It depends on the transfer alone, not on the time of a flush or a round trip."""
+
+    limit: int | None = None
+    was_slow: bool = False
+    """Whether the current response was reported as arriving."""
+
+    def of(self, configured: int) -> int:
+        return configured if self.limit is None else min(configured, self.limit)
+
+    def on_arriving(self, bytes_per_s: int, timeout_ms: int) -> None:
+        self.limit = max(LEAST_BYTES, bytes_per_s * timeout_ms // (1000 * _TURNS_PER_TIMEOUT))
+        self.was_slow = True
+
+    def on_complete(self, byte_count: int) -> None:
+        """A response that was neither slow nor small shows that the link carries more."""
+        if self.limit is not None and not self.was_slow and 2 * byte_count >= self.limit:
+            grown = self.limit * _REQUEST_GROWTH
+            self.limit = grown if grown < _NO_LIMIT_FROM else None
+        self.was_slow = False
+
+
+@attrs.define(eq=False)
+class ResponseSize:
+    """How much a leader sends to one replica. A place is an offset of the log, or a position in a snapshot."""
+
+    limit: int | None = None
+    _sent: tuple[bool, int, int, int] | None = None
+    """Of the last response with data: whether of a snapshot, its place, its limit, its time."""
+
+    def on_request(self, place: int, now_ms: int, timeout_ms: int, *, is_snapshot: bool) -> None:
+        sent, self._sent = self._sent, None
+        if sent is None or sent[0] != is_snapshot:
+            return
+        _, sent_place, max_bytes, sent_ms = sent
+        if place <= sent_place:
+            self.limit = max(LEAST_BYTES, max_bytes // _RETRY_SHARE)
+        elif self.limit is not None and (now_ms - sent_ms) * _TURNS_PER_TIMEOUT < timeout_ms:
+            self.limit = 2 * self.limit if self.limit < _NO_LIMIT_FROM else None
+
+    def take(self, place: int, most: int, now_ms: int, *, is_snapshot: bool) -> int:
+        """The limit of the response that is sent now."""
+        max_bytes = most if self.limit is None else min(most, self.limit)
+        self._sent = is_snapshot, place, max_bytes, now_ms
+        return max_bytes

@@ -1,0 +1,65 @@
+"""A server line whose name has several addresses."""
+
+import pathlib
+
+import pytest
+import trio
+
+from quorate.ensemble import agreement
+from quorate.ensemble.config import MemberConfig
+from quorate.ensemble.forward import Forward, NotTaken, Taken, write_taken
+from quorate.ensemble.peers import ForwardLinks
+from quorate.ensemble.settings import MemberSettings, Server
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.ids import Epoch, NodeId
+from quorate.metadata.protocol.ensemble import DescribeMemberResponse, ForwardResponse
+from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from tests.metadata.network.names import NAME, Stub, names
+
+__all__ = ["names"]
+
+CONFIG = MemberConfig(
+    directory=pathlib.Path("unused"),
+    settings=MemberSettings(
+        servers={NodeId(at): Server(host=NAME, port=2888, election_port=3888) for at in (1, 2, 3)}
+    ),
+)
+
+
+def member(member_id):
+    return Stub(lambda _: DescribeMemberResponse(member_id=member_id))
+
+
+@pytest.mark.parametrize("first", [member(1), Stub(), "paused"], ids=["itself", "silent", "paused"])
+async def test_a_member_finds_each_peer_at_any_address_of_its_name(names, autojump_clock, first):
+    names.serve(first, member(3), member(2))
+
+    answers = await agreement.ask_peers(CONFIG, None)
+
+    assert {peer: one.member_id for peer, one in agreement.responses(answers).items()} == {2: 2, 3: 3}
+
+
+async def test_a_peer_that_is_down_is_not_mistaken_for_the_member_at_another_address(names, autojump_clock):
+    names.serve(member(1), "refuses", member(3))
+
+    answers = await agreement.ask_peers(CONFIG, None)
+
+    assert list(agreement.responses(answers)) == [3]
+    assert list(agreement.strangers(CONFIG, "", answers)) == []
+
+
+async def test_a_forward_that_is_refused_is_repeated_at_another_address(names, autojump_clock, nursery):
+    names.serve(
+        Stub(lambda _: ForwardResponse(error_code=ErrorCode.not_leader_or_follower)),
+        Stub(lambda _: ForwardResponse(data=write_taken(Taken(zxid=7)))),
+    )
+    links, results = ForwardLinks(CONFIG, "c", None, lambda: None), []
+    await nursery.start(links.pool.run)
+
+    for _ in range(2):
+        links.send(
+            LeaderAndEpoch(Epoch(1), NodeId(2), CONFIG.endpoint(NodeId(2))), Forward(1), results.append
+        )
+        await trio.sleep(1)
+
+    assert (results[0], results[1].zxid) == (NotTaken.REFUSED, 7)
