@@ -2,7 +2,8 @@
 
     zookeeper/      zoo.cfg, data and log of the ZooKeeper server that comes with the release
     broker-N/       server.properties, data-0, …, and the log; the first broker has two log directories
-    controller-N/   controller.properties, data and log
+    controller-N/   controller.properties and the log
+    metadata/       the controllers' directories
 
 It only starts and stops servers. `quorate migrate offline` does the move, as it does for an operator.
 """
@@ -11,6 +12,7 @@ import contextlib
 import pathlib
 import random
 import re
+import shutil
 import subprocess
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from typing import Final
@@ -132,6 +134,10 @@ class MovingKafka:
         """ID@HOST:PORT,…"""
         return ",".join(f"{one.id}@{one.address}" for one in self.controllers)
 
+    @property
+    def metadata_dir(self) -> pathlib.Path:
+        return self.directory / "metadata"
+
     def log_dirs(self, broker: ServerFiles) -> list[pathlib.Path]:
         return [broker.config.with_name(f"data-{n}") for n in range(2 if broker == self.brokers[0] else 1)]
 
@@ -145,18 +151,10 @@ class MovingKafka:
         }
         broker.write({**own, **_SMALL_BROKER, **settings})
 
-    def configure_controller(self, controller: ServerFiles, settings: Mapping[str, str]) -> None:
-        """Writes a configuration that Quorate's controllers and Kafka's both accept."""
-        own = {
-            "process.roles": "controller",
-            "node.id": str(controller.id),
-            "listeners": f"CONTROLLER://{controller.address}",
-            "controller.listener.names": "CONTROLLER",
-            "controller.quorum.bootstrap.servers": ",".join(one.address for one in self.controllers),
-            "metadata.log.dir": str(controller.data),
-            "log.dirs": str(controller.data),  # Kafka's would look into /tmp/kafka-logs
-        }
-        controller.write({**own, **settings})
+    def install_controller(self, controller: ServerFiles, out: pathlib.Path) -> None:
+        """Copies the file that `convert` wrote to `out`, as an operator does."""
+        controller.config.parent.mkdir(exist_ok=True)
+        shutil.copy(out / f"{controller.name}.properties", controller.config)
 
     async def start_zookeeper(self, release: Release) -> None:
         files = self.zookeeper

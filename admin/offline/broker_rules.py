@@ -5,11 +5,14 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from quorate.admin.offline.config_rules import block_tiered_storage, is_true
+from quorate.admin.offline.config_rules import block_tiered_storage
+from quorate.admin.offline.effective import OldConfig, is_true
 from quorate.admin.offline.formats import Inventory
+from quorate.admin.offline.survey import Survey
 from quorate.metadata.records import DelegationTokenRecord
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
+from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
 from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
 from quorate.metadata.zookeeper.znodes import Tree
 
@@ -19,14 +22,15 @@ _RELEASE: Final = re.compile(r"([0-9]{1,3})\.([0-9]{1,3})(?:\.([0-9]{1,3}))?(?:\
 
 
 def check_brokers(
-    tree: Tree, reading: Reading, inventories: Sequence[Inventory], issues: IssueCollector
+    tree: Tree, found: Survey, inventories: Sequence[Inventory], issues: IssueCollector
 ) -> None:
     """Adds the issues of all inventories."""
+    reading = found.reading
     _check_complete(reading, inventories, issues)
     active_ms = last_activity_ms(tree)
     for inventory in inventories:
         _check_identity(inventory, reading, active_ms, issues)
-        _check_settings(inventory, reading, issues)
+        _check_settings(inventory, found.old_config(inventory.broker_id, inventory.file), reading, issues)
         _check_directories(inventory, issues)
     _check_directory_ids(inventories, issues)
     _check_tokens(reading, inventories, issues)
@@ -96,8 +100,16 @@ def _check_identity(inventory: Inventory, reading: Reading, active_ms: int, issu
         issues.block(Category.BROKERS, where, "inventory-outdated", words, remedy)
 
 
-def _check_settings(inventory: Inventory, reading: Reading, issues: IssueCollector) -> None:
-    settings, where = inventory.settings, place(inventory.broker_id, inventory.server_properties)
+def _check_settings(inventory: Inventory, old: OldConfig, reading: Reading, issues: IssueCollector) -> None:
+    settings, where = old.values, place(inventory.broker_id, inventory.server_properties)
+    if inventory.config is not None and "password.encoder.secret" not in inventory.config:
+        for key in filter(is_password, old.dynamic):
+            words = f"It has no password.encoder.secret, so it ignored its dynamic {key}; the new broker would use it"
+            remedy = (
+                "Remove that config from /config/brokers/ID with `quorate zookeeper set`. If it is meant to apply, "
+                "add the secret to the file, and inspect again"
+            )
+            issues.block(Category.BROKER_CONFIGS, where, "password-ignored", words, remedy)
     if settings.get("authorizer.zookeeper.url"):
         words = "authorizer.zookeeper.url is set: the ACLs of that ZooKeeper would be missing"
         remedy = "Add those ACLs to the cluster's own ZooKeeper, remove the key, and inspect again"
@@ -155,7 +167,7 @@ def _check_tokens(reading: Reading, inventories: Sequence[Inventory], issues: Is
             issues.block(
                 Category.TOKENS, place(one.broker_id, one.server_properties), "token-secret", words, remedy
             )
-    remedy = "Set delegation.token.secret.key on the controllers to the brokers' secret"
+    remedy = "Check that the controllers' files have the brokers' delegation.token.secret.key"
     issues.warn(Category.TOKENS, paths.TOKENS, "tokens", "The cluster has delegation tokens", remedy)
 
 

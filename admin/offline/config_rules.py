@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from quorate.admin.offline.effective import HOLD, LISTENER_KEYS, is_true
 from quorate.admin.offline.formats import Target
 from quorate.metadata.configs.keys import TOPIC_KEYS
 from quorate.metadata.configs.validation import validate_broker_configs, validate_topic_configs
@@ -11,7 +12,7 @@ from quorate.metadata.image.configs import TOPIC
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
 
-UNCLEAN_ELECTION: Final = "unclean.leader.election.enable"
+JMX_REPORTER: Final = "org.apache.kafka.common.metrics.JmxReporter"
 
 _DIFFERENCE: Final = "message.timestamp.difference.max.ms"
 _SUCCESSORS: Final = ("message.timestamp.before.max.ms", "message.timestamp.after.max.ms")
@@ -22,8 +23,12 @@ _MINIMUM_IN_3: Final = {"segment.bytes": 14, "log.segment.bytes": 14}
 """Kafka 4.0 raised these."""
 
 
-def is_true(value: str | None) -> bool:
-    return value is not None and value.strip().lower() == "true"
+def is_for_the_file(name: str, key: str) -> bool:
+    """Whether a broker's dynamic config moves only into its file, because it would override what `prepare` writes.
+
+    A dynamic map of protocols lacks the controllers' listener, so the broker would reject all its dynamic configs.
+    """
+    return key in HOLD or (bool(name) and key in LISTENER_KEYS)
 
 
 def converted_configs(
@@ -50,6 +55,16 @@ def converted_configs(
         else:
             words = f"{key} is dropped: Kafka {target} in KRaft mode does not use it"
             issues.warn(category, path, "config-dropped", words, "")
+    if kind != TOPIC:
+        for key in [key for key in kept if is_for_the_file(name, key)]:
+            del kept[key]
+            issues.warn(category, path, "config-to-file", f"{key} moves into the brokers' new files", "")
+        if target is Target.KAFKA_4_4 and JMX_REPORTER not in kept.get("metric.reporters", JMX_REPORTER):
+            kept["metric.reporters"] = ",".join(
+                filter(None, (kept["metric.reporters"].strip(), JMX_REPORTER))
+            )
+            words = "metric.reporters gets JmxReporter: Kafka 4 has JMX only if it is listed"
+            issues.warn(category, path, "config-changed", words, "")
     for why in _rejections(kind, name, kept, target):
         remedy = (
             "Change or delete the config with kafka-configs while the old cluster runs, or with "

@@ -11,7 +11,8 @@ import attrs
 
 from quorate.admin.offline import claims
 from quorate.admin.offline.broker_rules import check_brokers, last_activity_ms, oldest_release, place
-from quorate.admin.offline.config_rules import UNCLEAN_ELECTION
+from quorate.admin.offline.controller_config import ControllerChoices, controller_settings, old_brokers
+from quorate.admin.offline.effective import UNCLEAN_ELECTION, is_true
 from quorate.admin.offline.formats import (
     NONE,
     Acl,
@@ -69,6 +70,9 @@ class Order:
     controllers: tuple[Controller, ...]
     inventories: Sequence[Inventory]
     secrets: tuple[str, ...] = attrs.field(default=(), repr=False)
+    files: Sequence[Mapping[str, str]] = attrs.field(default=(), repr=False)
+    """The brokers' server.properties that are at hand: inventories have no secrets."""
+    choices: ControllerChoices = attrs.field(factory=ControllerChoices)
 
 
 @attrs.frozen(kw_only=True)
@@ -78,6 +82,8 @@ class Conversion:
     issues: tuple[Issue, ...]
     image: MetadataImage | None = None
     manifest: Manifest | None = None
+    of_controllers: Mapping[str, str | None] = attrs.field(factory=dict, repr=False)
+    """What their files have in common. None: the value is missing."""
 
 
 def convert(tree: Tree, order: Order) -> Conversion:
@@ -87,12 +93,21 @@ def convert(tree: Tree, order: Order) -> Conversion:
     found = survey(tree, order.target, order.secrets, controller_ids)
     issues = IssueCollector(frozenset(), list(found.issues))
     claims.check_stopped(tree, issues)
-    check_brokers(tree, found.reading, order.inventories, issues)
+    check_brokers(tree, found, order.inventories, issues)
     check_controller_ids(issues, controller_ids, {one.broker_id for one in order.inventories})
     converter = _Converter(found, order, issues)
     image, rejected = try_copy(converter.batches(), MetadataImage.EMPTY)
     issues.found += rejected
     brokers = tuple(map(converter.broker_plan, order.inventories))
+    notices = in_order(dict.fromkeys(issues.found))  # the manifest does not depend on the controllers' files
+    of_controllers = controller_settings(
+        old_brokers(found, order.inventories, order.files),
+        order.target,
+        order.controllers_of,
+        order.choices,
+        len(order.controllers),
+        issues,
+    )
     ordered = in_order(dict.fromkeys(issues.found))
     if any(one.severity is Severity.BLOCKER for one in ordered):
         return Conversion(issues=ordered)
@@ -109,9 +124,12 @@ def convert(tree: Tree, order: Order) -> Conversion:
         features=dict(image.features.levels),
         controller_epoch=found.reading.controller_epoch or 0,
         oldest_release=oldest_release(order.inventories),
-        notices=tuple(Notice(code=one.code, where=one.path, words=one.words) for one in ordered),
+        notices=tuple(Notice(code=one.code, where=one.path, words=one.words) for one in notices),
+        file_configs=found.file_configs or None,
     )
-    return Conversion(issues=ordered, image=image, manifest=_with_settings(manifest, image))
+    return Conversion(
+        issues=ordered, image=image, manifest=_with_settings(manifest, image), of_controllers=of_controllers
+    )
 
 
 class _Converter:
@@ -122,6 +140,12 @@ class _Converter:
         self._issues = issues
         self._stateless = frozenset(found.reading.defaulted)
         self._inspected = {one.broker_id for one in order.inventories}
+        self._unclean = [
+            one.broker_id
+            for one in order.inventories
+            if found.old_config(one.broker_id, one.file).is_on(UNCLEAN_ELECTION)
+        ]
+        self._knows_starts = all(one.config is not None for one in order.inventories)
         self._sole: Counter[int] = Counter()
         self._assigned: dict[tuple[str, int], tuple[int, ...]] = {}
         self._copies: defaultdict[tuple[str, int], dict[int, Copy]] = defaultdict(dict)
@@ -130,8 +154,9 @@ class _Converter:
                 self._add_copies(inventory.broker_id, directory)
 
     def _add_copies(self, broker: int, directory: DirectoryInventory) -> None:
+        starts = directory.start_offsets or {}
         for replica in directory.replicas:
-            copy = Copy(replica, directory.path, directory.clean_shutdown)
+            copy = Copy(replica, directory.path, directory.clean_shutdown, starts.get(replica.name, 0))
             first = self._copies[replica.topic, replica.partition].setdefault(broker, copy)
             if first.directory != directory.path:
                 words = f"The broker has this replica in {first.directory} too"
@@ -163,7 +188,7 @@ class _Converter:
     def _topic(self, topic: TopicRecord, records: Sequence[AnyDataRecord]) -> Iterator[AnyDataRecord]:
         yield topic
         yield from self._configs(TOPIC, topic.name)
-        id, plans = uuid_to_text(topic.topic_id), []
+        id, plans, starts = uuid_to_text(topic.topic_id), [], []
         for state in records:
             if not isinstance(state, PartitionRecord):
                 continue
@@ -173,6 +198,7 @@ class _Converter:
             self._check_topic_id(id, copies)
             choice = self._choice(key, state, copies)
             plans.append(PartitionPlan(choice.isr[0] if choice.isr else NONE, choice.end_offset))
+            starts.append(max((copies[one].start for one in choice.isr if one in copies), default=0))
             if len(choice.isr) == 1:
                 self._sole[choice.isr[0]] += 1
             # A leader that never registers has no session that could expire.
@@ -185,7 +211,12 @@ class _Converter:
                 partition_epoch=state.partition_epoch + 1,
             )
         configs = self._found.configs.get((TOPIC, topic.name), {})
-        self.topics[topic.name] = TopicPlan(id=id, partitions=tuple(plans), configs=configs)
+        self.topics[topic.name] = TopicPlan(
+            id=id,
+            partitions=tuple(plans),
+            configs=configs,
+            start_offsets=tuple(starts) if self._knows_starts else None,
+        )
 
     def _check_topic_id(self, id: str, copies: Mapping[int, Copy]) -> None:
         for broker, copy in copies.items():
@@ -217,11 +248,21 @@ class _Converter:
                 self._issues.warn(
                     Category.PARTITIONS, _place(broker, copies[broker]), "truncated", words, remedy
                 )
-            if end < choice.end_offset and self._found.elects_unclean(key[0]):
-                words = f"Broker {broker} is behind, and would lead if it started first: {UNCLEAN_ELECTION} is true"
-                remedy = "Set it to false, for the topic and as the brokers' default, until all brokers have started"
+            if end < choice.end_offset and (source := self._unclean_source(key[0])):
+                words = f"Broker {broker} is behind, and would lead if it started first: {source}"
+                remedy = (
+                    "Set it to false until all brokers have started: in ZooKeeper with `quorate zookeeper set`; in "
+                    "server.properties on every broker, and inspect again"
+                )
                 self._issues.block(Category.PARTITIONS, paths.state(*key), "unclean-election", words, remedy)
         return choice
+
+    def _unclean_source(self, topic: str) -> str | None:
+        """Any broker could be the old controller, and elect by its own value."""
+        own = self._found.configs.get((TOPIC, topic), {}).get(UNCLEAN_ELECTION)
+        if own is not None:
+            return f"the topic has {UNCLEAN_ELECTION}=true" if is_true(own) else None
+        return f"broker {self._unclean[0]} ran with {UNCLEAN_ELECTION}=true" if self._unclean else None
 
     def _producer_ids(self) -> Iterator[Batch]:
         """An id that is given twice makes brokers drop new messages as duplicates (KAFKA-15552)."""
@@ -246,6 +287,7 @@ class _Converter:
             host=inventory.host,
             server_properties=inventory.server_properties,
             settings=inventory.settings,
+            config=inventory.config,
             sole_copies=self._sole[inventory.broker_id],
             directories=tuple(
                 self._directory_plan(inventory.broker_id, one) for one in inventory.directories

@@ -1,4 +1,4 @@
-"""`convert`: writes the backup and the manifest, and claims the cluster (shell).
+"""`convert`: writes the backup, the manifest and the controllers' files, and claims the cluster (shell).
 
 Both files get their names only once the claim is made, the manifest last. After an interruption anywhere, another run
 writes the same bytes and finds its own claim.
@@ -7,17 +7,19 @@ writes the same bytes and finds its own claim.
 import hashlib
 import os
 import pathlib
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 import attrs
 
 from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.restore import backup_bytes, read_backup
-from quorate.admin.offline import conversion
+from quorate.admin.offline import controller_config, conversion, server_properties
 from quorate.admin.offline.claims import Claim, claim_in
 from quorate.admin.offline.formats import (
     BACKUP_FILE,
     MANIFEST_FILE,
+    ControllersOf,
     Manifest,
     content_digest,
     read_manifest,
@@ -31,6 +33,10 @@ from quorate.metadata.zookeeper.kafka_znodes.issues import Issue
 from quorate.metadata.zookeeper.live_tree import ROOTS, differences
 from quorate.metadata.zookeeper.znodes import Check, Create, Delete, ErrorCode, MultiFailed, Tree
 
+EXPORT_FILE: Final = "export.properties"
+"""For Kafka's controllers: the configuration with which the backup is restored, to be exported."""
+EXPORT_DIRECTORY: Final = "restored"
+
 _PENDING: Final = ".pending"
 _OWNER_ONLY: Final = 0o600
 
@@ -42,10 +48,17 @@ class Converted:
     issues: tuple[Issue, ...]
     manifest: Manifest | None = None
     backup: bytes = attrs.field(default=b"", repr=False)
+    files: Mapping[str, bytes] = attrs.field(factory=dict, repr=False)
+    """The controllers' configurations, by name."""
 
 
-def converted(tree: Tree, order: conversion.Order, directory: pathlib.Path) -> Converted:
-    """Changes nothing.
+def converted(
+    tree: Tree,
+    order: conversion.Order,
+    directory: pathlib.Path,
+    metadata_dir: str = controller_config.DIRECTORY,
+) -> Converted:
+    """Changes nothing. `metadata_dir` has a directory for each controller, on its host.
 
     Raises:
         Refused: another conversion has claimed the cluster, or has its files in the directory.
@@ -57,6 +70,7 @@ def converted(tree: Tree, order: conversion.Order, directory: pathlib.Path) -> C
     manifest = attrs.evolve(
         made.manifest, backup_sha256=hashlib.sha256(backup.partition(b"\n")[2]).hexdigest()
     )
+    manifest = _earlier_form(directory / MANIFEST_FILE, manifest)
     if claim_in(tree) not in (None, Claim(content_digest(manifest))):
         raise Refused(
             "Another conversion has claimed the cluster.",
@@ -69,7 +83,46 @@ def converted(tree: Tree, order: conversion.Order, directory: pathlib.Path) -> C
         raise _occupied(path)
     if (path := directory / BACKUP_FILE).exists() and path.read_bytes() != backup:
         raise _occupied(path)
-    return Converted(issues=made.issues, manifest=manifest, backup=backup)
+    files = dict(_controller_files(manifest, made.of_controllers, directory, metadata_dir))
+    return Converted(issues=made.issues, manifest=manifest, backup=backup, files=files)
+
+
+def write_controller_files(files: Mapping[str, bytes], directory: pathlib.Path) -> list[pathlib.Path]:
+    """Returns those that were edited since an earlier run, and stay as they are."""
+    edited = []
+    for name, content in files.items():
+        path = directory / name
+        if path.exists() and not server_properties.is_unedited(path.read_bytes(), "convert"):
+            edited.append(path)
+            continue
+        _write_secret(directory / (name + _PENDING), content)
+        os.replace(directory / (name + _PENDING), path)
+    RealFiles().sync_directory(directory)
+    return edited
+
+
+def _earlier_form(path: pathlib.Path, manifest: Manifest) -> Manifest:
+    """An earlier release may have made this conversion, with other notices. Its manifest has the claim."""
+    if not path.exists():
+        return manifest
+    found = read_manifest(path)
+    is_earlier = all(one.config is None for one in found.brokers)
+    return found if is_earlier and attrs.evolve(found, notices=manifest.notices) == manifest else manifest
+
+
+def _controller_files(
+    manifest: Manifest, common: Mapping[str, str | None], out: pathlib.Path, metadata_dir: str
+) -> Iterator[tuple[str, bytes]]:
+    voters = manifest.controllers
+    for one in voters:
+        directory = os.path.join(metadata_dir, f"controller-{one.id}")
+        yield (
+            controller_config.file_name(one),
+            controller_config.controller_file(one, voters, directory, common),
+        )
+    if manifest.controllers_of is ControllersOf.KAFKA:
+        restored = os.path.abspath(out / EXPORT_DIRECTORY)
+        yield EXPORT_FILE, controller_config.controller_file(voters[0], voters, restored, {})
 
 
 async def publish(
@@ -119,7 +172,7 @@ async def _changes(zookeeper: ZooKeeper, tree: Tree) -> tuple[str, ...]:
 
 
 def _write_secret(path: pathlib.Path, content: bytes) -> None:
-    """The backup has the brokers' passwords in clear text."""
+    """The backup and the controllers' files have passwords in clear text."""
     path.unlink(missing_ok=True)
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, _OWNER_ONLY), "wb") as file:
         file.write(content)

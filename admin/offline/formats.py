@@ -19,7 +19,8 @@ from typing import Annotated, Any, Final, NamedTuple, TypeVar, cast
 import attrs
 
 from quorate.admin.cli.errors import Refused
-from quorate.admin.offline.typed_json import Mismatch, Rule, decoder, plain
+from quorate.admin.offline.effective import Configs, OldConfig, ran_with
+from quorate.admin.offline.typed_json import ADDED, Mismatch, Rule, decoder, plain
 from quorate.metadata.ids import is_uuid_text
 from quorate.metadata.raft.log.files import RealFiles, replace_file
 
@@ -100,6 +101,8 @@ class DirectoryInventory:
     """Directories that end in -future: unfinished moves between log directories."""
     strays: tuple[FileName, ...] = ()
     """Directories that already end in -stray."""
+    start_offsets: Mapping[FileName, Int64] | None = attrs.field(default=None, metadata=ADDED)
+    """Of the replicas that do not begin at 0."""
 
 
 @attrs.frozen(kw_only=True)
@@ -115,11 +118,18 @@ class Inventory:
     taken_at_ms: Int64
     settings: Mapping[str, str] = attrs.field(factory=dict)
     """The values of `RELEVANT_SETTINGS`."""
+    config: Configs | None = attrs.field(default=None, metadata=ADDED)
+    """All of server.properties, without secrets."""
     token_secret: str | None = None
     """The `secret_mark` of delegation.token.secret.key or delegation.token.master.key."""
     directories: tuple[DirectoryInventory, ...]
     after_start: bool = False
     """The broker has run in KRaft mode, and may be running: directories have only `path` and `strays`, for `verify`."""
+
+    @property
+    def file(self) -> Configs:
+        """What is known of server.properties."""
+        return {**(self.config or {}), **self.settings}
 
 
 def secret_mark(secret: str) -> str:
@@ -169,6 +179,8 @@ class BrokerPlan:
     server_properties: str
     settings: Mapping[str, str] = attrs.field(factory=dict)
     """The inventory's."""
+    config: Configs | None = attrs.field(default=None, metadata=ADDED)
+    """The inventory's."""
     sole_copies: Int32 = 0
     """The number of partitions that stay offline until this broker returns."""
     directories: tuple[DirectoryPlan, ...]
@@ -190,6 +202,8 @@ class TopicPlan:
     id: Id
     partitions: tuple[PartitionPlan, ...] = ()
     configs: Mapping[str, str] = attrs.field(factory=dict)
+    start_offsets: tuple[Int64, ...] | None = attrs.field(default=None, metadata=ADDED)
+    """Of each partition: the highest among the brokers that may lead it."""
 
 
 class Acl(NamedTuple):
@@ -241,6 +255,8 @@ class Manifest:
     """The old brokers ran this release of Kafka, or a newer one."""
     broker_configs: Mapping[str, Mapping[str, str | None]] = attrs.field(factory=dict)
     """Dynamic configs by broker id; "" is the default of all brokers. A password is None."""
+    file_configs: Mapping[str, Mapping[str, str]] | None = attrs.field(default=None, metadata=ADDED)
+    """Likewise, the dynamic configs that move only into the brokers' files."""
     acls: tuple[Acl, ...] = ()
     users: Mapping[str, Mapping[str, Int32]] = attrs.field(factory=dict)
     """The iterations of each SCRAM user, by mechanism."""
@@ -251,6 +267,17 @@ class Manifest:
 
     def broker(self, id: int) -> BrokerPlan | None:
         return next((one for one in self.brokers if one.id == id), None)
+
+    def old_config(self, broker: BrokerPlan, file: Configs | None = None) -> OldConfig:
+        """`file`: the broker's server.properties, if it is at hand."""
+        moved = self.file_configs or {}
+        stored = {
+            name: {**self.broker_configs.get(name, {}), **moved.get(name, {})}
+            for name in ("", str(broker.id))
+        }
+        return ran_with(
+            broker.id, {**(broker.config or {}), **broker.settings} if file is None else file, stored
+        )
 
 
 # --- files

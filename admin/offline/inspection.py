@@ -7,6 +7,7 @@ import attrs
 
 from quorate.admin.cli.output import plural
 from quorate.admin.offline import log_dirs, segments
+from quorate.admin.offline.effective import without_secrets
 from quorate.admin.offline.formats import (
     NONE,
     RELEVANT_SETTINGS,
@@ -21,6 +22,7 @@ from quorate.admin.offline.segments import Unreadable
 from quorate.metadata.ids import uuid_to_text
 
 _RECOVERY_POINTS = "recovery-point-offset-checkpoint"
+_START_OFFSETS = "log-start-offset-checkpoint"
 
 
 @attrs.frozen(kw_only=True)
@@ -56,6 +58,7 @@ def inspect_broker(config: pathlib.Path, *, host: str, now_ms: int, progress: Pr
         server_properties=str(config),
         taken_at_ms=now_ms,
         settings=relevant(settings),
+        config=without_secrets(settings),
         token_secret=secret_mark(secret) if secret else None,
         directories=tuple(directories),
         after_start=broker.has_started,
@@ -80,6 +83,15 @@ def started_unprepared(broker: Broker) -> list[Blocker]:
     ]
 
 
+def _checkpoint(directory: LogDir, name: str) -> dict[str, int]:
+    """Offsets by replica. Kafka takes them for 0 if it cannot read the file."""
+    try:
+        rows = segments.read_checkpoint(f"{directory.path}/{name}", 3)
+    except Unreadable:
+        return {}
+    return {f"{topic}-{partition}": int(offset) for topic, partition, offset in rows}
+
+
 @attrs.define
 class _Reader:
     progress: Progress
@@ -89,11 +101,15 @@ class _Reader:
     def directory(self, directory: LogDir) -> DirectoryInventory:
         points = None if directory.clean_shutdown else self._recovery_points(directory)
         fingerprint, replicas = Fingerprint(directory), []
+        deleted_to, starts = _checkpoint(directory, _START_OFFSETS), {}
         with self.progress(f"Reading {directory.path}", len(directory.replicas)) as advance:
             for done, name in enumerate(directory.replicas):
                 point = None if points is None else points.get(name, 0)
                 try:
-                    replicas.append(self._replica(directory, name, fingerprint.add(name), point))
+                    files = fingerprint.add(name)
+                    replicas.append(self._replica(directory, name, files, point))
+                    if start := max([deleted_to.get(name, 0), *segments.numbered(files, ".log")[:1]]):
+                        starts[name] = min(max(start, 0), replicas[-1].end_offset)
                 except Unreadable as error:
                     self.blockers.append(log_dirs.unreadable(error))
                 advance(done)
@@ -108,6 +124,7 @@ class _Reader:
             clean_shutdown=directory.clean_shutdown,
             fingerprint=fingerprint.text(),
             replicas=tuple(replicas),
+            start_offsets=starts,
             strays=directory.strays,
         )
 
@@ -115,11 +132,7 @@ class _Reader:
         self.warnings.append(
             f"{directory.path} was not shut down cleanly. The new broker will recover its logs, which takes time"
         )
-        try:
-            rows = segments.read_checkpoint(f"{directory.path}/{_RECOVERY_POINTS}", 3)
-        except Unreadable:
-            return {}  # Kafka then recovers whole logs too
-        return {f"{topic}-{partition}": int(offset) for topic, partition, offset in rows}
+        return _checkpoint(directory, _RECOVERY_POINTS)
 
     def _replica(self, directory: LogDir, name: str, files: list[str], recovery_point: int | None) -> Replica:
         path = f"{directory.path}/{name}"

@@ -19,6 +19,7 @@ class Copy(NamedTuple):
     directory: str
     is_clean: bool
     """The broker shut down cleanly."""
+    start: int = 0
 
     @property
     def position(self) -> tuple[int, int]:

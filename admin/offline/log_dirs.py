@@ -96,6 +96,12 @@ def read_settings(config: pathlib.Path) -> dict[str, str]:
     return {key: text.value.strip(BLANKS) for key, text in config_files.read_properties(config).items()}
 
 
+def configured_id(settings: Mapping[str, str]) -> int | None:
+    """None: the id is generated."""
+    given = settings.get("broker.id", settings.get("node.id", ""))
+    return int(given) if _NUMBER.fullmatch(given) else None
+
+
 def configured_paths(config: pathlib.Path, settings: Mapping[str, str]) -> list[str]:
     """Raises: Blocked: they cannot be told from this file."""
     key = "log.dirs" if "log.dirs" in settings else "log.dir"
@@ -125,8 +131,7 @@ def read_broker(config: pathlib.Path, settings: Mapping[str, str]) -> Broker:
     Raises:
         Blocked: one is missing, or they are not those of one broker in ZooKeeper mode.
     """
-    given = settings.get("broker.id", settings.get("node.id", ""))
-    configured = int(given) if _NUMBER.fullmatch(given) else None
+    configured = configured_id(settings)
     directories = tuple(_read_directory(path, configured) for path in configured_paths(config, settings))
     id = directories[0].meta.broker_id if configured is None else configured
     cluster_id = next((one.meta.cluster_id for one in directories if one.meta.cluster_id), None)

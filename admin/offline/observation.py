@@ -1,5 +1,6 @@
 """What a client sees of the new cluster, for `verify` (shell). It only reads."""
 
+import uuid
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final, TypeVar
@@ -8,18 +9,24 @@ import attrs
 
 from quorate.admin.cli.command import Session
 from quorate.admin.cli.errors import Refused
+from quorate.admin.cli.node_client import RequestOptions
+from quorate.admin.cli.quorum_view import call_nodes
 from quorate.admin.cli.results import check_response
+from quorate.admin.offline.config_checks import Running
+from quorate.admin.offline.effective import Configs
 from quorate.admin.offline.formats import Acl, Manifest
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.protocol.acls import DescribeAclsRequest
+from quorate.metadata.network.connection import Failure
+from quorate.metadata.protocol.acls import DeleteAclsFilter, DeleteAclsRequest, DescribeAclsRequest
 from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
 from quorate.metadata.protocol.credentials import DescribeUserScramCredentialsRequest
 from quorate.metadata.protocol.offsets import (
     DEBUGGING_REPLICA,
+    EARLIEST,
     LATEST,
     ListOffsetsPartition,
     ListOffsetsRequest,
@@ -30,13 +37,14 @@ from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
 
 _T = TypeVar("_T")
 _ANY: Final = 1
+_ALL_ACLS: Final = DescribeAclsRequest(
+    resource_type_filter=_ANY, pattern_type_filter=_ANY, operation=_ANY, permission_type=_ANY
+)
 _PARTITIONS_PER_REQUEST: Final = 5000
 _TOPICS_PER_REQUEST: Final = 200
 _LOGIN: Final = "log in as a super user, with --command-config"
 
 Partition = tuple[str, int]
-Configs = Mapping[str, str | None]
-"""None: the value is hidden."""
 Entity = frozenset[tuple[str, str | None]]
 
 
@@ -49,6 +57,7 @@ class Placement:
     leaders: Mapping[Partition, int]
     """Of the partitions that have one."""
     end_offsets: Mapping[Partition, int | ErrorCode]
+    start_offsets: Mapping[Partition, int | ErrorCode]
 
 
 @attrs.frozen(kw_only=True)
@@ -56,17 +65,31 @@ class Settings:
     """Configs and access."""
 
     topic_configs: Mapping[str, Configs | ErrorCode]
+    """As they are stored, like those of the brokers."""
     broker_configs: Mapping[str, Configs | ErrorCode]
+    brokers: Mapping[int, Running]
+    topics: Mapping[str, tuple[int, Running]]
+    """With the broker that was asked."""
     acls: frozenset[Acl] | None
     """None: the broker has no authorizer."""
     users: Mapping[str, Mapping[str, int]]
     quotas: Mapping[Entity, Mapping[str, float]]
 
 
+@attrs.frozen(kw_only=True)
+class Controllers:
+    """What the controllers say, by id. One that did not answer is missing."""
+
+    has_authorizer: Mapping[int, bool]
+    configs: Mapping[int, Running]
+    active_has_authorizer: bool | None = None
+    """Asked through a broker, if a controller did not answer."""
+
+
 async def observe_placement(
     session: Session, manifest: Manifest, progress: Callable[[int], None]
 ) -> Placement:
-    """Asks each leader for the ends of the manifest's partitions.
+    """Asks each leader for the starts and ends of the manifest's partitions.
 
     Raises:
         Refused: it is another cluster.
@@ -88,19 +111,23 @@ async def observe_placement(
     for partition, leader in leaders.items():
         led[leader].append(partition)
     ends: dict[Partition, int | ErrorCode] = {}
+    starts: dict[Partition, int | ErrorCode] = {}
     for leader, partitions in led.items():
         for piece in _pieces(partitions, _PARTITIONS_PER_REQUEST):
-            response = await session.client.call_at(brokers[leader], _ends_request(piece), session.timeout_ms)
-            for topic in response.topics:
-                for one in topic.partitions:
-                    is_given = one.error_code is ErrorCode.none
-                    ends[topic.name, one.partition_index] = one.offset if is_given else one.error_code
+            for offsets, which in ((ends, LATEST), (starts, EARLIEST)):
+                request = _offsets_request(piece, which)
+                response = await session.client.call_at(brokers[leader], request, session.timeout_ms)
+                for topic in response.topics:
+                    for one in topic.partitions:
+                        is_given = one.error_code is ErrorCode.none
+                        offsets[topic.name, one.partition_index] = one.offset if is_given else one.error_code
             progress(len(ends))
     return Placement(
         brokers=brokers,
         topic_ids={topic.name: uuid_to_text(topic.topic_id) for topic in view.topics},
         leaders=leaders,
         end_offsets=ends,
+        start_offsets=starts,
     )
 
 
@@ -110,15 +137,27 @@ async def observe_settings(session: Session, manifest: Manifest, placement: Plac
         Refused: the client may not see them.
     """
     topics: dict[str, Configs | ErrorCode] = {}
-    for names in _pieces(sorted(manifest.topics.keys() & placement.topic_ids.keys()), _TOPICS_PER_REQUEST):
-        response = await session.read(_configs_request(ResourceType.TOPIC, names))
-        topics |= {one.resource_name: _configs(one, ConfigSource.TOPIC) for one in response.results}
+    of_topics: dict[str, tuple[int, Running]] = {}
+    of_brokers: dict[int, Running] = {}
+    asked: defaultdict[int, list[str]] = defaultdict(list)
+    for name in sorted(manifest.topics.keys() & placement.topic_ids.keys()) if placement.brokers else ():
+        asked[placement.leaders.get((name, 0), min(placement.brokers))].append(name)
+    for id, all_names in asked.items():
+        for names in _pieces(all_names, _TOPICS_PER_REQUEST):
+            request = _configs_request(ResourceType.TOPIC, names)
+            for one in (
+                await session.client.call_at(placement.brokers[id], request, session.timeout_ms)
+            ).results:
+                topics[one.resource_name] = _configs(one, ConfigSource.TOPIC)
+                of_topics[one.resource_name] = id, _running(one)
     defaults = await session.read(_configs_request(ResourceType.BROKER, [""]))
     brokers = {"": _configs(defaults.results[0], ConfigSource.DYNAMIC_DEFAULT_BROKER)}
     for id, address in placement.brokers.items():
         request = _configs_request(ResourceType.BROKER, [str(id)])
         response = await session.client.call_at(address, request, session.timeout_ms)
         brokers[str(id)] = _configs(response.results[0], ConfigSource.DYNAMIC_BROKER)
+        if response.results[0].error_code is ErrorCode.none:
+            of_brokers[id] = _running(response.results[0])
     users = await session.read(DescribeUserScramCredentialsRequest(users=None))
     check_response("Could not describe the users.", users.error_code, users.error_message, _LOGIN)
     quotas = await session.read(DescribeClientQuotasRequest())
@@ -126,6 +165,8 @@ async def observe_settings(session: Session, manifest: Manifest, placement: Plac
     return Settings(
         topic_configs=topics,
         broker_configs=brokers,
+        brokers=of_brokers,
+        topics=of_topics,
         acls=await _acls(session),
         users={
             one.user: {
@@ -142,12 +183,53 @@ async def observe_settings(session: Session, manifest: Manifest, placement: Plac
     )
 
 
-async def _acls(session: Session) -> frozenset[Acl] | None:
-    response = await session.read(
-        DescribeAclsRequest(
-            resource_type_filter=_ANY, pattern_type_filter=_ANY, operation=_ANY, permission_type=_ANY
+async def observe_controllers(
+    session: Session, manifest: Manifest, ways: Sequence[RequestOptions]
+) -> Controllers:
+    """`ways`: how to connect to their listener; each is tried on those that have not answered."""
+    has_authorizer: dict[int, bool] = {}
+    configs: dict[int, Running] = {}
+    for options in ways:
+        left = {
+            one.id: Address(one.host, one.port)
+            for one in manifest.controllers
+            if one.id not in has_authorizer
+        }
+        answers = await call_nodes({id: (address, _ALL_ACLS) for id, address in left.items()}, options)
+        for id, answer in answers.items():
+            if not isinstance(answer, Failure) and (has := _has_authorizer(answer.error_code)) is not None:
+                has_authorizer[id] = has
+        requests = {
+            id: (address, _configs_request(ResourceType.BROKER, [str(id)]))
+            for id, address in left.items()
+            if id in has_authorizer
+        }
+        for id, answer in (await call_nodes(requests, options)).items():
+            if not isinstance(answer, Failure) and answer.results[0].error_code is ErrorCode.none:
+                configs[id] = _running(answer.results[0])
+    active = None
+    if len(has_authorizer) < len(manifest.controllers):
+        # Brokers answer all reads themselves. This is forwarded, and no ACL has that principal.
+        nothing = DeleteAclsFilter(
+            resource_type_filter=_ANY,
+            pattern_type_filter=_ANY,
+            principal_filter=f"User:{uuid.uuid4()}",
+            operation=_ANY,
+            permission_type=_ANY,
         )
-    )
+        code = (await session.write(DeleteAclsRequest(filters=(nothing,)))).filter_results[0].error_code
+        active = _has_authorizer(code)
+    return Controllers(has_authorizer=has_authorizer, configs=configs, active_has_authorizer=active)
+
+
+def _has_authorizer(code: ErrorCode) -> bool | None:
+    if code is ErrorCode.security_disabled:
+        return False
+    return True if code in (ErrorCode.none, ErrorCode.cluster_authorization_failed) else None
+
+
+async def _acls(session: Session) -> frozenset[Acl] | None:
+    response = await session.read(_ALL_ACLS)
     if response.error_code is ErrorCode.security_disabled:
         return None
     check_response("Could not describe the ACLs.", response.error_code, response.error_message, _LOGIN)
@@ -162,11 +244,11 @@ def _pieces(items: Sequence[_T], size: int) -> Iterator[Sequence[_T]]:
     return (items[first : first + size] for first in range(0, len(items), size))
 
 
-def _ends_request(partitions: Sequence[Partition]) -> ListOffsetsRequest:
+def _offsets_request(partitions: Sequence[Partition], which: int) -> ListOffsetsRequest:
     """The high watermark lags until the followers are back, so it asks for the log's end."""
     topics: defaultdict[str, list[ListOffsetsPartition]] = defaultdict(list)
     for name, index in partitions:
-        topics[name].append(ListOffsetsPartition(partition_index=index, timestamp=LATEST))
+        topics[name].append(ListOffsetsPartition(partition_index=index, timestamp=which))
     return ListOffsetsRequest(
         replica_id=DEBUGGING_REPLICA,
         topics=tuple(
@@ -179,6 +261,14 @@ def _configs_request(kind: ResourceType, names: Sequence[str]) -> DescribeConfig
     return DescribeConfigsRequest(
         resources=tuple(DescribeConfigsResource(resource_type=kind, resource_name=name) for name in names),
         include_synonyms=kind is ResourceType.BROKER,
+    )
+
+
+def _running(result: Any) -> Running:
+    """The values that are in force. A rejected dynamic value is only among the synonyms."""
+    return Running(
+        {one.name: one.value for one in result.configs},
+        frozenset(one.name for one in result.configs if one.config_source != ConfigSource.DEFAULT),
     )
 
 

@@ -10,19 +10,24 @@ Each stage is durable before the next begins.
 
 import os
 import pathlib
+import stat
 from collections.abc import Iterator, Mapping
 
 import attrs
 
+from quorate.admin.cli.errors import Refused
+from quorate.admin.directories.restore import read_backup
 from quorate.admin.offline import host_files, log_dirs, segments, server_properties
-from quorate.admin.offline.formats import BrokerPlan, DirectoryPlan, Manifest, content_digest
-from quorate.admin.offline.host_blockers import Blocker, raise_if_any
+from quorate.admin.offline.effective import HOLD, OldConfig, ran_with
+from quorate.admin.offline.formats import BACKUP_FILE, BrokerPlan, DirectoryPlan, Manifest, content_digest
+from quorate.admin.offline.host_blockers import Blocked, Blocker, raise_if_any
 from quorate.admin.offline.inspection import relevant, started_unprepared
 from quorate.admin.offline.journal import ABSENT, JOURNAL, Journal, journal_bytes
 from quorate.admin.offline.log_dirs import META, Broker, LogDir, Progress
 from quorate.admin.offline.segments import TOPIC_ID_FILE, Unreadable
 from quorate.admin.offline.server_properties import Choices, NewConfig
 from quorate.metadata.ids import uuid_from_text
+from quorate.metadata.image.configs import BROKER
 from quorate.metadata.server.config import files as config_files
 
 _AGAIN = "run `inspect` here again, then `convert` with the new inventory"
@@ -48,22 +53,31 @@ class Preparation:
 
 
 def prepare_broker(
-    config: pathlib.Path, manifest: Manifest, choices: Choices, *, dry_run: bool, progress: Progress
+    config: pathlib.Path,
+    manifest: Manifest,
+    choices: Choices,
+    *,
+    backup: pathlib.Path | None = None,
+    dry_run: bool,
+    progress: Progress,
 ) -> Preparation:
-    """
+    """`backup`: that of `convert`. It is read only if the broker has dynamic passwords.
+
     Raises:
-        Blocked, InvalidSettings
+        Blocked, InvalidSettings, Refused
     """
     settings = log_dirs.read_settings(config)
     log_dirs.require_old_config(config, settings)
     with host_files.locked(log_dirs.read_broker(config, settings), dry_run=dry_run):
-        preparation = _decide(log_dirs.read_broker(config, settings), manifest, choices, progress)
+        preparation = _decide(log_dirs.read_broker(config, settings), manifest, choices, backup, progress)
         if not dry_run:
             _apply(preparation, manifest.cluster_id, config, progress)
     return preparation
 
 
-def _decide(broker: Broker, manifest: Manifest, choices: Choices, progress: Progress) -> Preparation:
+def _decide(
+    broker: Broker, manifest: Manifest, choices: Choices, backup: pathlib.Path | None, progress: Progress
+) -> Preparation:
     plan, digest = manifest.broker(broker.id), content_digest(manifest)
     raise_if_any(broker.id, started_unprepared(broker))
     raise_if_any(broker.id, _other_conversion(broker, manifest, plan, digest))
@@ -91,19 +105,56 @@ def _decide(broker: Broker, manifest: Manifest, choices: Choices, progress: Prog
         works.append(DirectoryWork(directory=directory, plan=mine, journal=journal, contents=contents))
         blockers += host_files.not_owned(f"{directory.path}/{name}" for name in contents)
     statements = config_files.read_statements(broker.config)
-    new = server_properties.rewrite(
-        str(broker.config), statements, broker.settings, broker.id, manifest, choices
-    )
+    old = _old_config(broker, plan, manifest, choices, backup)
+    new = server_properties.rewrite(str(broker.config), statements, old, broker.id, manifest, choices)
     existing = path.read_bytes() if path.exists() else None
+    is_edited = existing is not None and not server_properties.is_unedited(existing)
     blockers += [*new.blockers, *_config_in_the_way(broker, path, existing)]
+    if is_edited and not blockers:
+        blockers += _lacks_dynamic_values(path, new)
     raise_if_any(broker.id, blockers)
     return Preparation(
         broker_id=broker.id,
         directories=tuple(works),
         config_path=path,
         config=new,
-        keeps_edited_config=existing is not None and not server_properties.is_unedited(existing),
+        keeps_edited_config=is_edited,
     )
+
+
+def _old_config(
+    broker: Broker, plan: BrokerPlan, manifest: Manifest, choices: Choices, backup: pathlib.Path | None
+) -> OldConfig:
+    """The manifest hides passwords, and the values of plugins."""
+    old = manifest.old_config(plan, broker.settings)
+    hidden = [key for key, value in old.dynamic.items() if value is None and key not in choices.settings]
+    if not hidden:
+        return old
+    if backup is None:
+        words = f"the broker ran with dynamic values that the manifest hides: {', '.join(hidden)}"
+        remedy = f"copy {BACKUP_FILE} of `convert` beside the manifest, or name it with --backup; delete it afterwards"
+        raise Blocked(
+            broker.id, [Blocker(code="dynamic-password", path=str(broker.config), words=words, remedy=remedy)]
+        )
+    read = read_backup(backup)
+    if read.sha256 != manifest.backup_sha256:
+        remedy = f"use the {BACKUP_FILE} that `convert` wrote beside this manifest"
+        raise Refused("The backup is not the manifest's.", where=str(backup), remedy=remedy)
+    stored = {name: read.image.configs.of(BROKER, name) for name in ("", str(broker.id))}
+    clear = ran_with(broker.id, {}, stored).dynamic
+    return ran_with(broker.id, broker.settings, {"": {**old.dynamic, **clear}})
+
+
+def _lacks_dynamic_values(path: pathlib.Path, new: NewConfig) -> Iterator[Blocker]:
+    edited = log_dirs.read_settings(path)
+    if keys := [
+        key for key, value in new.from_dynamic.items() if key not in HOLD and edited.get(key) != value.strip()
+    ]:
+        words = (
+            f"the file was edited, and lacks the dynamic values of {', '.join(keys)}: Kafka may reject all"
+        )
+        remedy = "move it away, and run this command again with your changes as --set KEY=VALUE"
+        yield Blocker(code="config-outdated", path=str(path), words=words, remedy=remedy)
 
 
 def _other_conversion(
@@ -220,9 +271,11 @@ def _apply(preparation: Preparation, cluster_id: str, old_config: pathlib.Path, 
     written = (f"{work.directory.path}/{name}" for work in preparation.directories for name in work.contents)
     host_files.flush_all(written, TOPIC_ID_FILE)
     if not preparation.keeps_edited_config:
-        host_files.replace_durably(
-            str(preparation.config_path), preparation.config.content, old_config.stat()
-        )
+        like = old_config.stat()
+        if preparation.config.secrets:  # the old file may be root's, and readable by all
+            _, *rest = os.stat(f"{preparation.directories[0].directory.path}/{META}")
+            like = os.stat_result((stat.S_IFREG | stat.S_IRUSR | stat.S_IWUSR, *rest))
+        host_files.replace_durably(str(preparation.config_path), preparation.config.content, like)
 
 
 def _write_topic_id(replica: str, content: bytes, old_size: int) -> None:

@@ -1,6 +1,7 @@
 """The server.properties of a KRaft broker, made from the one of ZooKeeper mode (pure).
 
-The operator's lines and comments stay as they are. A comment explains each removed, renamed, changed or added key.
+It has the values that the old broker ran with, the dynamic ones too (`effective`). The operator's lines and comments
+stay as they are. A comment explains each removed, renamed, changed or added key.
 """
 
 import enum
@@ -13,6 +14,16 @@ from typing import Final
 import attrs
 
 from quorate.admin.cli.config_text import properties_text
+from quorate.admin.offline.config_rules import JMX_REPORTER
+from quorate.admin.offline.effective import (
+    CHOSEN,
+    HOLD,
+    HOLD_MS,
+    LISTENER_KEYS,
+    OldConfig,
+    known,
+    without_secrets,
+)
 from quorate.admin.offline.formats import Manifest, Target
 from quorate.admin.offline.host_blockers import Blocker
 from quorate.metadata.configs.codes import ResourceType
@@ -30,7 +41,8 @@ _OF_IDENTITY: Final = (
 )
 """`_identity` replaces their values."""
 _SETTLED_BY_SET: Final = ("authorizer", "invalid-value", "listener-name")
-_HEAD: Final = b"# For KRaft mode, by `quorate migrate offline prepare`. Checksum as written: "
+_HEAD: Final = "# For KRaft mode, by `quorate migrate offline {step}`. Checksum as written: "
+_HIDDEN: Final = "${hidden}"
 _MAP: Final = "listener.security.protocol.map"
 _AUTHORIZER: Final = "authorizer.class.name"
 _STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
@@ -38,7 +50,7 @@ _ZOOKEEPER_AUTHORIZERS: Final = (
     "kafka.security.auth.SimpleAclAuthorizer",
     "kafka.security.authorizer.AclAuthorizer",
 )
-_JMX_REPORTER: Final = "org.apache.kafka.common.metrics.JmxReporter"
+_AHEAD: Final = "log.message.timestamp.after.max.ms"
 _OLD_FORMAT: Final = re.compile(r"0\.(8|9|10)\b")
 
 _NO_ZOOKEEPER: Final = "a KRaft broker does not use ZooKeeper"
@@ -72,13 +84,6 @@ _RENAMED: Final = {
     "metrics.jmx.blacklist": "metrics.jmx.exclude",
     "metrics.jmx.whitelist": "metrics.jmx.include",
 }
-_OF_CONTROLLERS: Final = (
-    "allow.everyone.if.no.acl.found", "alter.config.policy.class.name", _AUTHORIZER, "auto.leader.rebalance.enable",
-    "create.topic.policy.class.name", "default.replication.factor", "delegation.token.expiry.time.ms",
-    "delegation.token.max.lifetime.ms", "delegation.token.secret.key", "delete.topic.enable",
-    "leader.imbalance.check.interval.seconds", "min.insync.replicas", "num.partitions", "super.users",
-    "unclean.leader.election.enable",
-)  # fmt: skip
 
 
 class Protocol(enum.StrEnum):
@@ -115,34 +120,62 @@ class NewConfig:
     notices: tuple[str, ...]
     """What clients and operators will notice."""
     blockers: tuple[Blocker, ...]
+    from_dynamic: Mapping[str, str] = attrs.field(repr=False)
+    """The values of the keys that were dynamic configs."""
+    secrets: tuple[str, ...]
+    """Those of these keys that are passwords, or may be."""
 
 
 def rewrite(
     path: str,
     statements: Sequence[tuple[str | None, str]],
-    old: Mapping[str, str],
+    old: OldConfig,
     broker_id: int,
     manifest: Manifest,
     choices: Choices,
 ) -> NewConfig:
-    """`statements`: the key and the text of each logical line of the old file. `old`: its values."""
-    draft = _Draft(path, old, manifest.target is not Target.KAFKA_3_9, choices, dict(old))
+    """`statements`: the key and the text of each logical line of the old file."""
+    draft = _draft(path, old, manifest.target, choices)
     _identity(draft, broker_id, manifest)
     _convert(draft)
-    notices = tuple(_notices(draft, manifest))
-    body = "".join(_lines(draft, statements, notices)).encode("utf-8", "surrogateescape")
+    for key in choices.settings:
+        draft.set(CHOSEN + key, "true", f"tells `verify` that {key} differs on purpose")
+    from_dynamic = {key: draft.values[key] for key in old.dynamic if key in draft.values}
+    secrets = tuple(key for key, value in without_secrets(from_dynamic).items() if value is None)
+    hold = list(_hold(draft))
+    notices = tuple(_notices(draft, manifest, secrets))
+    body = "".join([*_lines(draft, statements, notices), *_hold_lines(hold)])
     return NewConfig(
-        content=_first_line(body) + b"\n" + body,
-        changes=tuple(draft.changes.values()),
+        content=with_checksum(body.encode("utf-8", "surrogateescape"), "prepare"),
+        changes=tuple((draft.changes | {one.key: one for one in hold}).values()),
         notices=notices,
         blockers=tuple(draft.blockers),
+        from_dynamic=from_dynamic,
+        secrets=secrets,
     )
 
 
-def forecast(path: str, old: Mapping[str, str], target: Target) -> Iterator[Issue]:
+def carried(old: OldConfig, target: Target, security: Protocol | None = None) -> dict[str, str | None]:
+    """The values of the new file, but for its identity and the hold. What is hidden stays so."""
+    shown = {key: _HIDDEN if value is None else value for key, value in old.values.items()}
+    draft = _draft("", attrs.evolve(old, values=shown), target, Choices(controller_security=security))
+    _convert(draft)
+    return {
+        key: None if value == _HIDDEN else value
+        for key, value in draft.values.items()
+        if key not in _OF_IDENTITY
+    }
+
+
+def is_accepted(name: str, value: str, target: Target) -> bool:
+    return _rejection(name, value, target is not Target.KAFKA_3_9) is None
+
+
+def forecast(path: str, old: OldConfig, target: Target) -> Iterator[Issue]:
     """The blockers that `rewrite` will have. One that an option of `prepare` settles is a warning here."""
-    values = {key: value for key, value in old.items() if key not in _OF_IDENTITY}
-    draft = _Draft(path, old, target is not Target.KAFKA_3_9, Choices(), values)
+    draft = _draft(path, old, target, Choices())
+    for key in _OF_IDENTITY:
+        draft.values.pop(key, None)
     _convert(draft)
     for one in draft.blockers:
         has_option = one.code in _SETTLED_BY_SET
@@ -156,20 +189,26 @@ def forecast(path: str, old: Mapping[str, str], target: Target) -> Iterator[Issu
         )
 
 
-def is_unedited(content: bytes) -> bool:
-    """Whether a file is as `rewrite` made it."""
-    first, _, body = content.partition(b"\n")
-    return first == _first_line(body)
+def with_checksum(body: bytes, step: str) -> bytes:
+    return f"{_HEAD.format(step=step)}{hashlib.sha256(body).hexdigest()[:16]}\n".encode() + body
 
 
-def _first_line(body: bytes) -> bytes:
-    return _HEAD + hashlib.sha256(body).hexdigest()[:16].encode()
+def is_unedited(content: bytes, step: str = "prepare") -> bool:
+    """Whether a file is as that step wrote it."""
+    return content == with_checksum(content.partition(b"\n")[2], step)
+
+
+def comment(text: str) -> str:
+    lines = textwrap.wrap(text, 116, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False)
+    return "".join(f"# {line}\n" for line in lines)
 
 
 @attrs.define
 class _Draft:
     path: str
+    file: Mapping[str, str | None]
     old: Mapping[str, str]
+    """What the broker ran with."""
     is_kafka_4: bool
     choices: Choices
     values: dict[str, str]
@@ -179,15 +218,20 @@ class _Draft:
     def set(self, key: str, value: str, why: str) -> None:
         if self.values.get(key) != value:
             self.values[key] = value
-            self.changes[key] = Change(action="changed" if key in self.old else "added", key=key, why=why)
+            self.changes[key] = Change(action="changed" if key in self.file else "added", key=key, why=why)
 
     def remove(self, key: str, why: str) -> None:
-        if self.values.pop(key, None) is not None:
+        self.changes.pop(key, None)
+        self.values.pop(key, None)
+        if key in self.file:
             self.changes[key] = Change(action="removed", key=key, why=why)
 
     def rename(self, key: str, new_key: str, why: str) -> None:
         if new_key in self.values:
             self.remove(key, f"{new_key} replaces it")
+        elif key in self.values and key not in self.file:
+            self.set(new_key, self.values[key], why)
+            self.remove(key, why)
         elif key in self.values:
             self.values[new_key] = self.values.pop(key)
             self.changes[key] = Change(action="renamed", key=key, new_key=new_key, why=why)
@@ -202,11 +246,20 @@ class _Draft:
         return self.old.get(key, "").lower() == "true"
 
 
+def _draft(path: str, old: OldConfig, target: Target, choices: Choices) -> _Draft:
+    values = known(old.values)
+    draft = _Draft(path, old.file, values, target is not Target.KAFKA_3_9, choices, known(old.file))
+    for key, value in values.items():
+        draft.set(key, value, "the broker ran with this dynamic value, and must start with it")
+    return draft
+
+
 def _identity(draft: _Draft, broker_id: int, manifest: Manifest) -> None:
     draft.set("process.roles", "broker", "KRaft mode; the controllers are separate processes")
     if draft.old.get("broker.id") == str(broker_id):
         draft.rename("broker.id", "node.id", "its name in KRaft mode")
-    draft.remove("broker.id", "node.id replaces it")
+    else:
+        draft.remove("broker.id", "node.id replaces it")
     draft.set("node.id", str(broker_id), "the broker's id, from meta.properties")
     servers = "controller.quorum.bootstrap.servers"
     draft.remove("controller.quorum.voters", f"{servers} replaces it")
@@ -238,6 +291,10 @@ def _obsolete_keys(draft: _Draft) -> None:
         draft.remove(difference, "one limit for each direction replaces it")
         for key in ("log.message.timestamp.before.max.ms", "log.message.timestamp.after.max.ms"):
             draft.set(key, draft.old.get(key, draft.old[difference]), f"the value of {difference}")
+    if draft.is_kafka_4 and _AHEAD not in draft.values:
+        draft.set(
+            _AHEAD, str(2**63 - 1), "the old default; Kafka 4 would reject timestamps over an hour ahead"
+        )
 
 
 def _own_listeners(draft: _Draft) -> None:
@@ -306,9 +363,9 @@ def _plugins(draft: _Draft) -> None:
         draft.remove("principal.builder.class", "Kafka 3.0 removed that class; the default does the same")
     reporters = draft.items("metric.reporters")
     had_jmx = draft.old.get("auto.include.jmx.reporter", "true").lower() == "true"
-    if draft.is_kafka_4 and "metric.reporters" in draft.old and had_jmx and _JMX_REPORTER not in reporters:
+    if draft.is_kafka_4 and "metric.reporters" in draft.old and had_jmx and JMX_REPORTER not in reporters:
         draft.set(
-            "metric.reporters", ",".join([*reporters, _JMX_REPORTER]), "Kafka 4 has JMX only if it is listed"
+            "metric.reporters", ",".join([*reporters, JMX_REPORTER]), "Kafka 4 has JMX only if it is listed"
         )
 
 
@@ -330,35 +387,49 @@ def _check(draft: _Draft) -> None:
         )
         draft.block("listener-name", f"the broker's listener {name} has the name of the controllers'", remedy)
     for name, value in draft.values.items():
-        key = key_for(ResourceType.BROKER, name)
-        if key is None or "${" in value:  # a plugin's key, or a value from a config provider
-            continue
-        try:
-            (key if draft.is_kafka_4 else attrs.evolve(key, validator=None)).parse(
-                value
-            )  # the limits are 4's
-        except InvalidConfigValue as error:
-            words = f"{name}={value!r:.80} would end the new broker at its start: {error.reason}"
-            draft.block("invalid-value", words, f"give it {key.allowed}: --set {name}=VALUE")
+        if (rejection := _rejection(name, value, draft.is_kafka_4)) is not None:
+            words = f"{name}={value!r:.80} would end the new broker at its start: {rejection[0]}"
+            draft.block("invalid-value", words, f"give it {rejection[1]}: --set {name}=VALUE")
 
 
-def _notices(draft: _Draft, manifest: Manifest) -> Iterator[str]:
+def _rejection(name: str, value: str, is_kafka_4: bool) -> tuple[str, str] | None:
+    """The reason, and what is allowed."""
+    key = key_for(ResourceType.BROKER, name)
+    if key is None or "${" in value:  # a plugin's key, or a value from a config provider
+        return None
+    try:
+        (key if is_kafka_4 else attrs.evolve(key, validator=None)).parse(value)  # the limits are 4's
+    except InvalidConfigValue as error:
+        return error.reason, key.allowed
+    return None
+
+
+def _hold(draft: _Draft) -> Iterator[Change]:
+    for key, why in HOLD.items():
+        value = draft.values.get(key, "")
+        if key not in draft.choices.settings and not (
+            value.isdecimal() and len(value) < 20 and int(value) >= HOLD_MS
+        ):
+            yield Change(action="changed" if key in draft.file else "added", key=key, why=why)
+
+
+def _hold_lines(hold: Sequence[Change]) -> Iterator[str]:
+    """They come last and override earlier lines, which apply again once these are removed."""
+    if hold:
+        yield "\n# Remove the rest of this file once `verify` has passed. If it stays, it only costs disk space.\n"
+    yield from (_explained(one, {one.key: str(HOLD_MS)}) for one in hold)
+
+
+def _notices(draft: _Draft, manifest: Manifest, secrets: Sequence[str]) -> Iterator[str]:
     values, old = draft.values, draft.old
     if draft.is_kafka_4:
         yield "Kafka 4 needs Java 17 and a Log4j 2 configuration, and rejects clients older than Kafka 2.1."
         yield "Once Kafka 4 has started, a cluster with groups can go back only to Kafka 3.4.1 or newer."
-        if "log.message.timestamp.after.max.ms" not in values:
-            yield (
-                "Kafka 4 rejects messages whose timestamp is more than an hour ahead. "
-                "log.message.timestamp.after.max.ms sets that limit."
-            )
     if any(
         _OLD_FORMAT.match(old.get(key, ""))
         for key in ("log.message.format.version", "inter.broker.protocol.version")
     ):
         yield "Messages of the formats v0 and v1 stay readable. New ones get v2, which needs clients from 0.11 on."
-    if shared := [key for key in _OF_CONTROLLERS if values.get(key)]:
-        yield f"The controllers need the same values of: {', '.join(shared)}."
     if values.get(_AUTHORIZER):
         yield "The broker's principal on the controllers' listener must be a super user, or have CLUSTER_ACTION."
     if values.get("principal.builder.class"):
@@ -366,10 +437,12 @@ def _notices(draft: _Draft, manifest: Manifest) -> Iterator[str]:
     if old.keys() & {"quota.producer.default", "quota.consumer.default"}:
         yield "The quotas of quota.producer.default and quota.consumer.default no longer apply."
     if any(None in configs.values() for configs in manifest.broker_configs.values()):
-        yield (
-            "Dynamic passwords are unencrypted in __cluster_metadata-0 on every node. They apply only once the "
-            "broker has reached the controllers, so that connection needs its keys in this file."
-        )
+        yield "Dynamic passwords are unencrypted in __cluster_metadata-0 on every node."
+    if secrets:
+        yield f"This file has dynamic passwords in clear text, so only its owner may read it: {', '.join(secrets)}."
+    for key in LISTENER_KEYS:
+        if key in manifest.broker_configs.get(values["node.id"], ()):
+            yield f"Delete the broker's dynamic {key} after the start: it overrides this file, and blocks changes."
     yield "Tools need --bootstrap-server: --zookeeper no longer reaches the cluster."
 
 
@@ -377,7 +450,7 @@ def _lines(
     draft: _Draft, statements: Sequence[tuple[str | None, str]], notices: Sequence[str]
 ) -> Iterator[str]:
     yield "#\n# What clients and operators will notice:\n"
-    yield from (_comment(f"- {notice}") for notice in notices)
+    yield from (comment(f"- {notice}") for notice in notices)
     yield "\n"
     last = {key: at for at, (key, _) in enumerate(statements)}
     for at, (key, text) in enumerate(statements):
@@ -395,10 +468,5 @@ def _lines(
 def _explained(change: Change, values: Mapping[str, str]) -> str:
     key = change.new_key or change.key
     to = "" if change.new_key is None else f" to {key}"
-    comment = _comment(f"{change.action.capitalize()} {change.key}{to}: {change.why}.")
-    return comment if change.action == "removed" else comment + properties_text({key: values[key]})
-
-
-def _comment(text: str) -> str:
-    lines = textwrap.wrap(text, 116, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False)
-    return "".join(f"# {line}\n" for line in lines)
+    text = comment(f"{change.action.capitalize()} {change.key}{to}: {change.why}.")
+    return text if change.action == "removed" else text + properties_text({key: values[key]})

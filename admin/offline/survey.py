@@ -3,22 +3,26 @@
 import hashlib
 import uuid
 from collections import defaultdict
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
 import attrs
 
 from quorate.admin.offline import claims
-from quorate.admin.offline.config_rules import UNCLEAN_ELECTION, converted_configs, is_true
+from quorate.admin.offline.config_rules import converted_configs, is_for_the_file
+from quorate.admin.offline.effective import UNCLEAN_ELECTION, Configs, OldConfig, is_true, ran_with
 from quorate.admin.offline.formats import Target
 from quorate.metadata.ids import FIRST_FREE_UUID, uuid_to_text
 from quorate.metadata.image.configs import BROKER, TOPIC, Resource
 from quorate.metadata.records import ConfigRecord
 from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, IssueCollector, Severity
+from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import Reading, ReadOptions
+from quorate.metadata.zookeeper.kafka_znodes.secrets import looks_encrypted
 from quorate.metadata.zookeeper.kafka_znodes.topics import decode_topic, encode_topic
 from quorate.metadata.zookeeper.znodes import Tree
 
@@ -27,7 +31,7 @@ FIRST_METADATA_VERSION: Final = 21
 
 _NOT_OFFLINE: Final = frozenset({
     "missing-broker", "leaderless", "wrong-leader", "leader-not-in-isr", "no-state", "stray-isr",
-    "future-controller-epoch", "oversized", "other-cipher",
+    "future-controller-epoch", "oversized", "other-cipher", "clear-password",
 })  # fmt: skip
 """The reader's issues that are normal in a stopped cluster, or that the inventories decide."""
 _BLOCKING: Final = frozenset({
@@ -46,11 +50,16 @@ class Survey:
     """Every topic has an id in it."""
     configs: Mapping[Resource, Mapping[str, str]] = attrs.field(repr=False)
     """As the target release gets them."""
+    file_configs: Mapping[str, Mapping[str, str]]
+    """The brokers' dynamic configs that move only into their files, by id; "" is the default of all."""
     issues: tuple[Issue, ...]
 
-    def elects_unclean(self, topic: str) -> bool:
-        default = self.configs.get((BROKER, ""), {}).get(UNCLEAN_ELECTION)
-        return is_true(self.configs.get((TOPIC, topic), {}).get(UNCLEAN_ELECTION, default))
+    def old_config(self, broker_id: int | None, file: Configs) -> OldConfig:
+        stored = {
+            name: {**self.configs.get((BROKER, name), {}), **self.file_configs.get(name, {})}
+            for name in ("", str(broker_id))
+        }
+        return ran_with(broker_id, file, stored)
 
 
 def survey(tree: Tree, target: Target, secrets: tuple[str, ...], controller_ids: Collection[int]) -> Survey:
@@ -64,23 +73,39 @@ def survey(tree: Tree, target: Target, secrets: tuple[str, ...], controller_ids:
     for record in reading.records():
         if isinstance(record, ConfigRecord) and record.value is not None:
             stored[record.resource_type, record.resource_name][record.name] = record.value
+    for name, key in list(_clear_passwords(tree, stored)):
+        del stored[BROKER, name][key]
+        words = f"{key} is dropped: it is not encrypted, so the old broker ignored it and used its file"
+        issues.warn(Category.BROKER_CONFIGS, paths.broker_config(name), "clear-password", words, "")
+    file_configs = {
+        name: moved
+        for (kind, name), settings in stored.items()
+        if kind == BROKER
+        and (moved := {key: one for key, one in settings.items() if is_for_the_file(name, key)})
+    }
     configs = {key: converted_configs(*key, settings, target, issues) for key, settings in stored.items()}
     check_controller_ids(issues, controller_ids, {*reading.brokers, *reading.assigned})
     claims.check_no_quorum(tree, issues)
     _check_old_consumers(tree, issues)
-    return Survey(reading=reading, configs=configs, issues=issues.sorted())
+    return Survey(reading=reading, configs=configs, file_configs=file_configs, issues=issues.sorted())
 
 
-def forecast(found: Survey) -> list[Issue]:
-    """Warnings about what blocks `convert` only together with the inventories."""
+def forecast(found: Survey, files: Mapping[str, OldConfig]) -> list[Issue]:
+    """Warnings about what blocks `convert` only together with the inventories. `files`: brokers' files, by path."""
     issues = IssueCollector(frozenset())
-    for (kind, name), settings in found.configs.items():
-        if is_true(settings.get(UNCLEAN_ELECTION)):
-            path = paths.topic_config(name) if kind == TOPIC else paths.broker_config(name)
-            words = f"{UNCLEAN_ELECTION} is true: `convert` refuses if a replica is behind at the stop"
-            issues.warn(
-                Category.PARTITIONS, path, "unclean-election", words, "Set it to false for the migration"
-            )
+    unclean = [
+        paths.topic_config(name) if kind == TOPIC else paths.broker_config(name)
+        for (kind, name), settings in found.configs.items()
+        if is_true(settings.get(UNCLEAN_ELECTION))
+    ]
+    unclean += (
+        path
+        for path, one in files.items()
+        if one.is_on(UNCLEAN_ELECTION) and UNCLEAN_ELECTION not in one.dynamic
+    )
+    for path in unclean:
+        words = f"{UNCLEAN_ELECTION} is true: `convert` refuses if a replica is behind at the stop"
+        issues.warn(Category.PARTITIONS, path, "unclean-election", words, "Set it to false for the migration")
     for topic, index in found.reading.defaulted:
         words = "It has no state: `convert` refuses if its replicas contradict each other"
         issues.warn(Category.PARTITIONS, paths.state(topic, index), "no-state", words, "Start its brokers")
@@ -122,6 +147,15 @@ def _with_topic_ids(tree: Tree) -> Tree:
             id = derived_id(None if cluster is None else cluster.data, path, node.stat.czxid)
             completed[path] = attrs.evolve(node, data=encode_topic(attrs.evolve(topic, topic_id=id)))
     return completed
+
+
+def _clear_passwords(tree: Tree, stored: Mapping[Resource, Mapping[str, str]]) -> Iterator[tuple[str, str]]:
+    for (kind, name), settings in stored.items():
+        if kind == BROKER:
+            written = decode_config(tree[paths.broker_config(name)].data)
+            yield from (
+                (name, key) for key in settings if is_password(key) and not looks_encrypted(written[key])
+            )
 
 
 def _adapted(issue: Issue) -> Issue:

@@ -1,6 +1,7 @@
 """Typed values as JSON, with a strict reader (pure).
 
 An attrs class is an object with exactly its fields. A NamedTuple is an array, which keeps long lists small.
+A field that is marked `ADDED` is left out while it has its default: files of earlier releases keep their digests.
 """
 
 import enum
@@ -13,6 +14,9 @@ from typing import Annotated, Any, Final
 import attrs
 
 Decoder = Callable[[Any], Any]
+
+ADDED: Final = {"added": True}
+"""The metadata of a field that the first release of a format did not have."""
 
 _NAMES: Final = {str: "a text", int: "an integer", bool: "true or false", list: "an array", dict: "an object"}
 
@@ -40,7 +44,11 @@ class Rule:
 
 def plain(value: Any) -> dict[str, Any]:
     """The `default` of `json.dumps`."""
-    return attrs.asdict(value, recurse=False) if attrs.has(type(value)) else dict(value)
+    if not attrs.has(type(value)):
+        return dict(value)
+    return attrs.asdict(
+        value, recurse=False, filter=lambda field, one: not field.metadata or one != field.default
+    )
 
 
 @functools.cache
@@ -125,9 +133,13 @@ def _row(kind: Any, fields: Mapping[str, Decoder]) -> Decoder:
 
 
 def _object(kind: Any, fields: Mapping[str, Decoder]) -> Decoder:
+    added = {one.name for one in attrs.fields(kind) if one.metadata}
+
     def decode(value: Any) -> Any:
-        for name in sorted(_exactly(dict, value).keys() ^ fields.keys()):
+        for name in sorted((_exactly(dict, value).keys() ^ fields.keys()) - added):
             raise Mismatch(f"the member {name!r:.60} is {'missing' if name in fields else 'unknown'}")
-        return kind(**{name: _member(name, one, value[name]) for name, one in fields.items()})
+        return kind(
+            **{name: _member(name, one, value[name]) for name, one in fields.items() if name in value}
+        )
 
     return decode

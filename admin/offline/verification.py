@@ -2,14 +2,16 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
 
 from quorate.admin.offline.broker_rules import place
+from quorate.admin.offline.config_checks import BrokerCheck, controller_differences, is_about_retention
+from quorate.admin.offline.effective import Configs
 from quorate.admin.offline.formats import Acl, DirectoryPlan, Manifest
-from quorate.admin.offline.observation import Configs, Entity, Placement, Settings
+from quorate.admin.offline.observation import Controllers, Entity, Placement, Settings
 from quorate.controller.migration.checks import Outcome
 from quorate.metadata.acls.permissions import Operation, Permission, Resource
 from quorate.metadata.configs.codes import ResourceType
@@ -19,6 +21,7 @@ from quorate.metadata.errors import ErrorCode
 _STRAY: Final = re.compile(r"(\.[0-9a-f]{32})?-stray$")
 _SUFFIX_LENGTH: Final = 39
 _LONGEST_NAME: Final = 255
+_EARLIER: Final = "the inventories are of an earlier release of Quorate"
 
 Strays = Mapping[tuple[int, str], Sequence[str]]
 """The names that end in -stray, by broker and log directory."""
@@ -50,23 +53,50 @@ def is_serving(manifest: Manifest, seen: Placement) -> bool:
     )
 
 
-def findings(manifest: Manifest, seen: Placement, settings: Settings, strays: Strays) -> list[Finding]:
-    """Topics that were created since the start are no difference."""
+def holding(manifest: Manifest, settings: Settings) -> list[int]:
+    """The brokers that still run with the hold of `prepare`."""
+    return [id for id, check in _broker_checks(manifest, settings, ()).items() if check.held]
+
+
+def findings(
+    manifest: Manifest,
+    seen: Placement,
+    settings: Settings,
+    controllers: Controllers,
+    strays: Strays,
+    accepted: Collection[str] = (),
+) -> list[Finding]:
+    """Topics that were created since the start are no difference, and neither are the `accepted` keys."""
+    checks = _broker_checks(manifest, settings, accepted)
     partitions = sum(len(topic.partitions) for topic in manifest.topics.values())
     absent = (f"broker {one.id} does not run" for one in manifest.brokers if one.id not in seen.brokers)
-    topic_configs = {name: topic.configs for name, topic in manifest.topics.items()}
+    of_topics = _topic_configs(manifest, settings, checks)
     return [
         Finding("brokers", len(manifest.brokers), tuple(absent)),
         Finding("topics", len(manifest.topics), tuple(_topics(manifest, seen))),
         Finding("leaders", partitions, tuple(_leaders(manifest, seen))),
+        _start_offsets(manifest, seen, settings, checks),
         Finding("end offsets", partitions, tuple(_end_offsets(manifest, seen))),
         _strays(manifest, strays),
-        _configs(ResourceType.TOPIC, topic_configs, settings.topic_configs),
-        _configs(ResourceType.BROKER, manifest.broker_configs, settings.broker_configs),
+        of_topics,
+        _broker_configs(manifest, settings, checks),
+        _listeners(manifest, checks),
         _acls(manifest, settings.acls),
+        _authorizers(manifest, controllers),
+        _controller_configs(manifest, controllers, accepted),
         Finding("users", len(manifest.users), tuple(_differences("user ", manifest.users, settings.users))),
         _quotas(manifest, settings.quotas),
     ]
+
+
+def _broker_checks(
+    manifest: Manifest, settings: Settings, accepted: Collection[str]
+) -> dict[int, BrokerCheck]:
+    return {
+        one.id: BrokerCheck(manifest, one, settings.brokers[one.id], accepted)
+        for one in manifest.brokers
+        if one.id in settings.brokers
+    }
 
 
 def _topics(manifest: Manifest, seen: Placement) -> Iterator[str]:
@@ -82,6 +112,121 @@ def _leaders(manifest: Manifest, seen: Placement) -> Iterator[str]:
         for index, plan in enumerate(topic.partitions):
             if (name, index) not in seen.leaders:
                 yield f"{name}-{index} has no leader; broker {plan.leader} has its messages"
+
+
+def _start_offsets(
+    manifest: Manifest, seen: Placement, settings: Settings, checks: Mapping[int, BrokerCheck]
+) -> Finding:
+    """Retention goes on. That is a loss only if the old broker would have kept the messages."""
+    compared, differences, expired = 0, [], []
+    for name, topic in manifest.topics.items():
+        for index, planned in enumerate(topic.start_offsets or ()):
+            start = seen.start_offsets.get((name, index))
+            if start is None or isinstance(start, ErrorCode):
+                continue  # the end offsets report it
+            compared += 1
+            if start <= planned:
+                continue
+            words = f"{name}-{index} begins at offset {start} instead of {planned}"
+            check = checks.get(seen.leaders.get((name, index), -1))
+            if (
+                check
+                and check.may_delete(topic.configs)
+                and not _changes_retention(name, topic.configs, check, settings)
+            ):
+                expired.append(words)
+            else:
+                differences.append(f"{words}: messages were deleted")
+    unchecked = ""
+    if any(topic.start_offsets is None for topic in manifest.topics.values()):
+        unchecked = _EARLIER
+    elif expired:
+        unchecked = (
+            f"retention is as before, and has removed messages of {len(expired):,} partitions, whose age can no longer "
+            f"be read; {expired[0]}"
+        )
+    return Finding("start offsets", compared, tuple(differences), unchecked)
+
+
+def _changes_retention(
+    name: str, overrides: Mapping[str, str], check: BrokerCheck, settings: Settings
+) -> bool:
+    stored = _configs(ResourceType.TOPIC, {name: overrides}, {name: settings.topic_configs.get(name, {})})
+    return check.changes_retention or any(map(is_about_retention, stored.differences))
+
+
+def _topic_configs(manifest: Manifest, settings: Settings, checks: Mapping[int, BrokerCheck]) -> Finding:
+    overrides = {name: topic.configs for name, topic in manifest.topics.items()}
+    stored = _configs(ResourceType.TOPIC, overrides, settings.topic_configs)
+    inherited = (
+        words
+        for name, (broker, running) in settings.topics.items()
+        if broker in checks
+        for words in checks[broker].inherited(name, overrides[name], running)
+    )
+    return attrs.evolve(stored, differences=(*stored.differences, *inherited))
+
+
+def _broker_configs(manifest: Manifest, settings: Settings, checks: Mapping[int, BrokerCheck]) -> Finding:
+    stored = _configs(ResourceType.BROKER, manifest.broker_configs, settings.broker_configs)
+    running = [check.compare(listeners=False) for check in checks.values()]
+    unchecked = [f"values from the old files: {_EARLIER}"] * any(
+        one.config is None for one in manifest.brokers
+    )
+    if hidden := sorted({key for check in checks.values() for key in check.hidden}):
+        unchecked.append(f"brokers hide {', '.join(hidden)}: try a current and a revoked login")
+    return Finding(
+        stored.about,
+        stored.compared + sum(count for count, _ in running),
+        tuple(dict.fromkeys([*stored.differences, *(words for _, found in running for words in found)])),
+        "; ".join(unchecked),
+    )
+
+
+def _listeners(manifest: Manifest, checks: Mapping[int, BrokerCheck]) -> Finding:
+    return Finding(
+        "listeners",
+        len(checks),
+        tuple(words for check in checks.values() for words in check.compare(listeners=True)[1]),
+        f"those of the old files: {_EARLIER}" * any(one.config is None for one in manifest.brokers),
+    )
+
+
+def _unasked(manifest: Manifest, answered: Collection[int]) -> str:
+    ids = ", ".join(str(one.id) for one in manifest.controllers if one.id not in answered)
+    return (
+        ids
+        and f"controllers {ids} did not answer: start them, or add --controller-config with a super user's login"
+    )
+
+
+def _authorizers(manifest: Manifest, controllers: Controllers) -> Finding:
+    """The active controller authorizes the requests that brokers forward."""
+    about = "authorization"
+    if not any(one.settings.get("authorizer.class.name") for one in manifest.brokers):
+        return Finding(about, 0)
+    lacking = [f"controller {id}" for id, has in controllers.has_authorizer.items() if not has]
+    if not lacking and controllers.active_has_authorizer is False:
+        lacking = ["the active controller"]
+    return Finding(
+        about,
+        len(controllers.has_authorizer) or int(controllers.active_has_authorizer is not None),
+        tuple(
+            f"{who} has no authorizer, so every client may delete topics: restart it with the file of `convert`"
+            for who in lacking
+        ),
+        _unasked(manifest, controllers.has_authorizer),
+    )
+
+
+def _controller_configs(manifest: Manifest, controllers: Controllers, accepted: Collection[str]) -> Finding:
+    compared, differences = controller_differences(manifest, controllers.configs, accepted)
+    unchecked = [_EARLIER if any(one.config is None for one in manifest.brokers) else ""]
+    unchecked.append(_unasked(manifest, controllers.configs))
+    has_users = any((one.config or {}).get("super.users") for one in manifest.brokers)
+    if has_users and any(one.values.get("super.users") is None for one in controllers.configs.values()):
+        unchecked.append("the controllers hide super.users and allow.everyone.if.no.acl.found")
+    return Finding("controller configs", compared, tuple(differences), "; ".join(filter(None, unchecked)))
 
 
 def _end_offsets(manifest: Manifest, seen: Placement) -> Iterator[str]:

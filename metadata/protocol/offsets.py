@@ -6,6 +6,7 @@ import attrs
 
 from quorate.metadata.errors import ErrorCode
 
+EARLIEST: Final = -2
 LATEST: Final = -1
 """The timestamp that asks for a partition's end."""
 DEBUGGING_REPLICA: Final = -2

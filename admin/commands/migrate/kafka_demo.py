@@ -124,11 +124,12 @@ class _Demo:
         self._step("Convert the metadata")
         converted = await self._quorate(
             f"migrate offline convert --zookeeper {cluster.zookeeper.address} --to {Target.KAFKA_4_4} "
-            f"--controllers {cluster.voters} --out move {' '.join(inventories)}"
+            f"--controllers {cluster.voters} --metadata-dir {cluster.metadata_dir.name} "
+            f"--out move {' '.join(inventories)}"
         )
         self._step("Give it to three controllers")
         for controller in cluster.controllers:
-            cluster.configure_controller(controller, {})
+            cluster.install_controller(controller, cluster.directory / "move")
             await self._quorate(
                 f"storage restore move/{BACKUP_FILE} {controller.name}/{controller.config.name} "
                 f"--initial-controllers {initial_controllers(converted)}",

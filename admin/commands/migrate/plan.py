@@ -4,7 +4,7 @@ import os
 import pathlib
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Annotated
 
 import typer
@@ -12,13 +12,20 @@ import typer
 from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.output import Table, plural
 from quorate.admin.commands.migrate.claim import ReplaceOption, claim_named
+from quorate.admin.commands.migrate.offline_options import (
+    ControllerSecurityOption,
+    ControllerSetOption,
+    ControllersOfOption,
+    controller_choices,
+)
 from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes, tree_command
 from quorate.admin.offline import log_dirs, server_properties
-from quorate.admin.offline.formats import Target
+from quorate.admin.offline.controller_config import ControllerChoices, OldBroker, controller_settings
+from quorate.admin.offline.formats import ControllersOf, Target
 from quorate.admin.offline.issue_text import issue_lines, issues_document, raise_blockers
-from quorate.admin.offline.survey import forecast, survey
+from quorate.admin.offline.survey import Survey, forecast, survey
 from quorate.controller.migration.plan import Estimate, Plan, PlanOptions, Sample, planned
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity, in_order
+from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, IssueCollector, Severity, in_order
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 
@@ -30,19 +37,28 @@ LenientOption = Annotated[
         help="Skip unreadable entries of this kind (topics, acls, …) instead of refusing. Repeatable.",
     ),
 ]
+_FilesOption = Annotated[
+    list[pathlib.Path] | None,
+    typer.Option(
+        "--server-properties",
+        metavar="FILE",
+        help="With --to: a broker's configuration to check too. Repeatable.",
+    ),
+]
+_ControllersOption = Annotated[
+    list[int] | None,
+    typer.Option(
+        "--controller",
+        metavar="ID",
+        help="A controller's id in the new quorum. No broker may have the same id.",
+    ),
+]
 
 
 @tree_command
 def plan(
     found: LoadedTree,
-    controllers: Annotated[
-        list[int] | None,
-        typer.Option(
-            "--controller",
-            metavar="ID",
-            help="A controller's id in the new quorum. No broker may have the same id.",
-        ),
-    ] = None,
+    controllers: _ControllersOption = None,
     quorum_epoch: Annotated[
         int | None, typer.Option("--quorum-epoch", metavar="N", help="The quorum's epoch, if it is running.")
     ] = None,
@@ -52,14 +68,10 @@ def plan(
         Target | None,
         typer.Option("--to", help="Plan `migrate offline` of Apache Kafka's brokers, to this release."),
     ] = None,
-    configs: Annotated[
-        list[pathlib.Path] | None,
-        typer.Option(
-            "--server-properties",
-            metavar="FILE",
-            help="With --to: a broker's configuration to check too. Repeatable.",
-        ),
-    ] = None,
+    configs: _FilesOption = None,
+    controllers_of: ControllersOfOption = ControllersOf.QUORATE,
+    controller_security: ControllerSecurityOption = None,
+    controller_set: ControllerSetOption = None,
 ) -> None:
     """Shows what a migration would do, and what blocks it.
 
@@ -68,10 +80,11 @@ def plan(
     if target is not None:
         if lenient or replace or quorum_epoch is not None:
             raise WrongUsage("--lenient, --replace and --quorum-epoch do not apply with --to.")
-        _plan_offline(found, target, controllers or (), configs or ())
+        choices = controller_choices(controller_security, controller_set)
+        _plan_offline(found, target, controllers or (), configs or (), controllers_of, choices)
         return
-    if configs:
-        raise WrongUsage("--server-properties needs --to.")
+    if configs or controller_security or controller_set or controllers_of is ControllersOf.KAFKA:
+        raise WrongUsage("--server-properties and the options for the controllers' files need --to.")
     options = PlanOptions(
         reading=ReadOptions(secrets=found.secrets, lenient=frozenset(lenient or ())),
         controller_ids=tuple(controllers or ()),
@@ -96,12 +109,20 @@ def plan(
 
 
 def _plan_offline(
-    found: LoadedTree, target: Target, controllers: Sequence[int], configs: Sequence[pathlib.Path]
+    found: LoadedTree,
+    target: Target,
+    controllers: Sequence[int],
+    configs: Sequence[pathlib.Path],
+    of: ControllersOf,
+    choices: ControllerChoices,
 ) -> None:
-    of_files = [issue for config in configs for issue in _config_issues(config, target)]
+    files = {str(config): _read_file(config) for config in configs}
     with found.printer.progress("Planning"):
         surveyed = survey(found.tree, target, found.secrets, controllers)
-    reading, issues = surveyed.reading, in_order([*surveyed.issues, *forecast(surveyed), *of_files])
+    reading, issues = (
+        surveyed.reading,
+        in_order([*surveyed.issues, *_foreseen(surveyed, files, target, len(controllers), of, choices)]),
+    )
     records = Counter(type(record).__name__ for record in reading.records())
     brokers = sorted({*reading.brokers, *reading.assigned})
     can_run = all(issue.severity is not Severity.BLOCKER for issue in issues)
@@ -133,12 +154,39 @@ def _plan_offline(
     raise_blockers(issues)
 
 
-def _config_issues(config: pathlib.Path, target: Target) -> Iterator[Issue]:
+def _read_file(config: pathlib.Path) -> dict[str, str]:
     """The file may be a copy from another host, so its log directories are not read."""
     settings = log_dirs.read_settings(config)
     log_dirs.require_old_config(config, settings)
     log_dirs.configured_paths(config, settings)
-    return server_properties.forecast(str(config), settings, target)
+    return settings
+
+
+def _foreseen(
+    found: Survey,
+    files: Mapping[str, Mapping[str, str]],
+    target: Target,
+    controllers: int,
+    of: ControllersOf,
+    choices: ControllerChoices,
+) -> list[Issue]:
+    """What `convert` and `prepare` will say."""
+    olds = {path: found.old_config(log_dirs.configured_id(file), file) for path, file in files.items()}
+    issues = IssueCollector(frozenset(), forecast(found, olds))
+    for path, old in olds.items():
+        issues.found += server_properties.forecast(path, old, target)
+    brokers = [OldBroker(where=path, config=old) for path, old in olds.items()]
+    controller_settings(brokers, target, of, choices, controllers or 3, issues)
+    if not files:
+        words = "No broker's file was checked: plugins and values in them can block the move after the stop"
+        issues.note(
+            Category.BROKER_CONFIGS,
+            "server.properties",
+            "files-unchecked",
+            words,
+            "Add --server-properties FILE for each broker",
+        )
+    return issues.found
 
 
 def _as_text(made: Plan, estimate: Estimate, found: LoadedTree) -> Iterator[str | Table]:

@@ -156,13 +156,16 @@ class Host:
             host="host-1",
             server_properties=str(self.config),
             settings=inventory.settings,
+            config=inventory.config,
             directories=tuple(plans),
         )
         return attrs.evolve(manifest_of(brokers=(broker,), topics=topics), **changes)
 
-    def prepare(self, manifest=None, *, dry_run=False, **choices):
+    def prepare(self, manifest=None, *, dry_run=False, backup=None, **choices):
         manifest = manifest or self.manifest()
-        return prepare_broker(self.config, manifest, Choices(**choices), dry_run=dry_run, progress=silent)
+        return prepare_broker(
+            self.config, manifest, Choices(**choices), backup=backup, dry_run=dry_run, progress=silent
+        )
 
     def revert(self, release=None, *, dry_run=False):
         return revert_broker(self.config, release, dry_run=dry_run, progress=silent)

@@ -11,6 +11,7 @@ from quorate.metadata.ids import MIGRATING_DIRECTORY, uuid_to_text
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.records import NO_LEADER, PartitionRecord, TopicRecord
 from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
+from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
 from tests.admin.offline.stopped import (
     CONFIG,
     ORDERS,
@@ -204,8 +205,27 @@ def test_unclean_elections_block_if_a_replica_is_behind(path: str) -> None:
 
     assert blockers(converting(znodes, broker(1, BEHIND), broker(2))) == [("unclean-election", STATE)]
     assert warnings(converting(znodes)) == []
-    forecast = survey.forecast(survey.survey(znodes, Target.KAFKA_4_4, (), ()))
+    forecast = survey.forecast(survey.survey(znodes, Target.KAFKA_4_4, (), ()), {})
     assert found(forecast, Severity.WARNING) == [("unclean-election", path)]
+
+
+@pytest.mark.parametrize(
+    ("file", "stored", "is_blocked"),
+    [
+        ("true", {}, True),
+        ("true", {DEFAULTS: "false"}, False),
+        ("true", {CONFIG: "false"}, False),
+        ("false", {"/config/brokers/2": "true"}, True),
+        ("true", {DEFAULTS: "true", "/config/brokers/1": "false", "/config/brokers/2": "false"}, False),
+    ],
+)
+def test_unclean_elections_are_judged_by_the_effective_value(file: str, stored, is_blocked: bool) -> None:
+    key = "unclean.leader.election.enable"
+    znodes = tree({path: config({key: value}) for path, value in stored.items()})
+
+    done = converting(znodes, broker(1, BEHIND), broker(2, settings={key: file}))
+
+    assert found(done.issues, Severity.BLOCKER) == [("unclean-election", STATE)] * is_blocked
 
 
 # --- what stays behind
@@ -271,7 +291,7 @@ def test_risks_of_a_directory_are_announced(changed, code: str) -> None:
         (CONFIG, {"segment.bytes": "100000"}),
         (CONFIG, {"min.compaction.lag.ms": "9", "max.compaction.lag.ms": "5"}),
         (DEFAULTS, {"log.segment.bytes": "100000"}),
-        ("/config/brokers/1", {"advertised.listeners": "PLAINTEXT://b1.example:9092"}),
+        (DEFAULTS, {"advertised.listeners": "PLAINTEXT://b1.example:9092"}),
     ],
 )
 def test_a_config_that_the_target_rejects_blocks(path: str, values: dict[str, str]) -> None:
@@ -310,6 +330,48 @@ def test_removed_keys_are_dropped_or_renamed_and_announced() -> None:
         ("config-renamed", CONFIG),
         ("config-dropped", DEFAULTS),
     ]
+
+
+def test_dynamic_listeners_and_the_keys_of_the_hold_move_into_the_files() -> None:
+    own = {
+        "advertised.listeners": "A://b:1",
+        "listener.security.protocol.map": "A:SSL",
+        "log.cleaner.backoff.ms": "5",
+    }
+
+    done = converting(tree({"/config/brokers/1": config(own | {"num.io.threads": "2"})}))
+
+    assert dict(done.image.configs.of(BROKER, "1")) == {"num.io.threads": "2"}
+    assert done.manifest.old_config(done.manifest.broker(1)).dynamic == own | {"num.io.threads": "2"}
+    assert done.manifest.old_config(done.manifest.broker(2)).dynamic == {}
+
+
+def test_dynamic_reporters_keep_jmx_on_kafka_4() -> None:
+    done = converting(tree({DEFAULTS: config({"metric.reporters": "a.B"})}))
+
+    assert (
+        done.image.configs.of(BROKER, "")["metric.reporters"]
+        == "a.B,org.apache.kafka.common.metrics.JmxReporter"
+    )
+
+
+def test_a_password_that_the_old_broker_ignored_does_not_come_into_force() -> None:
+    key, path = "listener.name.a.ssl.key.password", "/config/brokers/2"
+    encrypted = tree({path: config({key: encode_secret("hunter2", SECRET, EncoderSettings(), bytes)})})
+
+    clear = converting(tree({path: config({key: "hunter2"})}))
+
+    assert (warnings(clear), clear.manifest.broker_configs) == ([("clear-password", path)], {})
+    assert blockers(converting(encrypted, secrets=(SECRET,))) == [("password-ignored", SETTINGS_OF_2)]
+
+
+def test_the_start_offset_is_the_highest_in_the_isr() -> None:
+    one, two = (
+        broker(id, directories=(directory(ORDERS, start_offsets={"orders-0": 10 * id}),)) for id in (1, 2)
+    )
+
+    assert converting(tree(), one, two).manifest.topics["orders"].start_offsets == (20,)
+    assert converting(tree({STATE: state(1, [1])}), one, two).manifest.topics["orders"].start_offsets == (10,)
 
 
 # --- what is refused
@@ -389,6 +451,7 @@ def rich() -> tuple[dict, list]:
             *(Replica(names[one.topic_id], one.partition_id) for one in states if id in one.replicas),
             cluster_id=None,
             taken_at_ms=2**50,
+            config={"password.encoder.secret": None},
             token_secret="abcdef",
         )
         for id in reading.assigned

@@ -11,10 +11,15 @@ import sys
 import attrs
 import pytest
 
+from quorate.admin.cli.errors import Refused
+from quorate.admin.directories.restore import write_backup
 from quorate.admin.offline.formats import Controller, write_manifest
 from quorate.metadata import system
+from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
 from tests.admin.commands.test_documented_shapes import EXAMPLES, members
 from tests.admin.offline.hosts import CLUSTER, FIRST, HEX, Host, batch, id_of, tree
+from tests.admin.offline.stopped import broker, config, converting
+from tests.admin.offline.stopped import tree as tree_of
 
 HOLD_LOCK = (
     "import fcntl, sys; f = open(sys.argv[1], 'a'); fcntl.lockf(f, fcntl.LOCK_EX); print(flush=True); input()"
@@ -107,6 +112,49 @@ def test_new_files_have_the_owner_and_mode_of_their_surroundings(host):
     stats = [path.stat() for path in (replica / "partition.metadata", meta, host.new_config)]
     assert [stat.st_mode & 0o777 for stat in stats] == [0o640, 0o604, 0o600]
     assert {(stat.st_uid, stat.st_gid) for stat in stats} == {owner}
+
+
+def test_a_dynamic_password_comes_from_the_backup_into_a_private_file(host, tmp_path):
+    key = "listener.name.client.plain.sasl.jaas.config"
+    host.config.write_text(f"{host.config.read_text()}{key}=revoked\n")
+    host.config.chmod(0o644)
+    stored = tree_of(
+        {"/config/brokers/1": config({key: encode_secret("current", "s", EncoderSettings(), bytes)})}
+    )
+    image = converting(stored, broker(1, config=None), broker(2), secrets=("s",)).image
+    written = write_backup(tmp_path / "backup", CLUSTER, image, None)
+    manifest = host.manifest(broker_configs={"1": {key: None}}, backup_sha256=written.sha256)
+
+    assert host.blocked(host.prepare, manifest).code == "dynamic-password"
+    with pytest.raises(Refused, match="not the manifest's"):
+        host.prepare(attrs.evolve(manifest, backup_sha256="other"), backup=tmp_path / "backup")
+    host.prepare(manifest, backup=tmp_path / "backup")
+
+    assert f"\n{key}=current\n" in host.new_config.read_text()
+    assert "revoked" not in host.new_config.read_text()
+    assert host.new_config.stat().st_mode & 0o777 == 0o600
+
+
+def test_an_edited_file_without_a_dynamic_value_blocks(host):
+    manifest = host.manifest(broker_configs={"": {"num.replica.fetchers": "4"}})
+    host.prepare(manifest)
+    host.new_config.write_text(host.new_config.read_text().replace("fetchers=4", "fetchers=1"))
+
+    assert host.blocked(host.prepare, manifest).code == "config-outdated"
+
+
+def test_the_inventory_has_start_offsets_and_the_file_without_secrets(tmp_path):
+    host = Host.make(tmp_path, settings="ssl.key.password=hunter2\nplugin.key=hunter2\nsuper.users=User:a\n")
+    host.replica("rolled-0", {f"{7:020}.log": batch(7)})
+    host.replica("purged-0", {FIRST: batch(0) + batch(1)})
+    host.replica("whole-0")
+    (host.dirs[0] / "log-start-offset-checkpoint").write_text("0\n1\npurged 0 1\n")
+
+    inventory = host.inspect().inventory
+
+    assert inventory.directories[0].start_offsets == {"rolled-0": 7, "purged-0": 1}
+    assert inventory.config["super.users"] == "User:a"
+    assert "hunter2" not in repr(inventory)
 
 
 def test_another_user_is_refused(host, manifest, monkeypatch):

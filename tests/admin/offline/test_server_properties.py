@@ -2,6 +2,7 @@
 
 import pytest
 
+from quorate.admin.offline.effective import ran_with
 from quorate.admin.offline.formats import Target
 from quorate.admin.offline.log_dirs import read_settings
 from quorate.admin.offline.server_properties import Choices, Protocol, forecast, rewrite
@@ -22,13 +23,12 @@ listener.name.in.plain.sasl.jaas.config=Module required \\
 
 @pytest.fixture
 def convert(tmp_path):
-    def convert_one(text, choices=None, **manifest):
+    def convert_one(text, choices=None, dynamic=None, **manifest):
         old, new = tmp_path / "old.properties", tmp_path / "new.properties"
         old.write_bytes(text if isinstance(text, bytes) else text.encode())
         before = read_settings(old)
-        made = rewrite(
-            str(old), read_statements(old), before, 1, manifest_of(**manifest), choices or Choices()
-        )
+        ran = ran_with(1, before, dynamic or {})
+        made = rewrite(str(old), read_statements(old), ran, 1, manifest_of(**manifest), choices or Choices())
         new.write_bytes(made.content)
         after = read_settings(new)
         explained = {key for change in made.changes for key in (change.key, change.new_key) if key}
@@ -36,7 +36,7 @@ def convert(tmp_path):
         assert all(f"# {one.action.capitalize()} {one.key}".encode() in made.content for one in made.changes)
         assert "hunter2" not in repr((made.changes, made.notices, made.blockers))
         if choices is None:
-            foreseen = forecast(str(old), before, manifest_of(**manifest).target)
+            foreseen = forecast(str(old), ran, manifest_of(**manifest).target)
             assert [(one.code, one.words) for one in foreseen] == [
                 (one.code, one.words) for one in made.blockers
             ]
@@ -56,10 +56,67 @@ def test_a_plain_broker_gets_its_role_and_the_controllers(convert):
         "process.roles": "broker",
         "controller.quorum.bootstrap.servers": "c1:9093,[::1]:9094",
         "controller.listener.names": "CONTROLLER",
+        "log.message.timestamp.after.max.ms": str(2**63 - 1),
+        "log.cleaner.backoff.ms": "3600000",
+        "log.segment.delete.delay.ms": "3600000",
         MAP: "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT",
     }
     assert b"hunter2" not in made.content
     assert not made.blockers
+
+
+def test_the_file_gets_the_dynamic_values_that_the_broker_ran_with(convert):
+    stored = {
+        "": {"log.retention.ms": "-1", "num.replica.fetchers": "4", "num.io.threads": "2"},
+        "1": {"num.io.threads": "32", "leader.replication.throttled.rate": "1", "metrics.jmx.blacklist": "x"},
+        "2": {"background.threads": "40"},
+    }
+
+    values, made = convert("log.retention.hours=1\nnum.replica.fetchers=1", dynamic=stored)
+
+    wanted = {
+        "log.retention.ms": "-1",
+        "num.replica.fetchers": "4",
+        "num.io.threads": "32",
+        "metrics.jmx.exclude": "x",
+    }
+    assert wanted.items() <= values.items()
+    assert not values.keys() & {
+        "background.threads",
+        "leader.replication.throttled.rate",
+        "metrics.jmx.blacklist",
+    }
+    assert not made.blockers
+
+
+def test_a_dynamic_listener_and_login_also_reach_the_controllers(convert):
+    login = "listener.name.in.plain.sasl.jaas.config"
+    own = {"listeners": "IN://:9092,OUT://:9093", MAP: "IN:SASL_SSL,OUT:SSL", login: "hunter2 of today"}
+
+    values, made = convert(SECURED, dynamic={"1": own})
+
+    assert (values["listeners"], values[MAP]) == (own["listeners"], "IN:SASL_SSL,OUT:SSL,CONTROLLER:SASL_SSL")
+    assert values[login] == values["listener.name.controller.plain.sasl.jaas.config"] == own[login]
+    assert made.secrets == (login,)
+    assert any("clear text" in one and login in one for one in made.notices)
+
+
+def test_the_hold_is_the_end_of_the_file_and_hides_the_old_values(convert, tmp_path):
+    dynamic = {"": {"log.segment.delete.delay.ms": "7"}}
+    values, made = convert("log.cleaner.backoff.ms=5", dynamic=dynamic)
+    (tmp_path / "released").write_bytes(made.content.partition(b"# Remove the rest")[0])
+
+    old = {"log.cleaner.backoff.ms": "5", "log.segment.delete.delay.ms": "7"}
+    assert [values[key] for key in old] == ["3600000"] * 2
+    assert read_settings(tmp_path / "released") == values | old
+
+
+def test_the_hold_never_shortens_a_delay_or_overrides_the_operator(convert):
+    values, _ = convert(
+        "log.cleaner.backoff.ms=7200000", Choices(settings={"log.segment.delete.delay.ms": "1"})
+    )
+
+    assert (values["log.cleaner.backoff.ms"], values["log.segment.delete.delay.ms"]) == ("7200000", "1")
 
 
 def test_the_voters_of_an_earlier_attempt_are_removed(convert):
@@ -148,11 +205,6 @@ def test_kafka_3_9_keeps_what_only_4_rejects(convert):
     [
         ("", {}, "rejects clients older than Kafka 2.1"),
         ("log.message.format.version=0.10.2", {}, "formats v0 and v1 stay readable"),
-        (
-            "delegation.token.master.key=hunter2",
-            {},
-            "controllers need the same values of: delegation.token.secret.key",
-        ),
         (
             "password.encoder.secret=hunter2",
             {"broker_configs": {"1": {"ssl.key.password": None}}},

@@ -49,6 +49,7 @@ public class Clients {
                 new ClientQuotaEntity(Map.of("user", "alice")),
                 List.of(new ClientQuotaAlteration.Op("producer_byte_rate", 1048576.0))))).all().get();
             case "token" -> issueToken(a[1]);
+            case "delete-as-alice" -> deleteAsAlice(a[1], a[2]);
             case "login" -> login(a[1], a[2], a[3]);
             default -> throw new IllegalArgumentException(a[0]);
         }
@@ -94,7 +95,9 @@ public class Clients {
     }
 
     static void fill(Admin admin) throws Exception {
+        keepForEver(admin);
         admin.createTopics(List.of(
+            new NewTopic("archive", 1, (short) 2),
             new NewTopic("orders", 4, (short) 2).configs(Map.of("retention.ms", "-1")),
             new NewTopic("ledger", 2, (short) 2),
             new NewTopic("empty", 1, (short) 2),
@@ -107,8 +110,28 @@ public class Clients {
         for (String topic : List.of("alone", "compacted")) write(topic, 200, "enable.idempotence", "false");
         for (String topic : List.of("format-v0", "format-v1"))
             for (String codec : List.of("none", "gzip")) write(topic, 100, "enable.idempotence", "false", "compression.type", codec);
+        try (var producer = producer("enable.idempotence", "false")) {
+            long monthAgo = System.currentTimeMillis() - Duration.ofDays(30).toMillis();
+            for (int i = 0; i < 100; i++) producer.send(new ProducerRecord<>("archive", 0, monthAgo, "k" + i, "old"));
+        }
         transactions();
         admin.createAcls(List.of(acl("orders", PatternType.LITERAL), acl("format-", PatternType.PREFIXED))).all().get();
+    }
+
+    /** The cluster's default retention, beside a number of threads that is out of one step's reach (KAFKA-20890). */
+    @SuppressWarnings("deprecation")
+    static void keepForEver(Admin admin) throws Exception {
+        for (String fetchers : List.of("2", "4")) {
+            var entries = List.of(new ConfigEntry("log.retention.ms", "-1"), new ConfigEntry("num.replica.fetchers", fetchers));
+            admin.alterConfigs(Map.of(new ConfigResource(ConfigResource.Type.BROKER, ""), new Config(entries))).all().get();
+            for (Node node : admin.describeCluster().nodes().get())
+                until(() -> fetchers.equals(effective(admin, node).get("num.replica.fetchers").value()));
+        }
+    }
+
+    static Config effective(Admin admin, Node node) throws Exception {
+        var resource = new ConfigResource(ConfigResource.Type.BROKER, node.idString());
+        return admin.describeConfigs(List.of(resource)).all().get().get(resource);
     }
 
     static AclBinding acl(String topic, PatternType pattern) {
@@ -180,6 +203,9 @@ public class Clients {
     /** What must survive a move, as lines to compare. */
     static void show(Admin admin) throws Exception {
         System.out.println("cluster " + admin.describeCluster().clusterId().get());
+        for (Node node : admin.describeCluster().nodes().get().stream().sorted(Comparator.comparing(Node::id)).toList())
+            for (String key : List.of("log.retention.ms", "num.replica.fetchers"))
+                System.out.println("broker " + node.id() + " " + key + "=" + effective(admin, node).get(key).value());
         var topics = new TreeSet<>(admin.listTopics().names().get());
         for (String topic : topics) {
             var resource = new ConfigResource(ConfigResource.Type.TOPIC, topic);
@@ -222,7 +248,11 @@ public class Clients {
         }
     }
 
+    /** `isToken`: true, false, or plain for that mechanism. */
     static Admin user(String name, String password, String isToken) throws IOException {
+        if (isToken.equals("plain"))
+            return Admin.create(settings(userFile, "sasl.mechanism", "PLAIN", "sasl.jaas.config",
+                "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"" + name + "\" password=\"" + password + "\";"));
         return Admin.create(settings(userFile, "sasl.jaas.config", "org.apache.kafka.common.security.scram.ScramLoginModule required"
             + " username=\"" + name + "\" password=\"" + password + "\" tokenauth=\"" + isToken + "\";"));
     }
@@ -232,6 +262,15 @@ public class Clients {
         try (Admin alice = user("alice", password, "false")) {
             var token = alice.createDelegationToken().delegationToken().get();
             System.out.println(token.tokenInfo().tokenId() + " " + token.hmacAsBase64String());
+        }
+    }
+
+    static void deleteAsAlice(String password, String topic) throws Exception {
+        try (Admin alice = user("alice", password, "false")) {
+            alice.deleteTopics(List.of(topic)).all().get();
+        } catch (ExecutionException error) {
+            if (!(error.getCause() instanceof AuthorizationException)) throw error;
+            System.out.println("denied");
         }
     }
 

@@ -30,6 +30,8 @@ _SCRAM: Final = "org.apache.kafka.common.security.scram.ScramLoginModule require
 _DIGEST_MD5: Final = "org.apache.zookeeper.server.auth.DigestLoginModule required"
 _ADMIN_LOGIN: Final = f'{_SCRAM} username="admin" password="{PASSWORD}";'
 _CLIENT_LOGIN: Final = "listener.name.client.scram-sha-256.sasl.jaas.config"
+_PLAIN_USERS: Final = "listener.name.client.plain.sasl.jaas.config"
+_PLAIN: Final = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 _QUIET: Final = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
 _WITHIN_S: Final = 600.0
 
@@ -93,6 +95,8 @@ class Site:
             "alice": ("alice", PASSWORD, "false"),
             "token": (*token, "true"),
             "stranger": ("alice", "wrong", "false"),
+            "current": ("alice", "current", "plain"),
+            "revoked": ("alice", "revoked", "plain"),
         }
         seen = await self.ask("show")
         return seen + [f"{name} {(await self.ask('login', *login))[0]}" for name, login in logins.items()]
@@ -131,9 +135,11 @@ class Site:
         if self.tls:
             await self._configure("users", "admin", credential)
         # Stored encrypted.
-        await self._configure(
-            "brokers", "1", f"{_CLIENT_LOGIN}={_SCRAM};,password.encoder.secret={_ENCODER_SECRET}"
-        )
+        users = f'{_PLAIN_USERS}=[{_PLAIN} user_alice="current";]'
+        for broker in cluster.brokers:
+            await self._configure(
+                "brokers", str(broker.id), f"{users},password.encoder.secret={_ENCODER_SECRET}"
+            )
         await cluster.start_kafka(self.old, cluster.brokers)
         await self.ask("brokers", len(cluster.brokers))
         if not quota_by_tool:
@@ -211,6 +217,9 @@ class Site:
             "listener.security.protocol.map": "INTERNAL:PLAINTEXT,CLIENT:SASL_PLAINTEXT",
             "inter.broker.listener.name": "INTERNAL",
             "sasl.enabled.mechanisms": "SCRAM-SHA-256",
+            "listener.name.client.sasl.enabled.mechanisms": "SCRAM-SHA-256,PLAIN",
+            _PLAIN_USERS: f'{_PLAIN} user_alice="revoked";',
+            "num.partitions": "3",
             "authorizer.class.name": f"kafka.security.{authorizer}",
             "super.users": "User:ANONYMOUS",
             f"delegation.token.{'master' if self.old.is_before(2, 8) else 'secret'}.key": TOKEN_SECRET,

@@ -1,16 +1,20 @@
 """The steps of docs/offline-migration.md, at a site whose brokers are stopped."""
 
-from typing import Final
+import json
+from typing import Any, Final
 
 from quorate.admin.clusters.moving_kafka import initial_controllers
 from quorate.admin.offline.formats import BACKUP_FILE, MANIFEST_FILE, read_manifest
-from tests.e2e.offline.site import PASSWORD, TOKEN_SECRET, Site, release
+from tests.e2e.offline.site import Site, release
 
 MANIFEST: Final = f"move/{MANIFEST_FILE}"
-_CONTROLLER_LOGIN: Final = (
-    "org.apache.kafka.common.security.plain.PlainLoginModule required "
-    f'username="controller" password="{PASSWORD}" user_controller="{PASSWORD}";'
+_PATIENT: Final = (
+    "--controller-set controller.quorum.fetch.timeout.ms=10000 "
+    "--controller-set broker.session.timeout.ms=120000"
 )
+"""A loaded machine must cause neither elections nor fenced brokers."""
+_EAGER: Final = "--set log.initial.task.delay.ms=0 --set log.retention.check.interval.ms=200"
+"""Retention has run many times when the clients look."""
 
 
 async def convert_and_prepare(site: Site, version: str, controllers_of: str = "quorate") -> str:
@@ -22,18 +26,19 @@ async def convert_and_prepare(site: Site, version: str, controllers_of: str = "q
         f"migrate offline convert --zookeeper {cluster.zookeeper.address} --zookeeper-config",
         site.zookeeper_config(),
         f"--to {version[:3]} --controllers {cluster.voters} --controllers-of {controllers_of} --out move",
+        f"--metadata-dir {cluster.metadata_dir.name} {_PATIENT}",
         _inventories(site),
     )
     for broker in cluster.brokers:
-        await site.quorate("migrate offline prepare", broker.config, f"--manifest {MANIFEST}")
+        await site.quorate("migrate offline prepare", broker.config, f"--manifest {MANIFEST} {_EAGER}")
     return initial_controllers(converted)
 
 
-async def start(site: Site, version: str, voters: str, controllers_of: str = "quorate") -> None:
+async def start(site: Site, version: str, voters: str, controllers_of: str = "quorate") -> dict[str, Any]:
     """Starts the controllers and the brokers, and verifies."""
     cluster = site.cluster
     for controller in cluster.controllers:
-        cluster.configure_controller(controller, _controller_settings(site))
+        cluster.install_controller(controller, site.directory / "move")
     if controllers_of == "quorate":
         for controller in cluster.controllers:
             await site.quorate(
@@ -43,22 +48,27 @@ async def start(site: Site, version: str, voters: str, controllers_of: str = "qu
             )
         await cluster.start_controllers()
     else:
-        first = cluster.controllers[0]
-        await site.quorate(f"storage restore move/{BACKUP_FILE}", first.config)
-        first.data.rename(site.directory / "restored")
+        await site.quorate(f"storage restore move/{BACKUP_FILE} move/export.properties")
         for controller in cluster.controllers:
             await site.quorate(
-                f"storage export-kraft restored --node-id {controller.id}",
+                f"storage export-kraft move/restored --node-id {controller.id}",
                 f"--dynamic {voters} --into",
-                controller.data,
+                cluster.metadata_dir / controller.name,
             )
         await cluster.start_kafka(release(version), cluster.controllers)
     await cluster.start_kafka(release(version), cluster.brokers, kraft=True)
-    await site.quorate(
+    return await verify(site)
+
+
+async def verify(site: Site) -> dict[str, Any]:
+    """The checks, by their subject."""
+    cluster = site.cluster
+    output = await site.quorate(
         f"migrate offline verify --manifest {MANIFEST} --bootstrap {cluster.bootstrap} --command-config",
         site.admin_config,
-        "--wait 300 --timeout 120",
+        "--wait 300 --timeout 120 --output json",
     )
+    return {one["about"]: one for one in json.loads(output)["checks"]}
 
 
 async def save_backup(site: Site, name: str) -> None:
@@ -83,24 +93,3 @@ def announced(site: Site) -> str:
 
 def _inventories(site: Site) -> str:
     return " ".join(f"{broker.name}.json" for broker in site.cluster.brokers)
-
-
-def _controller_settings(site: Site) -> dict[str, str]:
-    settings = {
-        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "super.users": "User:ANONYMOUS",
-        "delegation.token.secret.key": TOKEN_SECRET,
-        # A loaded machine must cause neither elections nor fenced brokers.
-        "controller.quorum.fetch.timeout.ms": "10000",
-        "broker.session.timeout.ms": "120000",
-    }
-    if site.tls:
-        settings |= site.stores() | {
-            # Brokers log in with SCRAM, as they do to each other. Controllers use PLAIN among themselves.
-            "listener.security.protocol.map": "CONTROLLER:SASL_SSL",
-            "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256",
-            "sasl.mechanism.controller.protocol": "PLAIN",
-            "listener.name.controller.plain.sasl.jaas.config": _CONTROLLER_LOGIN,
-            "super.users": "User:admin;User:controller",
-        }
-    return settings

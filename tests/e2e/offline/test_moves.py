@@ -9,7 +9,7 @@ from kazoo.exceptions import NoAuthError
 from quorate.admin.cli.errors import Refused
 from tests.e2e.conftest import needs
 from tests.e2e.offline import steps
-from tests.e2e.offline.site import Site, new_site
+from tests.e2e.offline.site import PASSWORD, Site, new_site
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
@@ -36,10 +36,14 @@ async def stopped(site: Site, *, kill: bool = False) -> tuple[list[str], list[st
     )
     assert (count(before, "read_uncommitted ledger"), count(before, "read_committed ledger")) == (200, 100)
     assert "group copier orders-0 7 copied" in before
-    assert before[-3:] == [
+    assert count(before, "read_uncommitted archive") == 100
+    assert {"broker 2 log.retention.ms=-1", "broker 2 num.replica.fetchers=4"} <= set(before)
+    assert before[-5:] == [
         "alice sees [format-v0, format-v1, orders]",
         "token sees [format-v0, format-v1, orders]",
         "stranger is rejected",
+        "current sees [format-v0, format-v1, orders]",
+        "revoked is rejected",
     ]
     await site.stop_brokers(kill=kill)
     return before, read
@@ -97,8 +101,13 @@ async def test_move_to_4_4_keeps_what_clients_see(
         before, read = await stopped(site, kill=stop == "killed")
         voters = await steps.convert_and_prepare(site, "4.4.0", controllers_of)
         await site.cluster.kill([site.cluster.zookeeper])
-        await steps.start(site, "4.4.0", voters, controllers_of)
+        checks = await steps.start(site, "4.4.0", voters, controllers_of)
         await check_view(site, before)
+        assert {checks[about]["outcome"] for about in ("start offsets", "listeners", "authorization")} == {
+            "passed"
+        }
+        assert checks["controller configs"]["compared"]
+        assert await site.ask("delete-as-alice", PASSWORD, "orders") == ["denied"]
         await check_clients_go_on(site, read)
 
 

@@ -1,8 +1,11 @@
 """`quorate migrate offline convert`: the metadata of a stopped cluster, for its new controllers."""
 
+import contextlib
+import os
 import pathlib
 import shlex
-from collections.abc import Iterator
+import socket
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Annotated, Any
 
 import trio
@@ -14,49 +17,88 @@ from quorate.admin.cli.options import TimeoutOption
 from quorate.admin.cli.output import Printer, Table, plural
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption, check_hosts
 from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.commands.migrate.offline_options import (
+    ControllerSecurityOption,
+    ControllerSetOption,
+    ControllersOfOption,
+    controller_choices,
+)
 from quorate.admin.directories.zookeeper_trees import (
     ZooKeeperConfigOption,
     encoder_secrets,
     read_with_progress,
 )
+from quorate.admin.offline import controller_config, log_dirs
 from quorate.admin.offline.conversion import Order
-from quorate.admin.offline.convert import Converted, converted, publish
+from quorate.admin.offline.convert import (
+    EXPORT_DIRECTORY,
+    EXPORT_FILE,
+    Converted,
+    converted,
+    publish,
+    write_controller_files,
+)
 from quorate.admin.offline.formats import (
     BACKUP_FILE,
     MANIFEST_FILE,
     Controller,
     ControllersOf,
+    Inventory,
     Manifest,
     Target,
     read_inventory,
 )
 from quorate.admin.offline.issue_text import issue_lines, issues_document, raise_blockers
+from quorate.admin.offline.server_properties import Protocol
 from quorate.admin.offline.survey import derived_id
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.network.addresses import parse_server
+from quorate.metadata.server.config.settings import InvalidSettings
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
+
+_FilesOption = Annotated[
+    list[pathlib.Path] | None,
+    typer.Option(
+        "--server-properties",
+        metavar="FILE",
+        help="A broker's configuration, for the secrets that the controllers need. Default: that of "
+        "--zookeeper-config, and those on this host. Repeatable.",
+    ),
+]
+_MetadataDirOption = Annotated[
+    str,
+    typer.Option("--metadata-dir", metavar="PATH", help="Controller ID keeps its log in PATH/controller-ID."),
+]
+_InventoriesArgument = Annotated[
+    list[pathlib.Path],
+    typer.Argument(metavar="INVENTORY…", help="The file that `inspect` wrote for each broker."),
+]
+_ControllersOption = Annotated[
+    str, typer.Option("--controllers", metavar="ID@HOST:PORT,…", help="The controllers of the new quorum.")
+]
+_OutOption = Annotated[
+    pathlib.Path,
+    typer.Option(
+        "--out",
+        metavar="DIRECTORY",
+        help=f"Where to write {MANIFEST_FILE}, {BACKUP_FILE} and the controllers' files.",
+    ),
+]
 
 
 @offline_command
 def convert(
     printer: Printer,
-    inventories: Annotated[
-        list[pathlib.Path],
-        typer.Argument(metavar="INVENTORY…", help="The file that `inspect` wrote for each broker."),
-    ],
+    inventories: _InventoriesArgument,
     target: Annotated[Target, typer.Option("--to", help="The release of Kafka that the brokers start with.")],
-    controllers: Annotated[
-        str,
-        typer.Option("--controllers", metavar="ID@HOST:PORT,…", help="The controllers of the new quorum."),
-    ],
-    out: Annotated[
-        pathlib.Path,
-        typer.Option("--out", metavar="DIRECTORY", help=f"Where to write {MANIFEST_FILE} and {BACKUP_FILE}."),
-    ],
-    controllers_of: Annotated[
-        ControllersOf, typer.Option("--controllers-of", help="Whose controllers these are.")
-    ] = ControllersOf.QUORATE,
+    controllers: _ControllersOption,
+    out: _OutOption,
+    controllers_of: ControllersOfOption = ControllersOf.QUORATE,
+    metadata_dir: _MetadataDirOption = controller_config.DIRECTORY,
+    controller_security: ControllerSecurityOption = None,
+    controller_settings: ControllerSetOption = None,
+    configs: _FilesOption = None,
     zookeeper: ZooKeeperOption = None,
     zookeeper_config: ZooKeeperConfigOption = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Check everything, and change nothing.")] = False,
@@ -64,28 +106,35 @@ def convert(
 ) -> None:
     """Converts ZooKeeper's metadata for the new controllers.
 
-    All brokers must be stopped, and ZooKeeper must run. Writes a backup for the controllers and a manifest for the
-    brokers, and claims /controller, so that the old cluster does not serve again by mistake. The backup contains
-    passwords. Running it again gives the same result. Exit code 10 if there are blockers.
+    All brokers must be stopped, and ZooKeeper must run. Writes a backup and a configuration for each controller and a
+    manifest for the brokers, and claims /controller, so that the old cluster does not serve again by mistake. The
+    controllers' files contain passwords. Running it again gives the same result. Exit code 10 if there are blockers.
     """
     if not zookeeper:
         raise WrongUsage("No ZooKeeper given.", remedy="add --zookeeper with the brokers' zookeeper.connect")
     check_hosts(zookeeper)
+    voters, taken = _controllers(controllers), [read_inventory(path) for path in inventories]
     order = Order(
         target=target,
         controllers_of=controllers_of,
-        controllers=_controllers(controllers),
-        inventories=[read_inventory(path) for path in inventories],
+        controllers=voters,
+        inventories=taken,
         secrets=encoder_secrets(zookeeper_config),
+        files=_files(configs or (), zookeeper_config, taken),
+        choices=controller_choices(controller_security, controller_settings),
     )
     settings = load_zookeeper_settings(zookeeper, zookeeper_config, timeout)
-    done = trio.run(_run, printer, settings, order, out, dry_run)
+    done = trio.run(_run, printer, settings, order, out, os.path.abspath(metadata_dir), dry_run)
     document = {"dry_run": dry_run, "can_run": done.manifest is not None, **issues_document(done.issues)}
     if done.manifest is None:
         printer.show(document, *issue_lines(done.issues))
         raise_blockers(done.issues)
         return
-    steps = [] if dry_run else list(_next_steps(done.manifest, out))
+    steps = (
+        []
+        if dry_run
+        else list(_next_steps(done.manifest, out, os.path.abspath(metadata_dir), controller_security))
+    )
     printer.show(
         document | _document(done.manifest, out) | {"next": steps},
         *_summary(done.manifest),
@@ -97,16 +146,39 @@ def convert(
 
 
 async def _run(
-    printer: Printer, settings: ConnectSettings, order: Order, out: pathlib.Path, dry_run: bool
+    printer: Printer,
+    settings: ConnectSettings,
+    order: Order,
+    out: pathlib.Path,
+    metadata_dir: str,
+    dry_run: bool,
 ) -> Converted:
     async with connected(settings) as session:
         tree = await read_with_progress(printer, session)
         with printer.progress("Converting"):
-            done = converted(tree, order, out)
+            done = converted(tree, order, out, metadata_dir)
         if done.manifest is not None and not dry_run:
             with printer.progress("Writing"):
                 await publish(session, tree, done.manifest, done.backup, out)
+            edited = write_controller_files(done.files, out)
+            printer.warn(
+                [
+                    f"{path} was edited, and stays as it is. Remove it to have it written again"
+                    for path in edited
+                ]
+            )
     return done
+
+
+def _files(
+    given: Sequence[pathlib.Path], zookeeper_config: pathlib.Path | None, inventories: Sequence[Inventory]
+) -> list[Mapping[str, str]]:
+    files: list[Mapping[str, str]] = [log_dirs.read_settings(path) for path in given]
+    local = [pathlib.Path(one.server_properties) for one in inventories if one.host == socket.gethostname()]
+    for path in filter(None, (zookeeper_config, *local)):
+        with contextlib.suppress(InvalidSettings):  # it need not be a broker's, or readable by this user
+            files += [log_dirs.read_settings(path)] if path.is_file() else []
+    return files
 
 
 def _controllers(text: str) -> tuple[Controller, ...]:
@@ -138,6 +210,7 @@ def _document(manifest: Manifest, out: pathlib.Path) -> dict[str, Any]:
         "controllers_of": manifest.controllers_of.value,
         "manifest": str(out / MANIFEST_FILE),
         "backup": str(out / BACKUP_FILE),
+        "controller_configs": [str(out / controller_config.file_name(one)) for one in manifest.controllers],
         "initial_controllers": _voters(manifest),
         "topics": len(manifest.topics),
         "partitions": sum(len(one.partitions) for one in manifest.topics.values()),
@@ -171,21 +244,28 @@ def _summary(manifest: Manifest) -> Iterator[str | Table]:
 
 
 def _written(out: pathlib.Path) -> Iterator[str]:
-    yield f"Wrote {out / MANIFEST_FILE} and {out / BACKUP_FILE}, which contains passwords."
+    yield f"Wrote {out / MANIFEST_FILE}; and {out / BACKUP_FILE} and the controllers' files, which contain passwords."
     yield "Claimed /controller in ZooKeeper."
     yield ""
     yield "Next:"
 
 
-def _next_steps(manifest: Manifest, out: pathlib.Path) -> Iterator[str]:
-    backup, voters = shlex.quote(str(out / BACKUP_FILE)), _voters(manifest)
+def _next_steps(
+    manifest: Manifest, out: pathlib.Path, metadata_dir: str, security: Protocol | None
+) -> Iterator[str]:
+    def quoted(name: str) -> str:
+        return shlex.quote(str(out / name))
+
+    backup, voters = quoted(BACKUP_FILE), _voters(manifest)
     if manifest.controllers_of is ControllersOf.QUORATE:
-        yield f"on each controller: quorate storage restore {backup} CONFIG --initial-controllers {voters}"
+        config = quoted("controller-ID.properties")
+        yield f"on each controller: quorate storage restore {backup} {config} --initial-controllers {voters}"
     else:
-        yield f"once, with a Quorate controller's CONFIG that is never started: quorate storage restore {backup} CONFIG"
+        yield f"once, here: quorate storage restore {backup} {quoted(EXPORT_FILE)}"
         yield (
-            "for each of Kafka's controllers: quorate storage export-kraft RESTORED_DIRECTORY "
-            f"--into METADATA_LOG_DIR --node-id ID --dynamic {voters}"
+            f"for each of Kafka's controllers: quorate storage export-kraft {quoted(EXPORT_DIRECTORY)} "
+            f"--into {shlex.quote(os.path.join(metadata_dir, 'controller-ID'))} --node-id ID --dynamic {voters}"
         )
-    path = shlex.quote(str(out / MANIFEST_FILE))
-    yield f"on each broker host: quorate migrate offline prepare SERVER_PROPERTIES --manifest {path}"
+    option = "" if security is None else f" --controller-security {security}"
+    options = f"--manifest {quoted(MANIFEST_FILE)}{option}"
+    yield f"on each broker host: quorate migrate offline prepare SERVER_PROPERTIES {options}"

@@ -13,9 +13,10 @@ from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Document, Printer, Table
 from quorate.admin.cli.parsing import one_pair_each
-from quorate.admin.offline.formats import read_manifest
+from quorate.admin.commands.migrate.offline_options import ControllerSecurityOption
+from quorate.admin.offline.formats import BACKUP_FILE, read_manifest
 from quorate.admin.offline.preparation import Preparation, prepare_broker
-from quorate.admin.offline.server_properties import FIXED_KEYS, Choices, Protocol
+from quorate.admin.offline.server_properties import FIXED_KEYS, Choices
 
 
 @offline_command
@@ -28,20 +29,20 @@ def prepare(
     manifest: Annotated[
         pathlib.Path, typer.Option("--manifest", metavar="FILE", help="The manifest that `convert` wrote.")
     ],
-    controller_security: Annotated[
-        Protocol | None,
-        typer.Option(
-            "--controller-security",
-            case_sensitive=False,
-            metavar="PROTOCOL",
-            help="Of the controllers' listener: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. "
-            "Default: as between brokers.",
-        ),
-    ] = None,
+    controller_security: ControllerSecurityOption = None,
     settings: Annotated[
         list[str] | None,
         typer.Option(
             "--set", metavar="KEY=VALUE", help="A setting of the new configuration. Can be repeated."
+        ),
+    ] = None,
+    backup: Annotated[
+        pathlib.Path | None,
+        typer.Option(
+            "--backup",
+            metavar="FILE",
+            help=f"The backup that `convert` wrote, if the broker has dynamic passwords. Default: {BACKUP_FILE} "
+            "beside the manifest.",
         ),
     ] = None,
     dry_run: Annotated[
@@ -51,7 +52,8 @@ def prepare(
     """Prepares a broker's disks and configuration for KRaft.
 
     Run it on each broker's host, as the broker's user or as root. It gives every replica its topic id, and writes
-    NAME.kraft.properties beside the old file. It never writes to a segment. It can be repeated, and `revert` undoes it.
+    NAME.kraft.properties beside the old file, with the dynamic configs that the broker ran with. It never writes to a
+    segment. It can be repeated, and `revert` undoes it.
     """
     choices = Choices(
         controller_security=controller_security, settings=one_pair_each("--set", settings or ())
@@ -59,7 +61,9 @@ def prepare(
     if fixed := [key for key in FIXED_KEYS if key in choices.settings]:
         raise WrongUsage(f"--set cannot change {fixed[0]}.", why="the prepared directories depend on it")
     config, decided = pathlib.Path(os.path.abspath(server_properties)), read_manifest(manifest)
-    done = prepare_broker(config, decided, choices, dry_run=dry_run, progress=printer.progress)
+    if backup is None and (beside := manifest.with_name(BACKUP_FILE)).exists():
+        backup = beside
+    done = prepare_broker(config, decided, choices, backup=backup, dry_run=dry_run, progress=printer.progress)
     following = (
         "run this command without --dry-run"
         if dry_run

@@ -4,21 +4,52 @@ import pathlib
 from collections.abc import Iterator, Sequence
 from typing import Annotated, Any, Final
 
+import attrs
 import trio
 import typer
 
+from quorate.admin.cli.client_settings import load_client_settings
 from quorate.admin.cli.command import Session, cluster_command
 from quorate.admin.cli.errors import Refused, Unhealthy
+from quorate.admin.cli.node_client import RequestOptions
 from quorate.admin.cli.output import Table, plural
+from quorate.admin.offline.effective import HOLD
 from quorate.admin.offline.formats import Manifest, read_inventory, read_manifest
-from quorate.admin.offline.observation import Placement, observe_placement, observe_settings
+from quorate.admin.offline.observation import (
+    Placement,
+    observe_controllers,
+    observe_placement,
+    observe_settings,
+)
 from quorate.admin.offline.this_host import local_directories
-from quorate.admin.offline.verification import Finding, Strays, findings, is_serving
+from quorate.admin.offline.verification import Finding, Strays, findings, holding, is_serving
 from quorate.controller.migration.checks import Outcome
 
 _IN_TEXT: Final = 10
 _IN_JSON: Final = 1000
 _POLL_S: Final = 0.5
+_ControllerConfigOption = Annotated[
+    pathlib.Path | None,
+    typer.Option(
+        "--controller-config",
+        metavar="FILE",
+        help="Client settings for the controllers' listener. Default: those of --command-config, or else none.",
+    ),
+]
+_AcceptOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--accept", metavar="KEY", help="A key of the nodes' files that you changed on purpose. Repeatable."
+    ),
+]
+_InventoriesOption = Annotated[
+    list[pathlib.Path] | None,
+    typer.Option(
+        "--inventory",
+        metavar="FILE",
+        help="What `inspect` wrote after the start, for the strays of a broker on another host. Repeatable.",
+    ),
+]
 
 
 @cluster_command
@@ -27,14 +58,7 @@ async def verify(
     manifest_path: Annotated[
         pathlib.Path, typer.Option("--manifest", metavar="FILE", help="The manifest that `convert` wrote.")
     ],
-    inventories: Annotated[
-        list[pathlib.Path] | None,
-        typer.Option(
-            "--inventory",
-            metavar="FILE",
-            help="What `inspect` wrote after the start, for the strays of a broker on another host. Repeatable.",
-        ),
-    ] = None,
+    inventories: _InventoriesOption = None,
     more: Annotated[
         list[pathlib.Path] | None, typer.Argument(metavar="[FILE…]", help="More inventories.")
     ] = None,
@@ -44,33 +68,50 @@ async def verify(
             "--wait", metavar="SECONDS", min=0, max=86_400, help="How long brokers may take to lead."
         ),
     ] = 30,
+    controller_config: _ControllerConfigOption = None,
+    accepted: _AcceptOption = None,
 ) -> None:
     """Compares the started cluster with the manifest.
 
-    Checks brokers, topics, leaders, end offsets, strays, configs, ACLs, users and quotas. Run it before the clients
-    start: new messages could hide missing ones. Only reads. Exit code 10 if something differs.
+    Checks brokers, topics, leaders, offsets, strays, effective configs, listeners, ACLs, users, quotas, and the
+    controllers' authorization and configs. Run it before the clients start: new messages could hide missing ones.
+    Changes nothing. Exit code 10 if something differs.
     """
     manifest = read_manifest(manifest_path)
     reported = _reported_strays(manifest, [*(inventories or ()), *(more or ())])
+    ways = _ways_to_controllers(session, controller_config)
     placement = await _started(session, manifest, wait)
     with session.printer.progress("Reading configs, ACLs, users and quotas"):
         settings = await observe_settings(session, manifest, placement)
-    found = findings(manifest, placement, settings, {**_local_strays(manifest), **reported})
+        controllers = await observe_controllers(session, manifest, ways)
+    found = findings(
+        manifest, placement, settings, controllers, {**_local_strays(manifest), **reported}, accepted or ()
+    )
+    held = holding(manifest, settings)
     failed = [one for one in found if one.differences]
     document = {
         "cluster_id": manifest.cluster_id,
         "equal": not failed,
         "complete": not any(one.unchecked for one in found),
+        "holding": held,
         "checks": [_document(one) for one in found],
     }
-    session.printer.show(document, *_lines(manifest, found))
+    session.printer.show(document, *_lines(manifest, found, held))
     if failed:
         raise Unhealthy(
             f"{plural(len(failed), 'check')} failed.",
             why=failed[0].differences[0],
-            remedy="keep the clients stopped, and delete nothing. Start the missing brokers, read their logs, and "
-            "verify again; `quorate migrate offline revert` is the way back",
+            remedy="keep the clients stopped, and delete nothing. If retention or a start offset differs, copy "
+            "the *.deleted files of the log directories now, and stop the brokers. Otherwise mend what differs, and "
+            "verify again; --accept KEY allows a change, and `quorate migrate offline revert` is the way back",
         )
+
+
+def _ways_to_controllers(session: Session, config: pathlib.Path | None) -> list[RequestOptions]:
+    own = session.request_options
+    if config is not None:
+        return [attrs.evolve(own, security=load_client_settings(config).login())]
+    return [own, attrs.evolve(own, security=None)]
 
 
 async def _started(session: Session, manifest: Manifest, wait_s: int) -> Placement:
@@ -120,7 +161,7 @@ def _document(finding: Finding) -> dict[str, Any]:
     }
 
 
-def _lines(manifest: Manifest, found: Sequence[Finding]) -> Iterator[str | Table]:
+def _lines(manifest: Manifest, found: Sequence[Finding], held: Sequence[int]) -> Iterator[str | Table]:
     yield f"Cluster {manifest.cluster_id}, compared with the manifest"
     yield Table(
         ("CHECK", "COMPARED", "OUTCOME"),
@@ -136,4 +177,9 @@ def _lines(manifest: Manifest, found: Sequence[Finding]) -> Iterator[str | Table
     outcomes = {one.outcome for one in found}
     if Outcome.FAILED not in outcomes:
         yield "Nothing differs." if outcomes == {Outcome.PASSED} else "Nothing differs in what was checked."
+        if held:
+            yield (
+                f"Brokers {', '.join(map(str, held))} delay compaction and the removal of segments. Remove "
+                f"{' and '.join(HOLD)} from the end of their files now; their next restart is soon enough."
+            )
         yield "Next: start the clients. Keep ZooKeeper's data and the manifest as long as you may want to go back."

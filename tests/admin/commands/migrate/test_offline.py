@@ -91,7 +91,8 @@ def test_plan_names_what_prepare_will_refuse_in_a_brokers_file(run, tmp_path):
     plain = "broker.id=-1\nlog.dirs=/of/another/host\nzookeeper.connect=zk\n"
     files = {
         "plain": plain,
-        "settled": f"{plain}log.segment.bytes=1000\nauthorizer.class.name=com.example.Own\n",
+        "settled": f"{plain}log.segment.bytes=1000\nunclean.leader.election.enable=true\n",
+        "java": f"{plain}authorizer.class.name=com.example.Own\n",
         "blocked": f"{plain}authorizer.zookeeper.url=other\n",
         "relative": "log.dirs=data\n",
         "kraft": f"{plain}process.roles=broker\n",
@@ -102,7 +103,16 @@ def test_plan_names_what_prepare_will_refuse_in_a_brokers_file(run, tmp_path):
 
     golden("plan-files", run(f"{plan} plain --server-properties settled --server-properties blocked"))
     codes = {name: run(f"{plan} {name}").code for name in (*files, "missing")}
-    assert codes == {"plain": 0, "settled": 0, "blocked": 10, "relative": 1, "kraft": 1, "missing": 1}
+    assert codes == {
+        "plain": 0,
+        "settled": 0,
+        "java": 10,
+        "blocked": 10,
+        "relative": 1,
+        "kraft": 1,
+        "missing": 1,
+    }
+    assert run(f"{plan} java --controllers-of kafka").code == 0
     assert run("migrate plan --dump dump --server-properties plain").code == 2
 
 
@@ -117,6 +127,22 @@ def test_convert_prints_the_next_steps_and_can_be_repeated(run, convert, zookeep
     golden("convert", first, {json.loads(again.out)["initial_controllers"]: "VOTERS"})
     assert is_documented("migrate offline convert", again)
     assert run(f"zookeeper get /controller --zookeeper {zookeeper}").code == 0
+
+
+def test_convert_writes_the_controllers_files_again_unless_they_were_edited(run, convert, tmp_path):
+    path = tmp_path / "move" / "controller-100.properties"
+    run(f"{convert} 1.json 2.json")
+
+    again = run(f"{convert} 1.json 2.json --metadata-dir here --controller-set num.partitions=7")
+
+    assert (again.code, path.stat().st_mode & 0o777) == (0, 0o600)
+    assert "\nnum.partitions=7\n" in path.read_text()
+    assert run(f"storage restore move/metadata.backup {path}").code == 0
+    assert (tmp_path / "here" / "controller-100" / "meta.properties").exists()
+    path.write_text(edited := f"{path.read_text()}num.partitions=8\n")
+    assert "was edited" in run(f"{convert} 1.json 2.json").err
+    assert path.read_text() == edited
+    assert run(f"{convert} 1.json 2.json --controller-set node.id=1").code == 2
 
 
 @pytest.mark.parametrize(
@@ -166,6 +192,7 @@ def test_verify_reads_the_settings_of_a_running_cluster(run, cluster, tmp_path):
     manifest = attrs.evolve(
         converting().manifest,
         brokers=(BrokerPlan(id=101, host="", server_properties="", directories=()),),
+        controllers=(),
         topics={},
         acls=tuple(Acl(2, "moved", 3, f"User:{name}", "*", 3, 3) for name in ("moved", "lost")),
         users={name: {"SCRAM-SHA-256": 4096} for name in ("moved", "lost")},

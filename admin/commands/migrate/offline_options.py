@@ -1,0 +1,44 @@
+"""The options that `migrate plan --to` and `migrate offline convert` share."""
+
+from collections.abc import Sequence
+from typing import Annotated
+
+import typer
+
+from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.cli.parsing import one_pair_each
+from quorate.admin.offline.controller_config import OWN_KEYS, ControllerChoices
+from quorate.admin.offline.formats import ControllersOf
+from quorate.admin.offline.server_properties import Protocol
+
+ControllersOfOption = Annotated[
+    ControllersOf, typer.Option("--controllers-of", help="Whose controllers the cluster gets.")
+]
+ControllerSecurityOption = Annotated[
+    Protocol | None,
+    typer.Option(
+        "--controller-security",
+        case_sensitive=False,
+        metavar="PROTOCOL",
+        help="Of the controllers' listener: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. Default: as between brokers.",
+    ),
+]
+ControllerSetOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--controller-set",
+        metavar="KEY=VALUE",
+        help="A setting of the controllers' files; an empty value leaves the key out. Repeatable.",
+    ),
+]
+
+
+def controller_choices(security: Protocol | None, pairs: Sequence[str] | None) -> ControllerChoices:
+    settings = one_pair_each("--controller-set", pairs or ())
+    if own := [key for key in OWN_KEYS if key in settings]:
+        raise WrongUsage(
+            f"--controller-set cannot change {own[0]}.",
+            why="it differs between the controllers",
+            remedy="use --controllers and --metadata-dir of `convert`, or edit the files",
+        )
+    return ControllerChoices(security=security, settings=settings)

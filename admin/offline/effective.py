@@ -1,0 +1,86 @@
+"""What a broker really ran with in ZooKeeper mode (pure). Every guard, `prepare` and `verify` judge that.
+
+In ZooKeeper mode, dynamic configs are start values. In KRaft mode the broker starts with its file, and takes them as a
+live change. It rejects all of them together if one is no legal change: a number of threads that is not within half and
+double of the file's (KAFKA-20890), another advertised listener, a listener's login. So the new file has them already.
+"""
+
+from collections.abc import Mapping
+from typing import Final
+
+import attrs
+
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.configs.keys import key_for
+
+Configs = Mapping[str, str | None]
+"""None: the value is hidden."""
+
+UNCLEAN_ELECTION: Final = "unclean.leader.election.enable"
+LISTENER_KEYS: Final = ("listeners", "advertised.listeners", "listener.security.protocol.map")
+
+HOLD_MS: Final = 3_600_000
+HOLD: Final = {
+    "log.cleaner.backoff.ms": "the first compaction waits an hour, for `verify`",
+    "log.segment.delete.delay.ms": "a segment that retention removes stays on the disk for an hour, for `verify`",
+}
+"""The keys that `prepare` raises to `HOLD_MS`.
+
+The cleaner's first pass finds nothing, because high watermarks are not loaded yet; then it backs off. Only
+log.initial.task.delay.ms would delay the first retention check, and it delays flushes and checkpoints too.
+"""
+
+CHOSEN: Final = "quorate.chosen."
+"""The new file has CHOSEN + KEY for each `prepare --set KEY`. Brokers list unknown keys, so `verify` sees it."""
+
+_ONLY_DYNAMIC: Final = frozenset({
+    "follower.replication.throttled.rate", "leader.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+})  # fmt: skip
+"""In a file, a throttle would outlast its reassignment."""
+_NO_SECRETS: Final = frozenset({
+    "advertised.host.name", "advertised.port", "allow.everyone.if.no.acl.found", "auto.include.jmx.reporter",
+    "confluent.tier.enable", "confluent.tier.feature", "control.plane.listener.name", "host.name",
+    "inter.broker.protocol.version", "log.message.timestamp.difference.max.ms", "port", "quota.consumer.default",
+    "quota.producer.default", "super.users",
+})  # fmt: skip
+"""Keys that rules read, and that Kafka 4 does not define."""
+
+
+@attrs.frozen(kw_only=True)
+class OldConfig:
+    """The result of `ran_with`."""
+
+    file: Configs = attrs.field(repr=False)
+    dynamic: Configs = attrs.field(repr=False)
+    """The broker's own values over the cluster's defaults."""
+    values: Configs = attrs.field(repr=False)
+    """The dynamic values over the file's."""
+
+    def is_on(self, key: str) -> bool:
+        return is_true(self.values.get(key))
+
+
+def ran_with(broker_id: int | None, file: Configs, stored: Mapping[str, Configs]) -> OldConfig:
+    """`stored`: the dynamic configs by broker id; "" is the default of all. `broker_id` is None if it is unknown."""
+    both = {**stored.get("", {}), **stored.get(str(broker_id), {})}
+    dynamic = {key: value for key, value in both.items() if key not in _ONLY_DYNAMIC}
+    return OldConfig(file=file, dynamic=dynamic, values={**file, **dynamic})
+
+
+def without_secrets(settings: Mapping[str, str]) -> dict[str, str | None]:
+    """An unknown key may be a plugin's password."""
+
+    def is_shown(name: str) -> bool:
+        key = key_for(ResourceType.BROKER, name)
+        return name in _NO_SECRETS if key is None else not key.sensitive
+
+    return {name: value if is_shown(name) else None for name, value in settings.items()}
+
+
+def known(configs: Configs) -> dict[str, str]:
+    return {key: value for key, value in configs.items() if value is not None}
+
+
+def is_true(value: str | None) -> bool:
+    return value is not None and value.strip().lower() == "true"
