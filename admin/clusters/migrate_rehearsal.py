@@ -16,7 +16,7 @@ import tempfile
 import time
 import uuid
 from collections.abc import AsyncIterator, Callable
-from functools import partial
+from functools import cache, partial
 from typing import Any, Final
 
 import attrs
@@ -27,6 +27,7 @@ from quorate.admin.cli.logs import configure_logs
 from quorate.admin.cli.output import plural
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, lay_out
+from quorate.admin.clusters.rehearsal_changes import Changes, sort_changes
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
 from quorate.controller.migration.plan import PlanOptions, plan
@@ -52,8 +53,6 @@ _QUOTA_USER: Final = "quorate-rehearsal"
 _SESSION_MS: Final = 3_600_000
 _ANY_LEVEL: Final = 1_000
 _ANY_OFFSET: Final = 2**62
-_NOT_COMPARED: Final = frozenset({paths.CONTROLLER, paths.CONTROLLER_EPOCH, paths.MIGRATION})
-"""Znodes that always remain after a rollback."""
 
 
 @attrs.frozen(kw_only=True)
@@ -79,16 +78,11 @@ class Rehearsal:
     """The driver's status at the end."""
     copied: dict[str, Any] | None
     blockers: tuple[dict[str, Any], ...]
-    changed: tuple[str, ...]
-    """Znodes that differ from the original after the rollback."""
-    removed: tuple[str, ...]
-    """Deleted znodes, as announced by `plan`: completed topic deletions, and configs without a topic."""
-    changed_states: tuple[str, ...]
-    """Partition states that changed because unregistered brokers leave the ISR, and live ones rejoin it."""
+    changes: Changes
 
     @property
     def succeeded(self) -> bool:
-        return not self.blockers and not self.changed and self.status["state"] == "ROLLED_BACK"
+        return not self.blockers and not self.changes.unexplained and self.status["state"] == "ROLLED_BACK"
 
     def document(self) -> dict[str, Any]:
         return {
@@ -97,9 +91,10 @@ class Rehearsal:
             "copied": self.copied,
             "verified": self.status["verified"],
             "blockers": list(self.blockers),
-            "changed_znodes": list(self.changed),
-            "removed_as_planned": list(self.removed),
-            "changed_states": list(self.changed_states),
+            "changed_znodes": list(self.changes.unexplained),
+            "removed_as_planned": list(self.changes.removed),
+            "changed_states": list(self.changes.states),
+            "ended_reassignments": list(self.changes.reassigned),
             "last_error": self.status["last_error"],
         }
 
@@ -180,13 +175,7 @@ class _RehearsalRun:
         if blockers:
             self._done("copy", began, f"{plural(len(blockers), 'blocker')}; nothing was copied")
             return Rehearsal(
-                steps=tuple(self._steps),
-                status=status,
-                copied=None,
-                blockers=blockers,
-                changed=(),
-                removed=(),
-                changed_states=(),
+                steps=tuple(self._steps), status=status, copied=None, blockers=blockers, changes=Changes()
             )
         self._done("copy", began, f"{plural(copied['records'], 'record')}, up to offset {copied['offset']}")
         began = time.monotonic()
@@ -198,26 +187,9 @@ class _RehearsalRun:
         await self._steer(ROLL_BACK)
         status = await self._until(lambda now: now["state"] == "ROLLED_BACK")
         self._done("give back", began, "ZooKeeper was equal to the log, and was released")
-        every = self._changed()
-        planned = plan(self._tree, PlanOptions(reading=ReadOptions(), entropy=os.urandom)) if every else None
-        removed = tuple(path for path in every if planned is not None and planned.removes(path))
-        changed_states = tuple(path for path in every if path.endswith("/state") and path not in removed)
-        changed = tuple(path for path in every if path not in {*changed_states, *removed})
-        words = "all znodes are unchanged" if not changed else f"{plural(len(changed), 'znode')} changed"
-        if removed:
-            words += f", except {plural(len(removed), 'znode')} deleted as announced by `plan`"
-        if changed_states:
-            words += f"; {plural(len(changed_states), 'partition')} changed because brokers left or rejoined the ISR"
-        self._done("compare", time.monotonic(), words)
-        return Rehearsal(
-            steps=tuple(self._steps),
-            status=status,
-            copied=copied,
-            blockers=(),
-            changed=changed,
-            removed=removed,
-            changed_states=changed_states,
-        )
+        began, changes = time.monotonic(), self._changes()
+        self._done("compare", began, _in_words(changes))
+        return Rehearsal(steps=tuple(self._steps), status=status, copied=copied, blockers=(), changes=changes)
 
     async def _register_brokers(self) -> None:
         """Registers the tree's live brokers, since unregistered brokers lose their leaderships."""
@@ -274,19 +246,25 @@ class _RehearsalRun:
         if entry.error_code is not ErrorCode.none:
             raise Refused("A quota could not be set on the copy.", why=entry.error_message)
 
-    def _changed(self) -> tuple[str, ...]:
-        """Compares data and existence; ignores notification znodes."""
-        now = {node.path: node.data for node in all_znodes(self._server.state.tree)}
+    def _changes(self) -> Changes:
+        after = {node.path: node.data for node in all_znodes(self._server.state.tree)}
         before = {path: node.data for path, node in self._tree.items()}
-        every = sorted(now.keys() | before.keys())
-        notices = (f"{paths.CONFIG_CHANGES}/", f"{paths.DELETE_TOPICS}/")
-        return tuple(
-            path
-            for path in every
-            if path not in _NOT_COMPARED
-            and not path.startswith(notices)
-            and (path in now, now.get(path)) != (path in before, before.get(path))
+        planned = cache(partial(plan, self._tree, PlanOptions(reading=ReadOptions(), entropy=os.urandom)))
+        return sort_changes(before, after, lambda path: planned().removes(path))
+
+
+def _in_words(changes: Changes) -> str:
+    failed = changes.unexplained
+    words = f"{plural(len(failed), 'znode')} changed" if failed else "all znodes are unchanged"
+    if changes.removed:
+        words += f", except {plural(len(changes.removed), 'znode')} deleted as announced by `plan`"
+    if changes.states:
+        words += (
+            f"; {plural(len(changes.states), 'partition')} changed because brokers left or rejoined the ISR"
         )
+    if changes.reassigned:
+        words += f"; {plural(len(changes.reassigned), 'reassignment')} ended"
+    return words
 
 
 def _live_brokers(tree: Tree) -> list[int]:

@@ -58,7 +58,13 @@ def _as_text(result: Rehearsal) -> list[str | Table]:
     if result.blockers:
         rows = [(one["path"], one["words"], one["remedy"] or None) for one in result.blockers[:_SHOWN]]
         parts.append(Table(("ZNODE", "WHAT", "REMEDY"), rows))
-    parts += [f"changed: {path}" for path in result.changed[:_SHOWN]]
+    parts += [f"changed: {path}" for path in result.changes.unexplained[:_SHOWN]]
+    if ended := result.changes.reassigned:
+        named = ", ".join(ended[:_SHOWN]) + (", …" if ended[_SHOWN:] else "")
+        parts.append(
+            f"The reassignment of {named} ended in the copy, where live brokers are in sync at once. "
+            "It may also end during the migration; a rollback does not undo that."
+        )
     if result.succeeded:
         parts.append("The rehearsal succeeded. Nothing was written to the source.")
     return parts
@@ -73,11 +79,11 @@ def _failure(result: Rehearsal) -> Unhealthy:
             why=first["words"],
             remedy=first["remedy"] or None,
         )
-    if result.changed:
+    if changed := result.changes.unexplained:
         return Unhealthy(
             "The rehearsal failed.",
-            where=result.changed[0],
-            why=f"{plural(len(result.changed), 'znode')} would differ after a rollback",
+            where=changed[0],
+            why=f"{plural(len(changed), 'znode')} would differ after a rollback",
             remedy="see the warnings of `quorate migrate plan`",
         )
     error = result.status["last_error"]

@@ -486,6 +486,19 @@ def test_rehearsal_accepts_the_deletions_that_plan_predicts(tmp_path):
     _check("rehearse-deletion", ran)
 
 
+def test_rehearsal_explains_a_reassignment_that_ends_and_accepts_a_missing_state(tmp_path):
+    fresh = '{"version":3,"partitions":{"0":[1,2]},"topic_id":"k3hT0mWcQ1uV8yZb5xN2Lg"}'
+    file = tmp_path / "tree.jsonl"
+    file.write_text(
+        "".join(f"{line}\n" for line in dump_lines(healthy_and({"/brokers/topics/fresh": fresh})))
+    )
+
+    ran = _alone("rehearse", "--dump", str(file))
+
+    assert ran.code == 0
+    _check("rehearse-reassignment", ran)
+
+
 def test_rehearsal_exits_1_after_its_time_limit(config):
     large = str(ARTEFACTS / "large.jsonl.gz")
 
