@@ -9,6 +9,7 @@ from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.directories.stored_log import StoredLog
 from quorate.metadata.image.writer import digest, packed_snapshot_records, snapshot_records
 from quorate.metadata.raft.log.layout import snapshot_name
+from quorate.metadata.records import FeatureLevelRecord
 from tests.admin.disks import Disk
 from tests.metadata.image.test_packed import LEVEL, topic, with_wrong_index
 
@@ -81,3 +82,63 @@ def test_downgrade_refuses_a_directory_that_is_in_use(run, tmp_path):
     disk = Disk(tmp_path / "node")
     with disk.opened():
         assert run("storage", "downgrade", str(disk.path)).code == 1
+
+
+def level(value, name="metadata.version"):
+    return [FeatureLevelRecord(name=name, feature_level=value)]
+
+
+def take_snapshot(disk):
+    image = LogFiles.at(disk.path).image()
+    with disk.opened() as log:
+        disk.snapshot(log, image.offset + 1, packed_snapshot_records(image))
+
+
+def test_a_lowered_level_stops_the_first_release_until_a_snapshot_covers_it(run, tmp_path):
+    disk = Disk(tmp_path / "node", batches=(level(30), level(31)))
+    take_snapshot(disk)
+    disk.write(level(30))
+    words = ("storage", "downgrade", str(disk.path))
+    before = {file.name: file.read_bytes() for file in disk.path.glob("*.checkpoint")}
+
+    for release in ("0491d6f", "0.1.0"):
+        refused = run(*words, "--release", release)
+        assert refused.code == 1
+        assert "metadata.version 31 at offset 2 was lowered only at offset 3" in refused.err
+        assert "`has snapshot` with an offset above 3" in refused.err
+    assert {file.name: file.read_bytes() for file in disk.path.glob("*.checkpoint")} == before
+    warned = run(*words, "--output=json")
+    assert (warned.code, warned.err.count("warning: the first 0.1.0")) == (0, 1)
+    assert json.loads(warned.out)["unsupported_levels"] == [
+        {"feature": "metadata.version", "level": 31, "offset": 2}
+    ]
+    assert run(*words, "--release", "2c718cc").code == 0
+
+    take_snapshot(disk)
+    ready = run(*words, "--release", "0491d6f")
+    assert (ready.code, ready.err) == (0, "")
+
+
+@pytest.mark.parametrize(
+    ("batches", "remedy"),
+    [
+        ((level(31),), "features downgrade --feature metadata.version=30"),
+        ((level(31), level(30), level(31)), "features downgrade --feature metadata.version=30"),
+        ((level(32),), "cannot be lowered"),
+        ((level(30), level(2, "share.version")), "features downgrade --feature share.version=1"),
+        ((level(30), level(2, "share.version"), level(1, "share.version")), None),
+    ],
+)
+def test_downgrade_refuses_a_level_in_force_that_the_named_release_lacks(run, tmp_path, batches, remedy):
+    disk = Disk(tmp_path / "node", batches=batches)
+
+    ran = run("storage", "downgrade", str(disk.path), "--release", "0491d6f")
+
+    assert ran.code == (1 if remedy else 0)
+    assert (remedy or "") in ran.err
+
+
+def test_downgrade_names_the_releases_for_an_unknown_one(run, tmp_path):
+    ran = run("storage", "downgrade", str(tmp_path), "--release", "0.0.9")
+
+    assert (ran.code, "0491d6f" in ran.err) == (2, True)
