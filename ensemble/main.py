@@ -50,11 +50,19 @@ from quorate.metadata.raft.log.layout import META_PROPERTIES
 from quorate.metadata.raft.log.segments import LogConfig
 from quorate.metadata.raft.node import RaftNode, Transport
 from quorate.metadata.server.old_objects import ChangingState, freeze_as_state_changes
-from quorate.metadata.server.startup import BoundMetrics, CannotListen, NodeParts, assemble, stop_listeners
+from quorate.metadata.server.startup import (
+    BoundMetrics,
+    CannotListen,
+    NodeParts,
+    assemble,
+    explaining_set_back,
+    stop_listeners,
+)
 from quorate.metadata.zookeeper.sessions import TICK_MS
 
 _POLL_S: Final = 0.005
 _DUPLICATE_MS: Final = 500
+_REJOIN: Final = "move the member's files away, except myid, and start it"
 _REPLACE: Final = (
     "move the member's files away, except myid, and start it: it fetches everything from the other members, and\n"
     "then votes again. That needs a majority without it. A standalone server needs a backup of its directory"
@@ -143,6 +151,7 @@ async def running_member(config: MemberConfig, *, files: Files | None = None) ->
             directory = stack.enter_context(contextlib.closing(_open(config, files)))
         config = await _with_own_name(stack, config, directory, security)
         peers = await _bind_for_peers(stack, config)
+        stack.enter_context(explaining_set_back(config.directory, _REJOIN))
         nursery = await stack.enter_async_context(background_tasks())
         running = await _start(nursery, config, directory, security, plain, secure)
         listeners = await _serve_peers(nursery, config, running, security, peers)

@@ -9,7 +9,15 @@
 
 import enum
 
-__all__ = ["ErrorCode", "FatalError", "InvariantViolated", "RemoteProtocolError", "RequestRejected", "check"]
+__all__ = [
+    "ErrorCode",
+    "FatalError",
+    "InvariantViolated",
+    "LogSetBack",
+    "RemoteProtocolError",
+    "RequestRejected",
+    "check",
+]
 
 
 class ErrorCode(enum.IntEnum):
@@ -161,6 +169,10 @@ class FatalError(Exception):
 
 class InvariantViolated(FatalError):
     """An invariant does not hold. The process ends."""
+
+
+class LogSetBack(InvariantViolated):
+    """This node's log and the quorum's contradict each other (`raft.core.set_back`). The text is the evidence."""
 
 
 class RemoteProtocolError(Exception):

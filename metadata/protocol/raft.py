@@ -234,6 +234,10 @@ class FetchRequest:
     forgotten_topics_data: tuple[ForgottenTopic, ...] = ()
     rack_id: str = ""
     history_id: int = own_tag(10_002, "int64", default=-1)
+    accepted_by: int = own_tag(10_003, "int64", default=-1)
+    """This field and the next two let the leader compare the logs (`raft.core.set_back`)."""
+    last_append_ms: int = own_tag(10_004, "int64", default=-1)
+    objects: bool = own_tag(10_005, "bool", default=False)
 
 
 @attrs.frozen(kw_only=True)
@@ -291,6 +295,7 @@ class FetchResponse:
     responses: tuple[FetchableTopicResponse, ...] = ()
     node_endpoints: tuple[NodeEndpoint, ...] = ()
     history_id: int = own_tag(10_002, "int64", default=-1)
+    began_ms: int = own_tag(10_003, "int64", default=-1)
 
 
 @attrs.frozen(kw_only=True)

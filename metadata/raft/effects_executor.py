@@ -23,7 +23,7 @@ from quorate.metadata.raft.core.effects import (
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import SnapshotInstalled, Token
 from quorate.metadata.raft.core.log_interface import MAX_BATCHES_PER_READ, Log, SnapshotNotFound
-from quorate.metadata.raft.core.messages import FetchResponse, FetchSnapshotResponse, Response
+from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse, FetchSnapshotResponse, Response
 from quorate.metadata.records.batch import CorruptBatch
 
 
@@ -39,6 +39,10 @@ class EffectHandler(Protocol):
 
     def wait_for_flush(self) -> None:
         """Returns when no flush is running: the log must not be truncated during one."""
+        ...
+
+    def append_time_before(self, offset: Offset) -> int:
+        """See `append_times`."""
         ...
 
     def send_request(self, request: SendRequest) -> None: ...
@@ -132,7 +136,12 @@ def _send(effects: Effects, handler: EffectHandler) -> None:
                 last = message.response, _with_data(handler.log, message.response)
             handler.send_response(message.token, last[1])
         elif isinstance(message, SendRequest):
-            handler.send_request(message)
+            request = message.request
+            if isinstance(request, FetchRequest) and request.accepted_by is None:
+                request = attrs.evolve(request, last_append_ms=handler.append_time_before(request.offset))
+                handler.send_request(attrs.evolve(message, request=request))
+            else:
+                handler.send_request(message)
         else:
             handler.reject_cluster_id(message.token)
 
@@ -148,6 +157,7 @@ def _with_data(log: Log, response: Response) -> Response:
                 batches=tuple(log.read(read.start, read.end, read.max_bytes, MAX_BATCHES_PER_READ)),
                 recovery_id=response.recovery_id,
                 history_id=response.history_id,
+                began_ms=response.began_ms,
             )
         case FetchSnapshotResponse(read=read) if read is not None:
             try:

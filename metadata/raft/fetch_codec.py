@@ -81,6 +81,8 @@ class ResponseWriter:
 
     def write(self, response: FetchResponse, version: int, number: int) -> bytes | None:
         """The frame with its length prefix; None: only the general codec can encode it."""
+        if response.began_ms is not None:  # once for each replica: it must not replace the template
+            return None
         template = self._template
         if template is None or not template.matches(response, version):
             template = self._template = self._new_template(response, version)
@@ -220,6 +222,9 @@ class _SentTemplate:
             and request.max_wait_ms == like.max_wait_ms
             and request.max_bytes == like.max_bytes
             and request.history_id == like.history_id
+            and request.accepted_by == like.accepted_by
+            and request.last_append_ms == like.last_append_ms
+            and request.objects is like.objects
             and version == self.version
         )
 
@@ -265,6 +270,9 @@ class _ReceivedTemplate:
             max_bytes=like.max_bytes,
             high_watermark=None if watermark == wire.NOT_TRACKED else Offset(watermark),
             history_id=like.history_id,
+            accepted_by=like.accepted_by,
+            last_append_ms=like.last_append_ms,
+            objects=like.objects,
         )
 
 
@@ -320,6 +328,9 @@ def _with_numbers(like: wire.FetchRequest, offset: int, watermark: int) -> wire.
         topics=(wire.FetchTopic(topic_id=topic.topic_id, partitions=(asked,)),),
         forgotten_topics_data=like.forgotten_topics_data,
         rack_id=like.rack_id,
+        accepted_by=like.accepted_by,
+        last_append_ms=like.last_append_ms,
+        objects=like.objects,
         history_id=like.history_id,
     )
 
@@ -462,6 +473,6 @@ def _response_template(
     if not isinstance(like, FetchResponse):
         raise _NotTemplatable
     template = _ResponseTemplate(version, attrs.evolve(like, batches=()), _response_layout(version, response))
-    if template.read(frame) != like:  # an error, a diverging epoch, a snapshot; or another encoding
+    if template.read(frame) != like:  # an error, a diverging epoch, a snapshot, `began_ms`; another encoding
         raise _NotTemplatable
     return template

@@ -144,7 +144,7 @@ def _vote_to_wire(request: raft.VoteRequest, cluster_id: str) -> wire.VoteReques
         voter_id=request.voter.id,
         topics=(topic,),
         candidate_endpoint=_endpoint_to_wire(request.endpoint),
-        history_id=_history_to_wire(request.history_id),
+        history_id=_time_to_wire(request.history_id),
     )
 
 
@@ -160,7 +160,7 @@ def _vote_from_wire(request: wire.VoteRequest) -> raft.VoteRequest:
         last=OffsetAndEpoch(Offset(partition.last_offset), Epoch(partition.last_offset_epoch)),
         pre_vote=partition.pre_vote,
         endpoint=_endpoint_from_wire(request.candidate_endpoint),
-        history_id=_history_from_wire(request.history_id),
+        history_id=_time_from_wire(request.history_id),
     )
 
 
@@ -179,7 +179,7 @@ def _begin_to_wire(request: raft.BeginQuorumEpochRequest, cluster_id: str) -> wi
         leader_endpoints=_listeners(request.endpoints),
         leader_directory_id=request.leader_directory_id or ZERO_UUID,
         new_endpoint=_endpoint_to_wire(request.new_endpoint),
-        history_id=_history_to_wire(request.history_id),
+        history_id=_time_to_wire(request.history_id),
     )
 
 
@@ -195,7 +195,7 @@ def _begin_from_wire(request: wire.BeginQuorumEpochRequest) -> raft.BeginQuorumE
         endpoints=_endpoints(request.leader_endpoints),
         leader_directory_id=_known(request.leader_directory_id),
         new_endpoint=_endpoint_from_wire(request.new_endpoint),
-        history_id=_history_from_wire(request.history_id),
+        history_id=_time_from_wire(request.history_id),
     )
 
 
@@ -212,7 +212,7 @@ def _end_to_wire(request: raft.EndQuorumEpochRequest, cluster_id: str) -> wire.E
     )
     topic = wire.EndQuorumEpochRequestTopicData(topic_name=METADATA_TOPIC, partitions=(partition,))
     return wire.EndQuorumEpochRequest(
-        cluster_id=cluster_id, topics=(topic,), history_id=_history_to_wire(request.history_id)
+        cluster_id=cluster_id, topics=(topic,), history_id=_time_to_wire(request.history_id)
     )
 
 
@@ -227,7 +227,7 @@ def _end_from_wire(request: wire.EndQuorumEpochRequest) -> raft.EndQuorumEpochRe
         preferred=tuple(
             _key(one.candidate_id, one.candidate_directory_id) for one in partition.preferred_candidates
         ),
-        history_id=_history_from_wire(request.history_id),
+        history_id=_time_from_wire(request.history_id),
     )
 
 
@@ -246,7 +246,10 @@ def _fetch_to_wire(request: raft.FetchRequest, cluster_id: str) -> wire.FetchReq
         replica_state=wire.FetchReplicaState(replica_id=request.replica.id),
         max_wait_ms=request.max_wait_ms,
         min_bytes=0,
-        history_id=_history_to_wire(request.history_id),
+        history_id=_time_to_wire(request.history_id),
+        accepted_by=_time_to_wire(request.accepted_by or None),  # an earlier release gets its own bytes
+        last_append_ms=_time_to_wire(request.last_append_ms),
+        objects=request.objects,
         max_bytes=request.max_bytes,
         topics=(wire.FetchTopic(topic_id=QUORATE_TOPIC_ID, partitions=(partition,)),),
     )
@@ -270,7 +273,10 @@ def _fetch_from_wire(request: wire.FetchRequest) -> raft.FetchRequest:
         max_wait_ms=request.max_wait_ms,
         max_bytes=request.max_bytes,
         high_watermark=None if high_watermark == wire.NOT_TRACKED else Offset(high_watermark),
-        history_id=_history_from_wire(request.history_id),
+        accepted_by=_time_from_wire(request.accepted_by),
+        last_append_ms=_time_from_wire(request.last_append_ms),
+        objects=request.objects,
+        history_id=_time_from_wire(request.history_id),
     )
 
 
@@ -315,7 +321,7 @@ def _update_voter_to_wire(request: raft.UpdateVoterRequest, cluster_id: str) -> 
         cluster_id=cluster_id,
         current_leader_epoch=request.epoch,
         voter_id=request.voter.id,
-        history_id=_history_to_wire(request.history_id),
+        history_id=_time_to_wire(request.history_id),
         voter_directory_id=request.voter.directory_id or ZERO_UUID,
         listeners=_listeners(request.endpoints),
         k_raft_version_feature=wire.KRaftVersionFeature(
@@ -331,7 +337,7 @@ def _update_voter_from_wire(request: wire.UpdateRaftVoterRequest) -> raft.Update
         voter=_key(request.voter_id, request.voter_directory_id),
         endpoints=_endpoints(request.listeners),
         kraft_versions=(supported.min_supported_version, supported.max_supported_version),
-        history_id=_history_from_wire(request.history_id),
+        history_id=_time_from_wire(request.history_id),
     )
 
 
@@ -413,7 +419,10 @@ def _fetched_to_wire(
         topic_id=response.recovery_id or QUORATE_TOPIC_ID, partitions=(partition,)
     )
     return wire.FetchResponse(
-        responses=(topic,), node_endpoints=nodes, history_id=_history_to_wire(response.history_id)
+        responses=(topic,),
+        node_endpoints=nodes,
+        history_id=_time_to_wire(response.history_id),
+        began_ms=_time_to_wire(response.began_ms),
     )
 
 
@@ -496,7 +505,8 @@ def _fetched_from_wire(response: wire.FetchResponse, listener: str) -> raft.Fetc
         else OffsetAndEpoch(Offset(snapshot.end_offset), Epoch(snapshot.epoch)),
         batches=batches,
         recovery_id=None if topic.topic_id == QUORATE_TOPIC_ID else topic.topic_id,
-        history_id=_history_from_wire(response.history_id),
+        history_id=_time_from_wire(response.history_id),
+        began_ms=_time_from_wire(response.began_ms),
     )
 
 
@@ -552,12 +562,12 @@ def _known(directory_id: uuid.UUID) -> uuid.UUID | None:
     return None if directory_id == ZERO_UUID else directory_id
 
 
-def _history_to_wire(history_id: int | None) -> int:
-    return _NONE if history_id is None else history_id
+def _time_to_wire(time_ms: int | None) -> int:
+    return _NONE if time_ms is None else time_ms
 
 
-def _history_from_wire(history_id: int) -> int | None:
-    return None if history_id < 0 else history_id
+def _time_from_wire(time_ms: int) -> int | None:
+    return None if time_ms < 0 else time_ms
 
 
 def _endpoint_to_wire(endpoint: Endpoint | None) -> str:

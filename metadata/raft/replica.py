@@ -16,9 +16,12 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Protocol
 
+import attrs
+
 from quorate.metadata.errors import check
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey, uuid_to_text
 from quorate.metadata.raft import retention
+from quorate.metadata.raft.append_times import AppendTimes
 from quorate.metadata.raft.applier import Applier
 from quorate.metadata.raft.core import pacing, replication
 from quorate.metadata.raft.core.core import RaftCore
@@ -107,6 +110,7 @@ class Replica(ABC):
         self._applier = Applier(
             core, log, machine, schedule, limits, self.now_ms, on_loaded_slice=self.on_loaded_slice
         )
+        self._append_times = AppendTimes(log)
         self._inbox: deque[Event] = deque()
         self._core_due_ms: int | None = None  # cached until the next step
         self._core_asked = False
@@ -373,6 +377,10 @@ class Replica(ABC):
     def step(self, event: Event) -> None:
         """Steps the core and executes its effects. Only `start` and a turn call it."""
         self._core_asked = False
+        if isinstance(event, RequestReceived):
+            request = event.request
+            if isinstance(request, FetchRequest) and request.last_append_ms and self._core.leads:
+                event = attrs.evolve(event, own_append_ms=self.append_time_before(request.offset))
         self._execute(effect_steps(self._core.step(event, self.now_ms()), self))
 
     def _execute(self, steps: Steps) -> None:
@@ -431,6 +439,9 @@ class Replica(ABC):
     def wait_for_flush(self) -> None:
         check(self._core.log.end.offset >= self.applied, "the log is truncated below the applied offset")
         self.join_flush()
+
+    def append_time_before(self, offset: Offset) -> int:
+        return self._append_times.before(offset, self._core.log.generation)
 
     def send_response(self, token: Token, response: Response) -> None:
         self._responders.pop(token)(response)

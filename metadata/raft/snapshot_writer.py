@@ -9,13 +9,15 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.raft.append_times import append_time_before
 from quorate.metadata.raft.core.log_interface import Log, SnapshotWriter
+from quorate.metadata.raft.core.messages import UNKNOWN_TIME
 from quorate.metadata.raft.core.snapshots import max_snapshot_end
 from quorate.metadata.raft.core.state import CoreState
 from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.disk.free_space import FreeSpace
 from quorate.metadata.raft.log.files import MAX_UNFLUSHED_BYTES
-from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
+from quorate.metadata.raft.log.snapshot_format import EXACT_TIME_MARK_MS, SnapshotComposer
 from quorate.metadata.raft.state_machine import SnapshotSource
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import SNAPSHOT_BATCH, BatchLimit
@@ -174,7 +176,8 @@ class Snapshotter:
             self.schedule.taken(now_ms)
         else:
             self._covered_bytes, self._began_ms = self.schedule.bytes_since, now_ms
-            batches = snapshot_batches(core.log.voters, source, self._limit)
+            appended_ms = append_time_before(self._log, source.snapshot_id.offset)
+            batches = snapshot_batches(core.log.voters, source, self._limit, appended_ms)
             return SnapshotWrite(source, batches, self._log, self._space)
         if source is not None:
             source.close()
@@ -194,14 +197,21 @@ class Snapshotter:
 
 
 def snapshot_batches(
-    history: VoterHistory, source: SnapshotSource, limit: BatchLimit = SNAPSHOT_BATCH
+    history: VoterHistory,
+    source: SnapshotSource,
+    limit: BatchLimit = SNAPSHOT_BATCH,
+    appended_ms: int = UNKNOWN_TIME,
 ) -> Iterator[RecordBatch]:
-    """The batches of a snapshot: header and voters, the state's records, the footer (KIP-630)."""
-    composer = SnapshotComposer(source.snapshot_id, wall_ms=source.append_time_ms)
+    """The batches of a snapshot: header and voters, the state's records, the footer (KIP-630).
+
+    `appended_ms`: the append time of its last batch in the log. A leader's state has the earlier time of the request.
+    """
+    time_ms, mark_ms = (appended_ms, EXACT_TIME_MARK_MS) if appended_ms > 0 else (source.append_time_ms, 0)
+    composer = SnapshotComposer(source.snapshot_id, wall_ms=time_ms + mark_ms)
     version, voters = history.at(source.snapshot_id.offset)
     dynamic = version > 0
     yield composer.header(
-        last_contained_log_timestamp=source.append_time_ms,
+        last_contained_log_timestamp=time_ms,
         kraft_version=KRaftVersionRecord(k_raft_version=version) if dynamic else None,
         voters=voters.record() if dynamic else None,
     )

@@ -6,8 +6,9 @@ Controllers and brokers differ only in their state machines, and in whether thei
 import contextlib
 import gc
 import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
+from pathlib import Path
 from typing import Any, Final
 
 import attrs
@@ -15,6 +16,7 @@ import structlog
 import trio
 
 from quorate.metadata.clock import now_ms, wall_ms
+from quorate.metadata.errors import LogSetBack
 from quorate.metadata.ids import Endpoint, ReplicaKey, quorum_name, random_uuid, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.packed import PACKED_FORMAT
@@ -35,6 +37,7 @@ from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.log.directory import OpenDirectory, discard_copy, open_directory
+from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.raft.log.layout import IMAGE_CACHE
 from quorate.metadata.raft.log.segments import LogConfig
 from quorate.metadata.raft.node import RaftNode, Transport
@@ -53,6 +56,11 @@ from quorate.metadata.server.node_certificates import NodeCertificates
 
 DRAIN_MS: Final = 1_000
 """How long a stopping node still sends responses to its clients."""
+
+_REJOIN: Final = (
+    "move this directory away, run `quorate storage format --no-initial-controllers` on an\n"
+    "empty one and start the node; if it was a voter, run `quorate quorum replace-controller`"
+)
 
 _log = structlog.get_logger("node")
 
@@ -130,7 +138,8 @@ async def restart_after_recovery(
     while True:
         superseded: BaseException | None = None
         try:
-            await run_once(report_started)
+            with explaining_set_back(config.metadata_log_dir, _REJOIN):
+                await run_once(report_started)
         except* Superseded as group:
             superseded = first_error(group)
         if not isinstance(superseded, Superseded):
@@ -145,6 +154,30 @@ async def restart_after_recovery(
         await trio.to_thread.run_sync(partial(discard_copy, config.metadata_log_dir, recovery_id))
         gc.unfreeze()  # the former node is cyclic garbage with its image, and the node has frozen it
         gc.collect()
+
+
+@contextlib.contextmanager
+def explaining_set_back(directory: Path, rejoin: str) -> Iterator[None]:
+    """Turns the core's `LogSetBack` into an error for operators. `rejoin`: how this node gets the quorum's log.
+
+    Raises:
+        StorageRefused: the node in the block has found that its log contradicts the quorum's.
+    """
+    try:
+        yield
+    except (LogSetBack, ExceptionGroup) as error:
+        found = error.subgroup(LogSetBack) if isinstance(error, ExceptionGroup) else error
+        if found is None:
+            raise
+        raise StorageRefused(
+            "This node stops: its log has records that the quorum does not have",
+            where=directory,
+            why=f"{first_error(found)}.\nThis happens when voters were set back to older copies of their disks, "
+            "such as volume snapshots",
+            remedy="keep this directory: it may have the last copy of acknowledged changes. To go on with the\n"
+            f"quorum's log, {rejoin}.\n"
+            'To undo the set-back instead, see "Disks that were set back" in docs/recovery.md',
+        ) from error
 
 
 def open_node_directory(config: NodeConfig, *, is_controller: bool) -> OpenDirectory:

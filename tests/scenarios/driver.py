@@ -24,6 +24,7 @@ from quorate.metadata.ids import (
     ReplicaKey,
     random_uuid,
 )
+from quorate.metadata.raft.append_times import append_time_before
 from quorate.metadata.raft.core import recovery_ids
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import Flush, ReadResult, SendRequest
@@ -182,6 +183,9 @@ class ScriptedNode:
 
     def wait_for_flush(self) -> None:
         """A flush that runs proves nothing after a cut: the generation says so."""
+
+    def append_time_before(self, offset: Offset) -> int:
+        return append_time_before(self.log, offset)
 
     def send_request(self, request: SendRequest) -> None:
         self.world.carry(self, request)

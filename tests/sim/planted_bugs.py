@@ -20,7 +20,7 @@ import attrs
 from quorate.lab.sim import options
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch, ReplicaKey
-from quorate.metadata.raft.core import elections, fetching, replication
+from quorate.metadata.raft.core import elections, fetching, replication, set_back
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import Effects, Peer
 from quorate.metadata.raft.core.election_state import ElectionState
@@ -618,7 +618,10 @@ def no_snapshot_for_an_older_history() -> Iterator[None]:
     only="observer … cut its log",
 )
 def observer_served_uncommitted() -> Iterator[None]:
-    with patch.object(replication, "_limit", lambda core, is_voter: core.log.end.offset):
+    with (
+        patch.object(replication, "_limit", lambda core, is_voter: core.log.end.offset),
+        patch.object(set_back, "committed_end", lambda core: core.high_watermark or 0),  # or a broker stops
+    ):
         yield
 
 

@@ -15,8 +15,8 @@ from quorate.metadata.ids import NodeId, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.raft.core import fetching, membership
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.log_interface import LogSummary
-from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.core.roles import Candidate, Leader, Prospective
+from quorate.metadata.raft.core.state import LogState
 from quorate.metadata.raft.core.voters import BOOTSTRAP_OFFSET, VoterHistory, VoterSet
 from quorate.metadata.records import VotersRecord
 from tests.scenarios.driver import ScriptedCluster, ScriptedNode

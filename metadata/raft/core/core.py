@@ -5,6 +5,7 @@ same events, times and `random.Random` give the same effects. `state` has the fi
 them it writes. A module imports only those below it:
 
 - `fetching`      log replication, the follower's side
+- `set_back`      detection of voters that returned to older disks
 - `membership`    changes of the voter set · `joining` a controller adds itself to the voters
 - `snapshots`     FetchSnapshot, deletion of old log · `read_index` linearizable reads
 - `disk_health`   voters with a full or stalled disk do not lead · `recovery_ids` detection of a recovered log
@@ -37,6 +38,7 @@ from quorate.metadata.raft.core import (
     recovery_ids,
     replication,
     resignation,
+    set_back,
     snapshots,
     takeover,
 )
@@ -241,7 +243,8 @@ class RaftCore(CoreState):
             case EndQuorumEpochRequest():
                 elections.on_end_quorum_epoch(self, token, request, now_ms)
             case FetchRequest():
-                replication.on_fetch(self, token, request, now_ms)
+                if not set_back.intercepts(self, event, request, now_ms):
+                    replication.on_fetch(self, token, request, now_ms)
             case FetchSnapshotRequest():
                 snapshots.on_fetch_snapshot(self, token, request, now_ms)
             case AddVoterRequest():

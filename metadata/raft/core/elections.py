@@ -17,7 +17,7 @@ Writes: `elections_lost`, `handed_over`, `high_watermark`, `role`.
 
 from typing import Final
 
-from quorate.metadata.errors import ErrorCode, check
+from quorate.metadata.errors import ErrorCode, LogSetBack, check
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
 from quorate.metadata.raft.core import addresses, duplicates, replication, resignation, takeover
 from quorate.metadata.raft.core.effects import Peer
@@ -238,6 +238,7 @@ def _maybe_lead(core: CoreState, role: Candidate, now_ms: int) -> None:
         if core.voters.ids == (core.id,)
         else now_ms + config.fetch_timeout_ms * 3 // 2,
         endpoint=addresses.own_endpoint(core),
+        began_ms=core.wall_ms(now_ms),
     )
     election = ElectionState(core.election.epoch, core.id, core.election.voted)
     core.become(Why.VOTES_WON, leader, election, now_ms)
@@ -268,6 +269,7 @@ def on_vote_response(
         isinstance(role, Prospective)
         and response.leader.epoch == core.election.epoch
         and response.leader.leader_id == peer.id
+        and core.election.leader_id in (None, peer.id)
     ):
         endpoint = response.leader.endpoint or peer.endpoint
         leader = ReplicaKey(peer.id, response.leader.directory_id)
@@ -450,10 +452,9 @@ def observe(core: CoreState, hint: LeaderAndEpoch, now_ms: int) -> None:
     if hint.epoch < mine.epoch:
         return
     leader_id = None if hint.leader_id == core.id else hint.leader_id
-    if hint.epoch == mine.epoch and leader_id is not None and mine.leader_id is not None:
-        check(
-            leader_id == mine.leader_id,
-            f"two leaders in epoch {mine.epoch}: {mine.leader_id} and {leader_id}",
+    if hint.epoch == mine.epoch and leader_id is not None and mine.leader_id not in (None, leader_id):
+        raise LogSetBack(
+            f"there were two leaders in epoch {mine.epoch}: {mine.leader_id} earlier, and now {leader_id}"
         )
     endpoint = _endpoint_of(core, leader_id, hint.endpoint)
     if leader_id is not None and endpoint is not None:

@@ -53,6 +53,8 @@ class RequestReceived:
     token: Token
     request: Request
     cluster_id: str | None = None
+    own_append_ms: int | None = None
+    """For a Fetch with `last_append_ms` at a leader: the same of this log. The shell reads it just before the step."""
 
 
 @value_class

@@ -21,11 +21,12 @@ from quorate.metadata.raft.core import (
     pacing,
     recovery_ids,
     replication,
+    set_back,
     snapshots,
 )
 from quorate.metadata.raft.core.effects import Peer
 from quorate.metadata.raft.core.events import PeerFailure, ResponseArriving
-from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse, Response
+from quorate.metadata.raft.core.messages import UNKNOWN_TIME, FetchRequest, FetchResponse, Response
 from quorate.metadata.raft.core.roles import Follower, Unattached
 from quorate.metadata.raft.core.state import CoreState
 from quorate.metadata.records.batch import RecordBatch
@@ -75,6 +76,8 @@ def _fetch(core: CoreState, now_ms: int) -> None:
         max_bytes=core.request_size.of(core.config.fetch_max_bytes),
         high_watermark=Offset(-1) if core.high_watermark is None else core.high_watermark,
         history_id=core.election.history_id,
+        accepted_by=role.accepted_by if isinstance(role, Follower) else None,
+        objects=isinstance(role, Follower) and role.objects,
     )
     core.send(peer, request, now_ms)
 
@@ -111,6 +114,8 @@ def on_fetch_response(
     if recovery_ids.is_from_another_log(core, response):
         recovery_ids.on_other_log(core, peer, response, now_ms)
         return
+    if response.error is not ErrorCode.none and set_back.is_rejection(core, peer, response, now_ms):
+        return
     epoch_before = core.election.epoch
     elections.observe(core, response.leader, now_ms)
     role = core.role
@@ -137,6 +142,9 @@ def on_fetch_response(
         )
         core.fetch_at_ms = now_ms + core.config.retry_backoff_ms
         return
+    if (loss := _loss_of_commits(core, response)) is not None:
+        set_back.object_to(core, role, response, loss, now_ms)
+        return
     core.on_leader_response(role, now_ms)
     history_ids.on_fetched(core, response)
     core.leader_high_watermark = response.high_watermark or core.leader_high_watermark
@@ -147,6 +155,8 @@ def on_fetch_response(
     elif response.snapshot_id is not None:
         snapshots.begin(core, role, response.snapshot_id)
     else:
+        if role.accepted_by is None:
+            role.accepted_by = response.began_ms or UNKNOWN_TIME
         if core.request_size.limit is not None:
             core.request_size.on_complete(sum(len(batch.data) for batch in response.batches))
         replication.append(core, response.batches)
@@ -167,6 +177,7 @@ def on_fetch_failure(core: CoreState, peer: Peer, failure: PeerFailure, now_ms: 
     core.fetch_at_ms = now_ms + core.config.retry_backoff_ms
     role = core.role
     if isinstance(role, Follower) and peer.id == role.leader_id:
+        role.accepted_by = None  # another process may answer the next Fetch
         _on_leader_connection_lost(core, role, failure, now_ms)
         if not core.is_voter:
             role.reconnecting = True  # an observer tries another server next
@@ -190,23 +201,37 @@ def _follow_high_watermark(core: CoreState, reported: Offset | None) -> None:
         core.effects.committed = Offset(reachable)
 
 
-def _truncate(core: CoreState, diverging: OffsetAndEpoch) -> None:
-    """Truncates the log to where it may match the leader's (KIP-595). Can take several rounds."""
+def _loss_of_commits(core: CoreState, response: FetchResponse) -> str | None:
+    """How the response contradicts records that are committed here; None if it does not."""
+    if response.diverging is not None:
+        committed, cut = set_back.committed_end(core), _cut(core, response.diverging)
+        if cut < committed:
+            return f"the leader lacks its committed records from offset {cut} on, below the high watermark {committed}"
+        if committed == core.log.end.offset > 0:
+            return f"the leader lacks its last committed record, which ends at {core.log.end}"
+    elif (offered := response.snapshot_id) is not None:
+        committed = set_back.committed_end(core)
+        if offered.offset < committed:
+            return f"the leader offers snapshot {offered}, below the high watermark {committed}"
+        if offered.offset == committed and (epoch := core.log.epoch_before(committed)) != offered.epoch:
+            return f"the leader offers snapshot {offered}, and its committed record there has epoch {epoch}"
+    return None
+
+
+def _cut(core: CoreState, diverging: OffsetAndEpoch) -> Offset:
+    """Where the log may match the leader's (KIP-595)."""
     log = core.log
     if diverging.epoch == 0:
-        cut = min(diverging.offset, log.end.offset)
-    else:
-        mine = log.epochs.end_for(diverging.epoch, log.end.offset)
-        if mine is None:
-            cut = log.start
-        elif mine.epoch == diverging.epoch:
-            cut = min(mine.offset, diverging.offset)
-        else:
-            cut = mine.offset
-    check(
-        core.high_watermark is None or cut >= core.high_watermark,
-        f"the leader asks to truncate the log at {cut}, below the high watermark {core.high_watermark}",
-    )
+        return min(diverging.offset, log.end.offset)
+    mine = log.epochs.end_for(diverging.epoch, log.end.offset)
+    if mine is None:
+        return log.start
+    return min(mine.offset, diverging.offset) if mine.epoch == diverging.epoch else mine.offset
+
+
+def _truncate(core: CoreState, diverging: OffsetAndEpoch) -> None:
+    """Truncates a log that diverges from the leader's. Can take several rounds."""
+    log, cut = core.log, _cut(core, diverging)
     if cut >= log.end.offset:
         return
     was_voter = core.is_voter

@@ -65,6 +65,8 @@ class SnapshotUse:
     id: OffsetAndEpoch
     byte_count: int
     time_ms: int
+    is_time_exact: bool = False
+    """Whether `time_ms` is the append time of its last batch (`snapshot_format`)."""
 
 
 @attrs.frozen

@@ -6,6 +6,7 @@ it sends the response, after the appends of the same step.
 """
 
 import uuid
+from typing import Final
 
 import attrs
 
@@ -13,6 +14,9 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import FIRST_OFFSET, Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.values import value_class
+
+UNKNOWN_TIME: Final = 0
+"""In place of an append time that a node cannot tell."""
 
 
 @attrs.frozen
@@ -106,6 +110,12 @@ class FetchRequest:
     high_watermark: Offset | None = None
     """The high watermark that the replica knows; None: a version of Fetch (< 18) without this field."""
     history_id: int | None = None
+    accepted_by: int | None = None
+    """The `began_ms` of the leader that has compared the logs (`set_back`)."""
+    last_append_ms: int | None = None
+    """Until then: the append time of the batch before `offset`. The shell reads it when it sends the request."""
+    objects: bool = False
+    """The leader's last response would have removed committed records."""
 
 
 @value_class
@@ -134,6 +144,8 @@ class FetchResponse:
     recovery_id: uuid.UUID | None = None
     """The recovery that created this log: None if the quorum was never recovered without a majority."""
     history_id: int | None = None
+    began_ms: int | None = None
+    """In response to `last_append_ms`: when the sender became the leader, as the name of this leadership."""
 
 
 @attrs.frozen(kw_only=True)

@@ -15,9 +15,9 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Offset
 from quorate.metadata.raft.core import addresses, elections
 from quorate.metadata.raft.core.effects import ReadResult
-from quorate.metadata.raft.core.events import Correlation, ReadId
-from quorate.metadata.raft.core.messages import BeginQuorumEpochResponse, Response
-from quorate.metadata.raft.core.roles import Leader, PendingRead, ReadRound
+from quorate.metadata.raft.core.events import Correlation, ReadId, Token
+from quorate.metadata.raft.core.messages import BeginQuorumEpochResponse, FetchResponse, Response
+from quorate.metadata.raft.core.roles import HeldResponse, Leader, PendingRead, ReadRound
 from quorate.metadata.raft.core.state import CoreState
 
 
@@ -28,6 +28,15 @@ def on_requested(core: CoreState, read_id: ReadId, now_ms: int) -> None:
         return
     index = max(core.high_watermark or 0, role.epoch_start + 1)
     role.waiting_reads.append(PendingRead(read_id, Offset(index)))
+    if role.read_round is None:
+        _begin_round(core, role, now_ms)
+
+
+def respond_if_leading(
+    core: CoreState, role: Leader, token: Token, response: FetchResponse, now_ms: int
+) -> None:
+    """Sends the response once a round has confirmed the leadership; a deposed leader sends an error instead."""
+    role.waiting_reads.append(HeldResponse(token, response))
     if role.read_round is None:
         _begin_round(core, role, now_ms)
 
@@ -68,7 +77,11 @@ def _settle(core: CoreState, role: Leader, current: ReadRound, now_ms: int) -> N
     voters = core.voters
     agreed = len(current.agreed.intersection(voters.ids)) + (1 if core.is_voter else 0)
     if agreed >= voters.majority:
-        core.effects.reads += [ReadResult(read.id, read.index) for read in current.reads]
+        for read in current.reads:
+            if isinstance(read, HeldResponse):
+                core.respond(read.token, read.response)
+            else:
+                core.effects.reads.append(ReadResult(read.id, read.index))
         role.read_round = None
         if role.waiting_reads:
             _begin_round(core, role, now_ms)

@@ -165,7 +165,9 @@ def on_fetch(core: CoreState, token: Token, request: FetchRequest, now_ms: int) 
     if snapshot is not None:
         role.holds.on_offer(reader, snapshot, core.log.snapshots, now_ms)
     if snapshot is not None or diverging is not None:
-        response = attrs.evolve(_empty_response(core, role), snapshot_id=snapshot, diverging=diverging)
+        response = attrs.evolve(
+            _empty_response(core, role, request), snapshot_id=snapshot, diverging=diverging
+        )
         core.respond(token, response)
         return
     role.holds.on_log_read(reader, request.offset, core.high_watermark or 0, core.log.snapshots, now_ms)
@@ -176,7 +178,7 @@ def on_fetch(core: CoreState, token: Token, request: FetchRequest, now_ms: int) 
         return
     progress.size.on_request(request.offset, now_ms, core.config.request_timeout_ms, is_snapshot=False)
     if progress.parked is not None:  # a replica has one Fetch at a time: it abandoned this one
-        core.respond(progress.parked.token, _empty_response(core, role))
+        core.respond(progress.parked.token, _empty_response(core, role, progress.parked.request))
     _park(core, role, progress, Parked(token, request, now_ms + request.max_wait_ms), now_ms)
 
 
@@ -311,13 +313,14 @@ def _reported_high_watermark(core: CoreState, role: Leader) -> Offset | None:
     return core.high_watermark if role.high_watermark_known else None
 
 
-def _empty_response(core: CoreState, role: Leader) -> FetchResponse:
+def _empty_response(core: CoreState, role: Leader, request: FetchRequest) -> FetchResponse:
     return FetchResponse(
         leader=core.leader_and_epoch,
         high_watermark=_reported_high_watermark(core, role),
         log_start=core.log.start,
         recovery_id=core.config.recovery_id,
         history_id=core.election.history_id,
+        began_ms=None if request.last_append_ms is None else role.began_ms,
     )
 
 
@@ -339,6 +342,7 @@ def _response(
         read=LogRead(request.offset, limit, max_bytes) if request.offset < limit else None,
         recovery_id=core.config.recovery_id,
         history_id=core.election.history_id,
+        began_ms=None if request.last_append_ms is None else role.began_ms,
     )
 
 

@@ -12,6 +12,7 @@ from quorate.metadata.raft.core.holds import SnapshotHolds
 from quorate.metadata.raft.core.messages import (
     AddVoterRequest,
     FetchRequest,
+    FetchResponse,
     RemoveVoterRequest,
     UpdateVoterRequest,
     VersionsResponse,
@@ -132,11 +133,19 @@ class PendingRead:
     index: Offset
 
 
+@attrs.frozen
+class HeldResponse:
+    """The response to a Fetch, which only a confirmed leader may send."""
+
+    token: Token
+    response: FetchResponse
+
+
 @attrs.define(eq=False)
 class ReadRound:
     """A round of requests to confirm leadership, sent after these reads arrived."""
 
-    reads: list[PendingRead]
+    reads: list[PendingRead | HeldResponse]
     asked: dict[Correlation, NodeId] = attrs.Factory(dict)
     agreed: set[NodeId] = attrs.Factory(set)
     retry_at_ms: int | None = None
@@ -153,6 +162,10 @@ class Leader:
     """None: this is the only voter."""
     endpoint: Endpoint | None = None
     """The endpoint that this leader reports for the whole epoch."""
+    began_ms: int = 0
+    """Wall clock. It tells this leadership from an earlier one with the same id and epoch (`set_back`)."""
+    other_logs: set[NodeId] = attrs.Factory(set)
+    """The voters whose logs contradict this one."""
     progress: dict[ReplicaKey, Progress] = attrs.Factory(dict)
     prompt: dict[ReplicaKey, Progress] = attrs.Factory(dict)
     """The replicas whose last Fetch is not paced (`pacing`)."""
@@ -171,7 +184,7 @@ class Leader:
     duplicates: dict[ReplicaKey, "DuplicateVoter"] = attrs.Factory(dict)
     new_endpoint_works: bool = False
     """Another voter has reached this leader at its new address, which is not in the log yet."""
-    waiting_reads: list[PendingRead] = attrs.Factory(list)
+    waiting_reads: list[PendingRead | HeldResponse] = attrs.Factory(list)
     """For the next round."""
     read_round: ReadRound | None = None
     name = RoleName.LEADER
@@ -213,6 +226,9 @@ class Follower:
     update_at_ms: int = 0
     """The earliest time of the next request to update its voter entry."""
     join_backoff_ms: int = 0
+    accepted_by: int | None = None
+    """As in a Fetch; `UNKNOWN_TIME` for a leader of an earlier release, which compares nothing."""
+    objects: bool = False
     name = RoleName.FOLLOWER
 
     @property

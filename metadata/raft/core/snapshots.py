@@ -13,7 +13,6 @@ from quorate.metadata.raft.core import elections, replication
 from quorate.metadata.raft.core.effects import DropPrefix, Peer, SnapshotChunk
 from quorate.metadata.raft.core.events import Token
 from quorate.metadata.raft.core.log_interface import LogSummary
-from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.core.messages import (
     FetchSnapshotRequest,
     FetchSnapshotResponse,
@@ -22,7 +21,7 @@ from quorate.metadata.raft.core.messages import (
     SnapshotRead,
 )
 from quorate.metadata.raft.core.roles import Follower, Leader, Progress, SnapshotFetch
-from quorate.metadata.raft.core.state import CoreState
+from quorate.metadata.raft.core.state import CoreState, LogState
 
 # ---- fetching ----------------------------------------------------------------------------------------
 
@@ -32,14 +31,10 @@ def is_fetch(request: Request) -> bool:
 
 
 def begin(core: CoreState, role: Follower, snapshot_id: OffsetAndEpoch) -> None:
-    """Starts fetching the snapshot that the leader offers. It must not end below the high watermark.
+    """Starts fetching the snapshot that the leader offers.
 
     A transfer that has begun goes on: an observer asks again after a failure, and the leader holds its snapshot.
     """
-    check(
-        core.high_watermark is None or snapshot_id.offset >= core.high_watermark,
-        f"the leader offers snapshot {snapshot_id}, below the high watermark {core.high_watermark}",
-    )
     if role.snapshot is not None and role.snapshot.position > 0:
         return
     role.snapshot = SnapshotFetch(snapshot_id)

@@ -24,13 +24,13 @@ from quorate.metadata.ids import (
 )
 from quorate.metadata.raft.core.effects import Effects, Peer, ReadResult, SendRequest, SendResponse
 from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.core.epochs import EpochHistory
 from quorate.metadata.raft.core.events import (
     Correlation,
     RequestReceived,
     Token,
 )
 from quorate.metadata.raft.core.log_interface import LogSummary
-from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.core.messages import (
     AddVoterRequest,
     AddVoterResponse,
@@ -44,6 +44,7 @@ from quorate.metadata.raft.core.messages import (
 )
 from quorate.metadata.raft.core.roles import (
     Follower,
+    HeldResponse,
     Leader,
     Prospective,
     Resigned,
@@ -52,7 +53,7 @@ from quorate.metadata.raft.core.roles import (
 )
 from quorate.metadata.raft.core.transfers import RequestSize
 from quorate.metadata.raft.core.transitions import RoleName, Why, next_role
-from quorate.metadata.raft.core.voters import VoterSet, voter_entry
+from quorate.metadata.raft.core.voters import VoterHistory, VoterSet, voter_entry
 from quorate.metadata.records.control import Voter
 from quorate.metadata.values import value_class
 
@@ -84,7 +85,7 @@ class QuorumConfig:
     durable: bool = True
     """False for brokers: their log is a cache, so a Fetch need not wait for a flush."""
     wall_offset_ms: int = 0
-    """Wall clock minus the clock of `step`: for the append times in batches, which affect no decision."""
+    """Wall clock minus the clock of `step`: for the append times in batches, which are only compared for equality."""
     election_timeout_ms: int = 1000
     fetch_timeout_ms: int = 2000
     election_backoff_max_ms: int = 1000
@@ -105,6 +106,45 @@ class QuorumConfig:
     suspects_in_order: bool = False
     """Nodes set it (`fetching`). The simulator draws from the whole range of delays, which includes theirs."""
     suspicion_delay_ms: tuple[int, int] = (10, 150)
+
+
+@attrs.define(eq=False)
+class LogState:
+    """The core's metadata of its own log; the shell holds the bytes."""
+
+    start: Offset
+    end: OffsetAndEpoch
+    epochs: EpochHistory
+    snapshots: tuple[OffsetAndEpoch, ...]
+    voters: VoterHistory
+    flushed_end: Offset
+    generation: int = 0
+    """Raised by each truncation, install and reset: flushes that began earlier are ignored."""
+    flush_running: bool = False
+    flush_began_ms: int = 0
+
+    @classmethod
+    def of(cls, summary: LogSummary) -> "LogState":
+        """From disk. Recovery ends with an fsync, so all of it is durable."""
+        return cls(
+            start=summary.start,
+            end=summary.end,
+            epochs=EpochHistory.of(summary.epochs),
+            snapshots=summary.snapshots,
+            voters=VoterHistory.of(summary.control),
+            flushed_end=summary.end.offset,
+        )
+
+    @property
+    def newest_snapshot(self) -> OffsetAndEpoch | None:
+        """The newest snapshot that may be sent: 0-0 never is."""
+        return self.snapshots[-1] if self.snapshots and self.snapshots[-1].offset > 0 else None
+
+    def epoch_before(self, end: Offset) -> Epoch:
+        """The epoch of the record before `end`: from the log, or of the snapshot at the log start."""
+        if end > self.start:
+            return self.epochs.epoch_before(end)
+        return next((one.epoch for one in reversed(self.snapshots) if one.offset == end), Epoch(0))
 
 
 @value_class
@@ -406,7 +446,11 @@ class CoreState:
         why = f"Controller {self.id} is no longer the leader. Ask the quorum whether the change was made: {leader}."
         self.end_voter_change(role, error, why)
         reads = role.waiting_reads + (role.read_round.reads if role.read_round is not None else [])
-        self.effects.reads += [ReadResult(read.id, None) for read in reads]
+        for read in reads:
+            if isinstance(read, HeldResponse):
+                self.respond(read.token, self.fetch_error(error))
+            else:
+                self.effects.reads.append(ReadResult(read.id, None))
 
     def end_voter_change(self, role: Leader, error: ErrorCode, message: str | None) -> None:
         change, role.change = role.change, None

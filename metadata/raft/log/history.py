@@ -29,10 +29,17 @@ class HeldSnapshot:
     byte_count: int
     time_ms: int
     """Wall clock, of its last record."""
+    is_time_exact: bool
 
     @classmethod
     def of(cls, checked: CheckedSnapshot, byte_count: int) -> Self:
-        return cls(checked.id, checked.control, byte_count, checked.last_contained_log_timestamp)
+        return cls(
+            checked.id,
+            checked.control,
+            byte_count,
+            checked.last_contained_log_timestamp,
+            checked.is_time_exact,
+        )
 
 
 def quorum_records(batch: RecordBatch) -> list[tuple[Offset, Record]]:
@@ -85,7 +92,10 @@ class LogHistory:
         return self._snapshots
 
     def snapshot_use(self) -> tuple[SnapshotUse, ...]:
-        return tuple(SnapshotUse(held.id, held.byte_count, held.time_ms) for held in self._snapshots)
+        return tuple(
+            SnapshotUse(held.id, held.byte_count, held.time_ms, held.is_time_exact)
+            for held in self._snapshots
+        )
 
     def agrees_with(self, point: OffsetAndEpoch) -> bool:
         """Whether the readable log reaches `point`, and the record before it has that epoch.

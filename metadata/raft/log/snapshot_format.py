@@ -8,10 +8,14 @@ A snapshot is a stream of batches with their own offsets, from 0, all with the s
 
 The state machine defines the data records. A batch's CRC proves that the batch is intact; only the footer proves that
 the snapshot is complete.
+
+The header has the time of the last record. If that is exactly the append time of its batch in the log, the snapshot's
+own batches are stamped `EXACT_TIME_MARK_MS` later. Otherwise they have the same time, as in earlier releases.
 """
 
 import hashlib
 from collections.abc import Iterable, Iterator
+from typing import Final
 
 import attrs
 
@@ -27,6 +31,8 @@ from quorate.metadata.records.control import (
     VotersRecord,
 )
 from quorate.metadata.records.declare import Record
+
+EXACT_TIME_MARK_MS: Final = 1
 
 
 class BadSnapshot(ValueError):
@@ -102,6 +108,7 @@ class CheckedSnapshot:
     control: tuple[Record, ...]
     last_contained_log_timestamp: int
     data_records: int
+    is_time_exact: bool = False
 
 
 class SnapshotChecker:
@@ -114,7 +121,7 @@ class SnapshotChecker:
         self._digest = hashlib.sha256() if with_digest else None
         self._header: SnapshotHeaderRecord | None = None
         self._control: tuple[Record, ...] = ()
-        self._finished = False
+        self._finished = self._is_time_exact = False
 
     def add(self, batch: RecordBatch) -> None:
         """Raises: BadSnapshot."""
@@ -149,6 +156,7 @@ class SnapshotChecker:
             control=self._control,
             last_contained_log_timestamp=self._header.last_contained_log_timestamp,
             data_records=self._data_records,
+            is_time_exact=self._is_time_exact,
         )
 
     def _take_header(self, batch: RecordBatch) -> None:
@@ -162,6 +170,7 @@ class SnapshotChecker:
             raise BadSnapshot("its header batch holds records that do not belong there")
         self._header = header
         self._control = rest
+        self._is_time_exact = batch.append_time_ms == header.last_contained_log_timestamp + EXACT_TIME_MARK_MS
 
     def _take_footer(self, batch: RecordBatch) -> None:
         records = _records_of(batch)

@@ -8,9 +8,8 @@ from quorate.metadata.raft.applier import Applier
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import ResponseReceived
-from quorate.metadata.raft.core.log_state import LogState
 from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse, LeaderAndEpoch
-from quorate.metadata.raft.core.state import QuorumConfig
+from quorate.metadata.raft.core.state import LogState, QuorumConfig
 from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.raft.snapshot_writer import SnapshotSchedule

@@ -54,6 +54,7 @@ def requests(draw: st.DrawFn) -> FetchRequest:
         max_wait_ms=draw(st.sampled_from((500, 500, 500, 0))),
         max_bytes=8 * 1024 * 1024,
         high_watermark=draw(st.none() | OFFSETS | st.just(Offset(-1))),
+        **draw(st.sampled_from(({}, {}, {"accepted_by": 7}, {"last_append_ms": 5}, {"objects": True}))),
     )
 
 

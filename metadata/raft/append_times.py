@@ -1,0 +1,37 @@
+"""The append time of the batch before an offset: the evidence that `core.set_back` compares (pure)."""
+
+from typing import Final
+
+from quorate.metadata.ids import Offset
+from quorate.metadata.raft.core.log_interface import Log
+from quorate.metadata.raft.core.messages import UNKNOWN_TIME
+
+INSIDE_A_BATCH: Final = -1
+"""No batch ends at the offset. It differs from every append time."""
+
+
+def append_time_before(log: Log, offset: Offset) -> int:
+    """From the log, or from a snapshot that ends at the log start. `UNKNOWN_TIME` if neither has it."""
+    summary = log.summary()
+    if summary.start < offset <= summary.end.offset:
+        (batch,) = log.read(Offset(offset - 1), summary.end.offset, 1, 1)
+        return max(UNKNOWN_TIME, batch.append_time_ms) if batch.end_offset == offset else INSIDE_A_BATCH
+    if offset != summary.start:
+        return UNKNOWN_TIME
+    exact = (one.time_ms for one in log.use().snapshots if one.id.offset == offset and one.is_time_exact)
+    return next(exact, UNKNOWN_TIME)
+
+
+class AppendTimes:
+    """Remembers the last lookup: all replicas ask a new leader for the same offset, and a batch may have 8 MiB."""
+
+    def __init__(self, log: Log) -> None:
+        self._log = log
+        self._asked: tuple[Offset, int] | None = None
+        self._found = UNKNOWN_TIME
+
+    def before(self, offset: Offset, generation: int) -> int:
+        """`generation`: of the log (`LogState`), since a truncation replaces batches."""
+        if self._asked != (offset, generation) or self._found == UNKNOWN_TIME:
+            self._asked, self._found = (offset, generation), append_time_before(self._log, offset)
+        return self._found

@@ -1,0 +1,157 @@
+"""Notices a log that was set back: voters that returned to older copies of their disks.
+
+Such voters count their epochs and offsets again, with the same recovery id and history id. A replica that kept its disk
+then has other records at equal offsets and epochs, and Raft's log matching no longer holds. So it is checked:
+
+- A replica's first Fetch from a leader has the append time of its last batch, and the leader compares it with its own.
+  Equal last batches come from one leader's log, which makes all earlier ones equal too.
+- The leader names its leadership by the time at which it began. Later Fetches only repeat that name, so they cost no
+  lookup. A leader with the same id and epoch but another name asks for the append time again.
+- A replica with records of a later epoch may have reached a deposed leader. The leader first confirms that it still
+  leads (`read_index`).
+- A replica whose committed records the leader lacks objects, instead of truncating them.
+
+The side without a majority stops, and keeps its log: it may be the last copy of acknowledged records. Kafka's brokers
+and earlier releases send none of these fields, and are served unchecked.
+
+Writes: `fetch_at_ms`, `role`.
+"""
+
+from typing import Final
+
+import attrs
+
+from quorate.metadata.errors import ErrorCode, LogSetBack
+from quorate.metadata.ids import FIRST_OFFSET, Offset
+from quorate.metadata.raft.core import read_index
+from quorate.metadata.raft.core.effects import Peer
+from quorate.metadata.raft.core.events import RequestReceived
+from quorate.metadata.raft.core.messages import UNKNOWN_TIME, FetchRequest, FetchResponse
+from quorate.metadata.raft.core.roles import Follower, Leader
+from quorate.metadata.raft.core.state import CoreState
+
+_OTHER_RECORDS: Final = ErrorCode.offset_out_of_range
+_OTHER_LEADERSHIP: Final = ErrorCode.invalid_fetch_session_epoch
+_ASK_AGAIN_MS: Final = 250
+_SEE: Final = (
+    'Voters may be on older copies of their disks: see "Disks that were set back" in docs/recovery.md'
+)
+
+
+# ---- the leader's side -------------------------------------------------------------------------------
+
+
+def intercepts(core: CoreState, event: RequestReceived, request: FetchRequest, now_ms: int) -> bool:
+    """Takes a Fetch whose log is not known to match. Such a Fetch acknowledges nothing, and gets no records."""
+    role = core.role
+    if not isinstance(role, Leader) or request.accepted_by == role.began_ms:
+        return False
+    if request.epoch < core.election.epoch or not 0 <= request.last_fetched_epoch <= request.epoch:
+        return False
+    if request.accepted_by is not None:
+        core.respond(event.token, core.fetch_error(_OTHER_LEADERSHIP))
+    elif request.last_append_ms is None:
+        return False
+    elif request.objects or _has_other_records(core, request, event.own_append_ms):
+        _reject(core, role, request)
+        core.respond(event.token, _rejection(core, role))
+    elif request.epoch > core.election.epoch and _has_newer_records(core, request):
+        read_index.respond_if_leading(core, role, event.token, _rejection(core, role), now_ms)
+    else:
+        return False
+    return True
+
+
+def _has_other_records(core: CoreState, request: FetchRequest, own_append_ms: int | None) -> bool:
+    """Whether no single leader of the replica's last epoch can have written both logs."""
+    log, offset, epoch = core.log, request.offset, request.last_fetched_epoch
+    if epoch == core.election.epoch and offset > log.end.offset:
+        return True
+    if not max(1, log.start) <= offset <= log.end.offset:
+        return False
+    own_epoch = log.epoch_before(offset)
+    if own_epoch == epoch:
+        times = (own_append_ms or UNKNOWN_TIME, request.last_append_ms)
+        return UNKNOWN_TIME not in times and own_append_ms != request.last_append_ms
+    begins_later_here = any(one.epoch == epoch for one in log.epochs.starts)
+    return offset > log.start and own_epoch < epoch and begins_later_here
+
+
+def _has_newer_records(core: CoreState, request: FetchRequest) -> bool:
+    """Whether the replica has records that only a successor of this leader can have written or committed."""
+    if request.last_fetched_epoch > core.election.epoch:
+        return True
+    shared = core.log.epochs.end_for(request.last_fetched_epoch, core.log.end.offset)
+    return shared is not None and (request.high_watermark or 0) > shared.offset
+
+
+def _rejection(core: CoreState, role: Leader) -> FetchResponse:
+    """Its high watermark shows that a majority follows this leader."""
+    committed = core.high_watermark if role.high_watermark_known else None
+    return attrs.evolve(core.fetch_error(_OTHER_RECORDS), high_watermark=committed, began_ms=role.began_ms)
+
+
+def _reject(core: CoreState, role: Leader, request: FetchRequest) -> None:
+    """Raises: LogSetBack, if too few voters are left for a first commit."""
+    core.warn_once(f"does not serve node {request.replica.id}: its log has other records. {_SEE}")
+    voters = core.voters
+    if role.high_watermark_known or request.replica.id == core.id or not voters.contains(request.replica):
+        return
+    role.other_logs.add(request.replica.id)
+    if len(voters) - len(role.other_logs) < voters.majority:
+        others = ", ".join(map(str, sorted(role.other_logs)))
+        raise LogSetBack(
+            f"it leads epoch {core.election.epoch}, but no majority can follow it: these voters have other "
+            f"records at the offsets of its log: {others}"
+        )
+
+
+# ---- the follower's side -----------------------------------------------------------------------------
+
+
+def is_rejection(core: CoreState, peer: Peer, response: FetchResponse, now_ms: int) -> bool:
+    """Handles an error response, whatever its epoch. True: nothing else of it counts.
+
+    Raises:
+        LogSetBack: a leader with a majority has other records.
+    """
+    role, leader = core.role, response.leader
+    if response.error is _OTHER_RECORDS and response.began_ms is not None:
+        why = f"its log ends at {core.log.end}, and leader {leader.leader_id} of epoch {leader.epoch} has other records"
+        _stop_or_wait(core, response, why, now_ms)
+        return True
+    if not isinstance(role, Follower):
+        return False
+    if response.error is _OTHER_LEADERSHIP:
+        role.accepted_by = None
+    if peer.id == role.leader_id and leader.epoch < core.election.epoch:
+        core.warn_once(f"leader {peer.id} of epoch {core.election.epoch} is back in an older epoch. {_SEE}")
+        role.reconnecting = role.reconnecting or not core.is_voter  # an observer tries another server next
+    return False
+
+
+def committed_end(core: CoreState) -> Offset:
+    """The end of the records that are known to be committed. A broker only gets such records."""
+    if core.config.durable or core.is_voter or core.election.was_voter:
+        return core.high_watermark or FIRST_OFFSET
+    return core.log.end.offset
+
+
+def object_to(core: CoreState, role: Follower, response: FetchResponse, why: str, now_ms: int) -> None:
+    """The response would remove committed records. The next Fetch tells the leader.
+
+    Raises:
+        LogSetBack: the leader has a majority, or is of an earlier release.
+    """
+    if response.began_ms is None:
+        raise LogSetBack(why)
+    role.objects, role.accepted_by = True, None
+    _stop_or_wait(core, response, why, now_ms)
+
+
+def _stop_or_wait(core: CoreState, response: FetchResponse, why: str, now_ms: int) -> None:
+    """Until the leader has committed a record, it may be the one that has to stop."""
+    if response.high_watermark is not None:
+        raise LogSetBack(why)
+    core.warn_once(f"does not follow: {why}. {_SEE}")
+    core.fetch_at_ms = now_ms + _ASK_AGAIN_MS

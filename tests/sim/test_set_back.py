@@ -1,0 +1,221 @@
+"""Voters return to older copies of their disks. A node that kept its own stops, or ends with the quorum's state."""
+
+import random
+from collections import Counter
+from collections.abc import Callable
+from functools import partial
+from unittest.mock import Mock
+
+import pytest
+
+from quorate.lab.sim.node import SimNode
+from quorate.lab.sim.options import WorldOptions
+from quorate.lab.sim.world import World
+from quorate.metadata.errors import LogSetBack
+from quorate.metadata.raft.core.events import RetentionReached
+from tests.sizes import size
+
+
+class SetBack:
+    """Voters 1 to 3, a broker and a durable observer. The laws of one history do not hold here, so they are off."""
+
+    def __init__(self, seed: int, voters: int = 3) -> None:
+        self.world = World(seed, WorldOptions(voters=voters, observers=2, propose_every_ms=None))
+        self.voters, self.observers = self.world.nodes[:voters], self.world.nodes[voters:]
+        self.stopped: dict[int, str] = {}
+        for node in self.world.nodes:
+            node.laws, node.on_commit = Mock(), lambda _: None
+            node.run = partial(self._run, node, node.run)
+        self.wait(3_000)
+
+    def _run(self, node: SimNode, run: Callable, action: Callable[[], None]) -> None:
+        try:
+            run(action)
+        except LogSetBack as found:
+            self.stopped[node.id] = str(found)
+            node.exit()
+
+    def wait(self, milliseconds: int) -> None:
+        self.world.run_until(self.world.schedule.now_ms + milliseconds)
+
+    def leader(self) -> SimNode:
+        (leader,) = (node for node in self.voters if node.up and node.core.leads)
+        return leader
+
+    def write(self, batches: int) -> None:
+        for _ in range(batches):
+            self.world.clients.propose(self.leader(), count=1)
+            self.wait(5)
+        self.wait(700)
+
+    def stop(self, nodes: list[SimNode]) -> None:
+        for node in nodes:
+            if node.up:
+                node.exit()
+
+    def start(self, nodes: list[SimNode]) -> None:
+        for node in nodes:
+            node.start_unless_up()
+        self.wait(6_000)
+
+    def restart(self) -> None:
+        self.stop(self.voters)
+        self.start(self.voters)
+
+    def keep_only_a_snapshot(self, node: SimNode) -> None:
+        node.replica._begin_snapshot(node.clock_ms)
+        self.wait(500)
+        node.replica.submit(RetentionReached(node.core.log.snapshots[-1]))
+        self.wait(10)
+        assert node.core.log.start == node.core.log.end.offset
+
+    def set_back(self, disks: dict[SimNode, object]) -> None:
+        self.stop(self.voters)
+        for node, disk in disks.items():
+            node.disk = disk
+            disk.log.flush()
+        self.start(list(disks))
+
+    def copy(self, nodes: list[SimNode]) -> dict[SimNode, object]:
+        return {node: node.disk.copy() for node in nodes}
+
+    def check(self) -> None:
+        """The quorum takes writes, and every node that still runs has its state."""
+        self.wait(10_000)
+        self.write(1)
+        leader = self.leader()
+        assert leader.core.high_watermark == leader.core.log.end.offset
+        for node in self.world.nodes:
+            if node.up:
+                assert (node.machine.at, node.machine.state) == (leader.machine.at, leader.machine.state), (
+                    node.id
+                )
+            else:
+                assert node.id in self.stopped
+
+
+def forked(lost: int, new: int, *, snapshot: bool = False, running: bool = False) -> SetBack:
+    """One voter, so both histories have epoch 2."""
+    run = SetBack(1, voters=1)
+    disks = run.copy(run.voters)
+    run.restart()
+    run.write(lost)
+    for node in run.observers:
+        if snapshot:
+            run.keep_only_a_snapshot(node)
+        node.pause() if running else node.exit()
+    run.set_back(disks)
+    run.write(new)
+    return run
+
+
+@pytest.mark.parametrize("running", [False, True], ids=["started", "running"])
+@pytest.mark.parametrize("snapshot", [False, True], ids=["log", "snapshot"])
+@pytest.mark.parametrize("new", [2, 5, 9], ids=["ahead", "level", "behind"])
+def test_an_observer_with_other_records_in_the_same_epoch_stops_and_keeps_its_log(new, snapshot, running):
+    run = forked(5, new, snapshot=snapshot, running=running)
+    ends = [node.disk.log.summary().end for node in run.observers]
+
+    for node in run.observers:
+        node.resume()
+    run.start(run.observers)
+
+    assert run.stopped == dict.fromkeys(
+        (100, 101), f"its log ends at {ends[0]}, and leader 1 of epoch 2 has other records"
+    )
+    assert [node.disk.log.summary().end for node in run.observers] == ends
+    assert not any(one.end_offset for one in run.voters[0].core.role.progress.values())
+
+
+def test_a_leader_compares_with_its_snapshot_where_its_log_starts():
+    run = forked(5, 5)
+    run.keep_only_a_snapshot(run.voters[0])
+
+    run.start(run.observers)
+
+    assert run.stopped.keys() == {100, 101}
+
+
+def test_snapshots_on_both_sides_of_an_intact_cluster_stop_nobody():
+    run = SetBack(1)
+    run.write(5)
+    for node in run.world.nodes:
+        run.keep_only_a_snapshot(node)
+    run.stop(run.world.nodes)
+
+    run.start(run.world.nodes)
+
+    run.check()
+    assert not run.stopped
+
+
+def test_observers_of_a_later_epoch_stop():
+    run = SetBack(1)
+    disks = run.copy(run.voters)
+    for _ in range(4):
+        run.restart()
+
+    run.set_back(disks)
+
+    run.check()
+    assert run.stopped.keys() == {100, 101}
+
+
+def test_a_voter_that_kept_its_disk_and_wins_an_election_stops_instead_of_the_majority():
+    run = SetBack(1)
+    disks = run.copy(run.voters[:2])
+    for _ in range(4):
+        run.restart()
+        run.write(3)
+    run.stop(run.observers)
+    run.set_back(disks)
+    run.write(2)
+    run.stop(run.voters)
+
+    run.start([run.voters[2], run.voters[0]])
+    assert not run.stopped  # one against one
+    run.start(run.voters)
+
+    assert run.stopped.keys() == {3}
+    assert "no majority can follow it" in run.stopped[3]
+    run.start(run.observers)
+    run.check()
+
+
+def drawn(seed: int) -> SetBack:
+    rng = random.Random(seed)
+    run = SetBack(seed, voters=rng.choice((1, 3, 3)))
+    kept = run.voters[2:] if rng.random() < 0.5 else []
+    run.write(2)
+    disks = run.copy([node for node in run.voters if node not in kept])
+    for _ in range(rng.choice((0, 1, 1, 2, 3))):
+        run.restart()
+    run.write(rng.randint(1, 6))
+    for node in (*run.observers, *kept):
+        if rng.random() < 0.3:
+            run.keep_only_a_snapshot(node)
+    for node in run.observers:
+        rng.choice((node.pause, node.exit, lambda: None))()
+    run.set_back(disks)
+    for _ in range(rng.choice((0, 0, 1))):
+        run.stop(list(disks))
+        run.start(list(disks))
+    run.write(rng.randint(0, 8))
+    for node in run.observers:
+        node.resume()
+    run.start([node for node in run.world.nodes if node.id not in run.stopped])
+    return run
+
+
+@pytest.mark.slow
+def test_no_drawn_set_back_leaves_a_node_running_on_another_state():
+    reasons: Counter[str] = Counter()
+    for seed in range(size(16, full=500)):
+        run = drawn(seed)
+        try:
+            run.check()
+        except AssertionError as failure:
+            raise AssertionError(f"seed {seed}: {run.stopped}") from failure
+        reasons.update(text.split()[1] for text in run.stopped.values())
+
+    assert {"log", "were", "leader"} <= reasons.keys()
