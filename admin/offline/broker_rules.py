@@ -2,12 +2,13 @@
 
 import datetime
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final
 
-from quorate.admin.offline.config_rules import block_tiered_storage
+from quorate.admin.offline.config_rules import VENDORS_TIERING, block_tiered_storage
 from quorate.admin.offline.effective import OldConfig, is_true
 from quorate.admin.offline.formats import Inventory
+from quorate.admin.offline.lost_brokers import check_lost, declare
 from quorate.admin.offline.survey import Survey
 from quorate.metadata.records import DelegationTokenRecord
 from quorate.metadata.zookeeper.kafka_znodes import paths
@@ -22,15 +23,18 @@ _RELEASE: Final = re.compile(r"([0-9]{1,3})\.([0-9]{1,3})(?:\.([0-9]{1,3}))?(?:\
 
 
 def check_brokers(
-    tree: Tree, found: Survey, inventories: Sequence[Inventory], issues: IssueCollector
+    tree: Tree, found: Survey, inventories: Sequence[Inventory], lost: Collection[int], issues: IssueCollector
 ) -> None:
     """Adds the issues of all inventories."""
     reading = found.reading
-    _check_complete(reading, inventories, issues)
+    _check_complete(reading, inventories, lost, issues)
+    check_lost(reading, lost, {one.broker_id for one in inventories}, issues)
     active_ms = last_activity_ms(tree)
     for inventory in inventories:
         _check_identity(inventory, reading, active_ms, issues)
-        _check_settings(inventory, found.old_config(inventory.broker_id, inventory.file), reading, issues)
+        old = found.old_config(inventory.broker_id, inventory.file)
+        where = place(inventory.broker_id, inventory.server_properties)
+        check_settings(where, old, reading, issues, knows_file=inventory.config is not None)
         _check_directories(inventory, issues)
     _check_directory_ids(inventories, issues)
     _check_tokens(reading, inventories, issues)
@@ -66,16 +70,18 @@ def place(broker_id: int, path: str) -> str:
     return f"broker {broker_id}, {path}"
 
 
-def _check_complete(reading: Reading, inventories: Sequence[Inventory], issues: IssueCollector) -> None:
+def _check_complete(
+    reading: Reading, inventories: Sequence[Inventory], lost: Collection[int], issues: IssueCollector
+) -> None:
     seen: dict[int, Inventory] = {}
     for one in inventories:
         if (first := seen.setdefault(one.broker_id, one)) is not one:
             words = f"Two inventories are of this broker, from {first.host} and {one.host}"
             where = place(one.broker_id, one.server_properties)
             issues.block(Category.BROKERS, where, "inventory-twice", words, "Give one file for each broker")
-    for id in sorted(reading.assigned.keys() - seen.keys()):
+    for id in sorted(reading.assigned.keys() - seen.keys() - set(lost)):
         words = f"Broker {id} has replicas ({reading.assigned[id]:,}), and its inventory is missing"
-        remedy = f"{_INSPECT}. If it is gone for good, reassign its partitions in the old cluster"
+        remedy = f"{_INSPECT}. {declare(id)}"
         issues.block(Category.BROKERS, f"broker {id}", "inventory-missing", words, remedy)
 
 
@@ -100,9 +106,12 @@ def _check_identity(inventory: Inventory, reading: Reading, active_ms: int, issu
         issues.block(Category.BROKERS, where, "inventory-outdated", words, remedy)
 
 
-def _check_settings(inventory: Inventory, old: OldConfig, reading: Reading, issues: IssueCollector) -> None:
-    settings, where = old.values, place(inventory.broker_id, inventory.server_properties)
-    if inventory.config is not None and "password.encoder.secret" not in inventory.config:
+def check_settings(
+    where: str, old: OldConfig, reading: Reading, issues: IssueCollector, *, knows_file: bool = True
+) -> None:
+    """What one broker's configuration prevents. `plan` asks too."""
+    settings = old.values
+    if knows_file and "password.encoder.secret" not in old.file:
         for key in filter(is_password, old.dynamic):
             words = f"It has no password.encoder.secret, so it ignored its dynamic {key}; the new broker would use it"
             remedy = (
@@ -114,11 +123,13 @@ def _check_settings(inventory: Inventory, old: OldConfig, reading: Reading, issu
         words = "authorizer.zookeeper.url is set: the ACLs of that ZooKeeper would be missing"
         remedy = "Add those ACLs to the cluster's own ZooKeeper, remove the key, and inspect again"
         issues.block(Category.ACLS, where, "acls-elsewhere", words, remedy)
-    if is_true(settings.get("remote.log.storage.system.enable")):
-        block_tiered_storage(issues, where, "The broker")
+    for key in filter(old.is_on, ("remote.log.storage.system.enable", VENDORS_TIERING)):
+        block_tiered_storage(issues, where, "The broker", key)
     if not is_true(settings.get("delete.topic.enable", "true")):
         for name in reading.pending_deletions:
-            words = f"The topic {name} is marked for deletion, which broker {inventory.broker_id} would not carry out"
+            words = (
+                f"The topic {name} is marked for deletion, which delete.topic.enable=false prevents ({where})"
+            )
             remedy = "Delete this znode to keep the topic; or set delete.topic.enable=true, and inspect again"
             issues.block(Category.TOPICS, f"{paths.DELETE_TOPICS}/{name}", "deletion-disabled", words, remedy)
 

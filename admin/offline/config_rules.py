@@ -12,6 +12,7 @@ from quorate.metadata.image.configs import TOPIC
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
 
+VENDORS_TIERING: Final = "confluent.tier.enable"
 JMX_REPORTER: Final = "org.apache.kafka.common.metrics.JmxReporter"
 
 _DIFFERENCE: Final = "message.timestamp.difference.max.ms"
@@ -71,14 +72,15 @@ def converted_configs(
             "`quorate zookeeper set`. A broker's read-only key belongs in its server.properties"
         )
         issues.block(category, path, "invalid-config", f"Kafka {target} rejects it: {why}", remedy)
-    if kind == TOPIC and is_true(kept.get("remote.storage.enable")):
-        block_tiered_storage(issues, path, f"The topic {name}")
+    for key in ("remote.storage.enable", VENDORS_TIERING) if kind == TOPIC else ():
+        if is_true(settings.get(key)):
+            block_tiered_storage(issues, path, f"The topic {name}", key)
     return kept
 
 
-def block_tiered_storage(issues: IssueCollector, where: str, who: str) -> None:
-    words = f"{who} uses tiered storage, and inventories do not cover remote segments"
-    issues.block(Category.TOPICS, where, "tiered-storage", words, "Use Kafka's own migration, on 3.9")
+def block_tiered_storage(issues: IssueCollector, where: str, who: str, key: str) -> None:
+    words = f"{who} uses tiered storage ({key}), and inventories do not cover remote segments"
+    issues.block(Category.TOPICS, where, "tiered-storage", words, "Use the migration of your own Kafka")
 
 
 def _is_dropped(kind: int, key: str, prefix: str, target: Target) -> bool:

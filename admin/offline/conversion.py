@@ -4,7 +4,7 @@ The result depends on nothing else: every run gives the same bytes.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -30,6 +30,7 @@ from quorate.admin.offline.formats import (
     TopicPlan,
 )
 from quorate.admin.offline.leaders import Choice, Copy, Undecided, choose
+from quorate.admin.offline.lost_brokers import without_lost
 from quorate.admin.offline.survey import (
     FIRST_METADATA_VERSION,
     Survey,
@@ -69,6 +70,10 @@ class Order:
     controllers_of: ControllersOf
     controllers: tuple[Controller, ...]
     inventories: Sequence[Inventory]
+    lost: Collection[int] = ()
+    """Brokers whose disks are gone for good."""
+    zookeeper: str = ""
+    """The connect string with which the tree was read."""
     secrets: tuple[str, ...] = attrs.field(default=(), repr=False)
     files: Sequence[Mapping[str, str]] = attrs.field(default=(), repr=False)
     """The brokers' server.properties that are at hand: inventories have no secrets."""
@@ -90,15 +95,16 @@ def convert(tree: Tree, order: Order) -> Conversion:
     """Collects all issues, instead of failing at the first."""
     order = attrs.evolve(order, inventories=sorted(order.inventories, key=lambda one: one.broker_id))
     controller_ids = [one.id for one in order.controllers]
-    found = survey(tree, order.target, order.secrets, controller_ids)
+    found = survey(tree, order.target, order.secrets, controller_ids, order.inventories)
     issues = IssueCollector(frozenset(), list(found.issues))
     claims.check_stopped(tree, issues)
-    check_brokers(tree, found, order.inventories, issues)
+    check_brokers(tree, found, order.inventories, order.lost, issues)
     check_controller_ids(issues, controller_ids, {one.broker_id for one in order.inventories})
     converter = _Converter(found, order, issues)
     image, rejected = try_copy(converter.batches(), MetadataImage.EMPTY)
     issues.found += rejected
     brokers = tuple(map(converter.broker_plan, order.inventories))
+    _check_tree(order, brokers, found.reading.pending_deletions, issues)
     notices = in_order(dict.fromkeys(issues.found))  # the manifest does not depend on the controllers' files
     of_controllers = controller_settings(
         old_brokers(found, order.inventories, order.files),
@@ -132,13 +138,38 @@ def convert(tree: Tree, order: Order) -> Conversion:
     )
 
 
+def _check_tree(
+    order: Order, brokers: Sequence[BrokerPlan], deleted: Collection[str], issues: IssueCollector
+) -> None:
+    """Before Kafka 2.4 the disks have no cluster id, so only their replicas tell that the tree is another's."""
+    directories = [one for broker in brokers for one in broker.directories]
+    strays = sum(name.rpartition("-")[0] not in deleted for one in directories for name in one.strays)
+    unsure = [
+        one for one in order.inventories if one.cluster_id is None and "zookeeper.connect" in one.settings
+    ]
+    chroots = {_chroot(one.settings["zookeeper.connect"]) for one in unsure}
+    if strays and not any(one.replicas for one in directories):
+        words = f"It knows none of the brokers' replicas ({strays:,}): all would be set aside"
+    elif strays and order.zookeeper and chroots - {_chroot(order.zookeeper)}:
+        used = min(chroots - {_chroot(order.zookeeper)})
+        words = f"It lacks replicas ({strays:,}), and the brokers used the chroot /{used}"
+    else:
+        return
+    remedy = "Give --zookeeper the brokers' zookeeper.connect, with its chroot"
+    issues.block(Category.CLUSTER, paths.TOPICS, "other-tree", words, remedy)
+
+
+def _chroot(connect: str) -> str:
+    return connect.partition("/")[2].strip().strip("/")
+
+
 class _Converter:
     def __init__(self, found: Survey, order: Order, issues: IssueCollector) -> None:
         self.topics: dict[str, TopicPlan] = {}
         self._found = found
         self._order = order
         self._issues = issues
-        self._stateless = frozenset(found.reading.defaulted)
+        self._stateless = set(found.reading.defaulted)
         self._inspected = {one.broker_id for one in order.inventories}
         self._unclean = [
             one.broker_id
@@ -189,10 +220,11 @@ class _Converter:
         yield topic
         yield from self._configs(TOPIC, topic.name)
         id, plans, starts = uuid_to_text(topic.topic_id), [], []
-        for state in records:
-            if not isinstance(state, PartitionRecord):
+        for stored in records:
+            if not isinstance(stored, PartitionRecord):
                 continue
-            key = topic.name, state.partition_id
+            key = topic.name, stored.partition_id
+            state = self._without_lost(key, stored)
             self._assigned[key] = state.replicas
             copies = {broker: copy for broker, copy in self._copies[key].items() if broker in state.replicas}
             self._check_topic_id(id, copies)
@@ -218,13 +250,25 @@ class _Converter:
             start_offsets=tuple(starts) if self._knows_starts else None,
         )
 
+    def _without_lost(self, key: tuple[str, int], state: PartitionRecord) -> PartitionRecord:
+        lost = self._order.lost
+        if not lost:
+            return state
+        if all(id in lost for id in state.isr) and not self._copies[key].keys() & {*state.replicas}:
+            self._stateless.add(key)  # it may begin without a directory
+        return without_lost(state, lost, self._copies[key], sorted(self._inspected))
+
     def _check_topic_id(self, id: str, copies: Mapping[int, Copy]) -> None:
         for broker, copy in copies.items():
             if copy.replica.topic_id not in (None, id):
                 words = (
                     f"Its partition.metadata has the topic id {copy.replica.topic_id}, and the topic has {id}"
                 )
-                remedy = f"It is of an earlier topic of that name, unless ZooKeeper is outdated. {_MOVE_AWAY}"
+                remedy = "If it has this topic's messages, delete its partition.metadata, and inspect again"
+                if any(one.replica.topic_id == id and one.end for one in copies.values()):
+                    remedy += (
+                        ". If it is of an earlier topic, move it out of log.dirs: another broker has this one"
+                    )
                 self._issues.block(Category.TOPICS, _place(broker, copy), "topic-id-differs", words, remedy)
 
     def _choice(self, key: tuple[str, int], state: PartitionRecord, copies: Mapping[int, Copy]) -> Choice:

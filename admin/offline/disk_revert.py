@@ -1,7 +1,8 @@
 """`revert` on a broker's host: makes its disks those of ZooKeeper mode again. All is checked before the first write.
 
 Before the first start it undoes `prepare`, byte for byte. Afterwards the replicas stay as the new broker left them,
-with their topic ids; only the broker's copy of the metadata log is deleted.
+with their topic ids; only the broker's copy of the metadata log is deleted. The journal stays under another name, so
+that `prepare` can undo this step if ZooKeeper's step refuses.
 
 The new server.properties goes first, and meta.properties returns last: in between no broker starts in either mode.
 """
@@ -18,9 +19,10 @@ from quorate.admin.offline import coordinator_logs, host_files, log_dirs, server
 from quorate.admin.offline.coordinator_logs import OFFSETS, TOLERANT, TRANSACTIONS, Release
 from quorate.admin.offline.host_blockers import Blocker, raise_if_any
 from quorate.admin.offline.inspection import started_unprepared
-from quorate.admin.offline.journal import ABSENT, JOURNAL, Journal, journal_bytes
+from quorate.admin.offline.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
 from quorate.admin.offline.log_dirs import META, METADATA_LOG, Broker, Progress
 from quorate.admin.offline.segments import TOPIC_ID_FILE, Unreadable
+from quorate.admin.offline.way_back_rules import unfit
 
 _RELEASE = re.compile(r"([0-9]{1,2})\.([0-9]{1,2})(?:\.([0-9]{1,2}))?")
 _OLDEST: Release = (2, 0, 0)
@@ -80,7 +82,7 @@ def _decide(broker: Broker, given: Release | None, progress: Progress) -> Revers
     raise_if_any(broker.id, started_unprepared(broker))
     journals = {one.path: one.journal for one in broker.directories if one.journal is not None}
     after_start = broker.has_started or any(
-        one.journal is not None and log_dirs.fingerprint_of(one, progress) != one.journal.fingerprint
+        one.journal is not None and not log_dirs.is_unchanged(one, one.journal.fingerprint, progress)
         for one in broker.directories
     )
     path = log_dirs.kraft_config_path(broker.config)
@@ -88,6 +90,8 @@ def _decide(broker: Broker, given: Release | None, progress: Progress) -> Revers
     has_config = bool(journals) and path.exists()
     release = given or _oldest_possible(broker)
     blockers = list(_other_directories(broker, path)) if has_config else []
+    for words, change in () if given is None else unfit(broker.settings, given):
+        blockers.append(Blocker(code="old-config", path=str(broker.config), words=words, remedy=change))
     renames: dict[str, str] = {}
     if after_start:
         blockers += log_dirs.unexpected_directories(broker)
@@ -185,7 +189,7 @@ def _apply(broker: Broker, reversal: Reversal, progress: Progress) -> None:
     if reversal.journals:
         _withdraw_config(reversal)
     if reversal.after_start:
-        _remove_traces(broker, reversal)
+        _remove_traces(broker, reversal, progress)
     else:
         _remove_topic_ids(reversal, progress)
     for path, journal in reversal.journals.items():
@@ -209,13 +213,30 @@ def _withdraw_config(reversal: Reversal) -> None:
         host_files.flush(str(path.parent))
 
 
-def _remove_traces(broker: Broker, reversal: Reversal) -> None:
-    for path, journal in reversal.journals.items():
-        started = journal_bytes(attrs.evolve(journal, started=True))
-        host_files.replace_durably(f"{path}/{JOURNAL}", started, os.stat(f"{path}/{META}"))
+def _remove_traces(broker: Broker, reversal: Reversal, progress: Progress) -> None:
+    def write(directory: str, name: str, journal: Journal) -> None:
+        host_files.replace_durably(
+            f"{directory}/{name}", journal_bytes(journal), os.stat(f"{directory}/{META}")
+        )
+
+    end = log_dirs.metadata_end(broker)
+    journals = {
+        path: attrs.evolve(one, started=broker.has_started, metadata_end=end)
+        for path, one in reversal.journals.items()
+    }
+    for path, journal in journals.items():
+        write(path, JOURNAL, journal)
     for stray, name in reversal.renames.items():
         os.rename(stray, name)
-    for one in broker.directories:
+    for one in log_dirs.read_broker(broker.config, broker.settings).directories:
+        # Without a start, only the logs' content has changed, and some may lack their topic ids.
+        if one.path in journals and broker.has_started:
+            fingerprint = log_dirs.fingerprint_of(one, progress)
+            write(
+                one.path,
+                REVERTED,
+                attrs.evolve(journals[one.path], fingerprint=fingerprint, topic_id_files={}),
+            )
         if one.has_metadata_log:
             shutil.rmtree(f"{one.path}/{METADATA_LOG}")
         host_files.flush(one.path)

@@ -95,7 +95,7 @@ class DirectoryInventory:
     """From meta.properties; ZooKeeper-mode brokers write it since 3.7."""
     clean_shutdown: bool = True
     fingerprint: str
-    """Changes when a broker has used the directory. `prepare` does not change it."""
+    """Of the logs' content; empty while the broker runs. `prepare` does not change it."""
     replicas: tuple[Replica, ...] = ()
     futures: tuple[FileName, ...] = ()
     """Directories that end in -future: unfinished moves between log directories."""
@@ -124,7 +124,11 @@ class Inventory:
     """The `secret_mark` of delegation.token.secret.key or delegation.token.master.key."""
     directories: tuple[DirectoryInventory, ...]
     after_start: bool = False
-    """The broker has run in KRaft mode, and may be running: directories have only `path` and `strays`, for `verify`."""
+    """The broker has run in KRaft mode. While it runs, directories have only `path` and `strays`, for `verify`."""
+    reverted_from: str | None = attrs.field(default=None, metadata=ADDED)
+    """The digest of a manifest under which it ran in KRaft mode before `revert`."""
+    metadata_end: Int64 | None = attrs.field(default=None, metadata=ADDED)
+    """The end of the metadata log that it has fetched."""
 
     @property
     def file(self) -> Configs:

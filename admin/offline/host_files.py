@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from quorate.admin.offline.host_blockers import Blocked, Blocker, raise_if_any
-from quorate.admin.offline.log_dirs import LOCK, Broker, in_use, running
+from quorate.admin.offline.log_dirs import LOCK, Broker, in_use, read_only, running
 from quorate.metadata import system
 
 _TEMPORARY: Final = ".quorate-tmp"
@@ -94,7 +94,7 @@ def locked(broker: Broker, *, dry_run: bool) -> Iterator[None]:
         Blocked
     """
     paths: Sequence[str] = [one.path for one in broker.directories]
-    raise_if_any(broker.id, [*running(broker), *not_owned(paths)])
+    raise_if_any(broker.id, [*running(broker), *not_owned(paths), *read_only(paths)])
     with contextlib.ExitStack() as stack:
         for path in () if dry_run else paths:
             stack.enter_context(_lock(broker.id, path))

@@ -9,7 +9,6 @@ from quorate.admin.cli.output import plural
 from quorate.admin.offline import log_dirs, segments
 from quorate.admin.offline.effective import without_secrets
 from quorate.admin.offline.formats import (
-    NONE,
     RELEVANT_SETTINGS,
     DirectoryInventory,
     Inventory,
@@ -32,20 +31,23 @@ class Inspection:
 
 
 def inspect_broker(config: pathlib.Path, *, host: str, now_ms: int, progress: Progress) -> Inspection:
-    """After the first start in KRaft mode the broker may be running, and only its strays are listed.
+    """After the first start in KRaft mode the broker may be running; then only its strays are listed.
 
     Raises:
         Blocked, InvalidSettings
     """
     broker = log_dirs.read_broker(config, log_dirs.read_settings(config))
-    reader = _Reader(progress)
-    if broker.has_started:
-        raise_if_any(broker.id, started_unprepared(broker))
+    reader = _Reader(progress, broker.has_started)
+    raise_if_any(broker.id, started_unprepared(broker))
+    if broker.has_started and any(log_dirs.running(broker)):
         directories = [
             DirectoryInventory(path=one.path, fingerprint="", strays=one.strays) for one in broker.directories
         ]
     else:
-        raise_if_any(broker.id, log_dirs.running(broker))
+        raise_if_any(
+            broker.id,
+            [*log_dirs.running(broker), *log_dirs.read_only(one.path for one in broker.directories)],
+        )
         directories = [reader.directory(one) for one in broker.directories]
         raise_if_any(broker.id, log_dirs.running(broker))  # it may have started meanwhile
         raise_if_any(broker.id, [*log_dirs.unexpected_directories(broker), *reader.blockers])
@@ -62,6 +64,8 @@ def inspect_broker(config: pathlib.Path, *, host: str, now_ms: int, progress: Pr
         token_secret=secret_mark(secret) if secret else None,
         directories=tuple(directories),
         after_start=broker.has_started,
+        reverted_from=next((one.reverted.manifest for one in broker.directories if one.reverted), None),
+        metadata_end=log_dirs.metadata_end(broker),
     )
     return Inspection(inventory=inventory, warnings=tuple(reader.warnings))
 
@@ -95,6 +99,7 @@ def _checkpoint(directory: LogDir, name: str) -> dict[str, int]:
 @attrs.define
 class _Reader:
     progress: Progress
+    has_started: bool
     blockers: list[Blocker] = attrs.field(factory=list)
     warnings: list[str] = attrs.field(factory=list)
 
@@ -106,8 +111,8 @@ class _Reader:
             for done, name in enumerate(directory.replicas):
                 point = None if points is None else points.get(name, 0)
                 try:
-                    files = fingerprint.add(name)
-                    replicas.append(self._replica(directory, name, files, point))
+                    files, epoch = fingerprint.add(name)
+                    replicas.append(self._replica(directory, name, files, epoch, point))
                     if start := max([deleted_to.get(name, 0), *segments.numbered(files, ".log")[:1]]):
                         starts[name] = min(max(start, 0), replicas[-1].end_offset)
                 except Unreadable as error:
@@ -134,13 +139,19 @@ class _Reader:
         )
         return _checkpoint(directory, _RECOVERY_POINTS)
 
-    def _replica(self, directory: LogDir, name: str, files: list[str], recovery_point: int | None) -> Replica:
+    def _replica(
+        self, directory: LogDir, name: str, files: list[str], epoch: int, recovery_point: int | None
+    ) -> Replica:
         path = f"{directory.path}/{name}"
         topic, _, partition = name.rpartition("-")
-        prepared = directory.journal is not None and name in directory.journal.topic_id_files
+        prepared = (
+            not self.has_started
+            and directory.journal is not None
+            and name in directory.journal.topic_id_files
+        )
         topic_id = None if prepared else segments.read_topic_id(path)
         end = segments.read_log_end(path, files, recovery_point)
-        epoch = max([NONE, end.batch_epoch, *(epoch for epoch, _ in segments.read_epochs(path))])
+        epoch = max(epoch, end.batch_epoch)
         if epoch >= 2**31 or end.end_offset >= 2**63:
             raise Unreadable(path, f"leader epoch {epoch} or end offset {end.end_offset} is impossible")
         if end.torn is not None:

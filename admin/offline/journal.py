@@ -1,6 +1,7 @@
 """The journal of `prepare` in a log directory: all that `revert` needs. Kafka ignores files that it does not know.
 
-It is durable before the first change, and it is removed after the last one was undone.
+It is durable before the first change, and it is removed after the last one was undone. After a start in KRaft mode,
+`revert` leaves it under another name: the disk still tells that it ran, and `prepare` can undo the revert.
 """
 
 import hashlib
@@ -10,11 +11,12 @@ from typing import Annotated, Final
 
 import attrs
 
-from quorate.admin.offline.formats import FileName
+from quorate.admin.offline.formats import FileName, Id, Int64
 from quorate.admin.offline.segments import Unreadable, read_small
-from quorate.admin.offline.typed_json import Rule, decoder, plain
+from quorate.admin.offline.typed_json import ADDED, Rule, decoder, plain
 
 JOURNAL: Final = "quorate-offline.journal"
+REVERTED: Final = "quorate-offline.reverted"
 ABSENT: Final = -1
 
 _HEAD: Final = b"quorate-offline-journal 1 "
@@ -35,7 +37,11 @@ class Journal:
     strays: tuple[FileName, ...]
     """The replicas that the new broker was expected to set aside."""
     started: bool = False
-    """Set by `revert` before it removes the traces of a start."""
+    """Set by `revert` before it removes the traces of a start. In `REVERTED`, `fingerprint` is of that moment."""
+    directory_id: Id | None = attrs.field(default=None, metadata=ADDED)
+    """The one under which the broker has run in KRaft mode, if it is not the manifest's."""
+    metadata_end: Int64 | None = attrs.field(default=None, metadata=ADDED)
+    """Of the metadata log that `revert` has removed."""
 
 
 def journal_bytes(journal: Journal) -> bytes:
@@ -43,9 +49,9 @@ def journal_bytes(journal: Journal) -> bytes:
     return _first_line(content) + b"\n" + content
 
 
-def read_journal(directory: str) -> Journal | None:
+def read_journal(directory: str, name: str = JOURNAL) -> Journal | None:
     """Raises: Unreadable"""
-    path = f"{directory}/{JOURNAL}"
+    path = f"{directory}/{name}"
     data = read_small(path)
     if data is None:
         return None

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from quorate.admin.offline.formats import Replica
+from quorate.metadata.image.rows import PartitionRegistration
 from quorate.metadata.records import PartitionRecord
 
 _DECIDE: Final = (
@@ -47,7 +48,13 @@ class Undecided(Exception):
         self.remedy = remedy
 
 
-def choose(state: PartitionRecord, copies: Mapping[int, Copy], *, has_state: bool, only_one: bool) -> Choice:
+def choose(
+    state: PartitionRecord | PartitionRegistration,
+    copies: Mapping[int, Copy],
+    *,
+    has_state: bool,
+    only_one: bool,
+) -> Choice:
     """The members of the ISR with the most complete log. An ISR is never widened.
 
     `only_one`: Kafka's controllers take a first registration for an unclean restart and remove that broker from

@@ -14,13 +14,15 @@ import hashlib
 import os
 import pathlib
 import re
+import stat
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final, NoReturn
 
 import attrs
 
+from quorate.admin.offline import segments
 from quorate.admin.offline.host_blockers import Blocked, Blocker
-from quorate.admin.offline.journal import Journal, read_journal
+from quorate.admin.offline.journal import REVERTED, Journal, read_journal
 from quorate.admin.offline.segments import EPOCHS_FILE, Unreadable, read_small
 from quorate.metadata import system
 from quorate.metadata.configs.keys import BLANKS
@@ -60,6 +62,8 @@ class LogDir:
     meta: Meta
     """As in ZooKeeper mode, also after `prepare`."""
     journal: Journal | None
+    reverted: Journal | None
+    """The journal that `revert` has left after a start in KRaft mode."""
     clean_shutdown: bool
     has_metadata_log: bool
     replicas: tuple[str, ...]
@@ -157,6 +161,17 @@ def running(broker: Broker) -> Iterable[Blocker]:
                 yield in_use(one.path, holder)
 
 
+def read_only(paths: Iterable[str]) -> Iterable[Blocker]:
+    """Root may write despite the mode, but the broker may not."""
+    for path in paths:
+        if os.statvfs(path).f_flag & os.ST_RDONLY or not os.stat(path).st_mode & stat.S_IWUSR:
+            words, remedy = (
+                "it is read-only",
+                "mount it for writing, and give its owner the permission to write",
+            )
+            yield Blocker(code="read-only", path=path, words=words, remedy=remedy)
+
+
 def in_use(directory: str, holder: int | None) -> Blocker:
     return Blocker(
         code="running",
@@ -201,37 +216,87 @@ def replica_of(set_aside: str) -> str:
 
 
 class Fingerprint:
-    """Covers the names of a log directory's replicas, and size and time of their segments and epochs."""
+    """Covers the names and the content of a log directory's replicas: `DIGEST:EPOCHS`.
+
+    EPOCHS is the sum of their last leader epochs. It may fall, because a start forgets epochs without messages.
+    """
 
     def __init__(self, directory: LogDir) -> None:
         self._path = directory.path
-        self._hash = hashlib.sha256(repr((directory.clean_shutdown, directory.futures)).encode())
+        self._hash = hashlib.sha256()
+        self._epochs = 0
 
-    def add(self, replica: str) -> list[str]:
-        """Returns the names of the replica's files."""
+    def add(self, replica: str) -> tuple[list[str], int]:
+        """Returns the names of the replica's files, and its last epoch in the checkpoint, or -1.
+
+        Raises:
+            Unreadable
+        """
         path = f"{self._path}/{replica}"
-        names = sorted(os.listdir(path))
-        stats = [(name, os.stat(f"{path}/{name}")) for name in names if name.endswith((".log", EPOCHS_FILE))]
-        marks = [(name, stat.st_size, stat.st_mtime_ns) for name, stat in stats]
-        self._hash.update(ascii((replica, marks)).encode())
-        return names
+        names = os.listdir(path)
+        epoch = max([-1, *(epoch for epoch, _ in segments.read_epochs(path))])
+        self._hash.update(ascii((replica, segments.content_mark(path, names))).encode())
+        self._epochs += epoch + 1
+        return names, epoch
 
     def text(self) -> str:
-        return self._hash.hexdigest()[:32]
+        return f"{self._hash.hexdigest()[:32]}:{self._epochs}"
 
 
 def fingerprint_of(directory: LogDir, progress: Progress) -> str:
+    """Empty if a replica cannot be read."""
     fingerprint = Fingerprint(directory)
     with progress(f"Checking {directory.path}", len(directory.replicas)) as advance:
         for done, name in enumerate(directory.replicas):
-            fingerprint.add(name)
+            try:
+                fingerprint.add(name)
+            except Unreadable:
+                return ""
             advance(done)
     return fingerprint.text()
 
 
+def is_unchanged(directory: LogDir, fingerprint: str, progress: Progress) -> bool:
+    digest, colon, epochs = fingerprint.partition(":")
+    if not colon:
+        return fingerprint == _fingerprint_of_times(directory)
+    now, _, epochs_now = fingerprint_of(directory, progress).partition(":")
+    return now == digest and (len(epochs_now), epochs_now) <= (len(epochs), epochs)
+
+
+def metadata_end(broker: Broker) -> int | None:
+    """How far the broker has fetched the metadata log; None if that is unknown."""
+    ends = []
+    for one in broker.directories:
+        if one.has_metadata_log:
+            path = f"{one.path}/{METADATA_LOG}"
+            for last in segments.numbered(os.listdir(path), ".log")[-1:]:
+                with contextlib.suppress(Unreadable):
+                    ends.append(segments.read_log_end(path, [f"{last:020}.log"], last).end_offset)
+        ends += (kept.metadata_end for kept in (one.journal, one.reverted) if kept and kept.metadata_end)
+    return max(ends, default=None)
+
+
+def _fingerprint_of_times(directory: LogDir) -> str:
+    """As in the inventories of release 0.2.0."""
+    digest = hashlib.sha256(repr((directory.clean_shutdown, directory.futures)).encode())
+    for replica in directory.replicas:
+        path = f"{directory.path}/{replica}"
+        names = sorted(name for name in os.listdir(path) if name.endswith((".log", EPOCHS_FILE)))
+        stats = [(name, os.stat(f"{path}/{name}")) for name in names]
+        digest.update(
+            ascii((replica, [(name, one.st_size, one.st_mtime_ns) for name, one in stats])).encode()
+        )
+    return digest.hexdigest()[:32]
+
+
 def _read_directory(path: str, broker: int | None) -> LogDir:
     try:
-        data, journal = read_small(f"{path}/{META}"), read_journal(path)
+        data, journal, reverted = (
+            read_small(f"{path}/{META}"),
+            read_journal(path),
+            read_journal(path, REVERTED),
+        )
         if data is None:
             remedy = "mount the disk. If the broker never used this directory, take it out of log.dirs"
             _block(broker, "no-identity", f"{path}/{META}", "the file is missing", remedy)
@@ -252,6 +317,7 @@ def _read_directory(path: str, broker: int | None) -> LogDir:
         path=path,
         meta=meta,
         journal=journal,
+        reverted=reverted,
         clean_shutdown=os.path.exists(f"{path}/{CLEAN_SHUTDOWN}"),
         has_metadata_log=METADATA_LOG in names,
         replicas=tuple(kinds["replica"]),

@@ -5,7 +5,7 @@
     3. the missing partition.metadata files, and one flush for all of them
     4. the new server.properties: only now can the new broker be started
 
-Each stage is durable before the next begins.
+Each stage is durable before the next begins. A disk that was reverted after a start is prepared again as it is.
 """
 
 import os
@@ -22,7 +22,7 @@ from quorate.admin.offline.effective import HOLD, OldConfig, ran_with
 from quorate.admin.offline.formats import BACKUP_FILE, BrokerPlan, DirectoryPlan, Manifest, content_digest
 from quorate.admin.offline.host_blockers import Blocked, Blocker, raise_if_any
 from quorate.admin.offline.inspection import relevant, started_unprepared
-from quorate.admin.offline.journal import ABSENT, JOURNAL, Journal, journal_bytes
+from quorate.admin.offline.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
 from quorate.admin.offline.log_dirs import META, Broker, LogDir, Progress
 from quorate.admin.offline.segments import TOPIC_ID_FILE, Unreadable
 from quorate.admin.offline.server_properties import Choices, NewConfig
@@ -30,13 +30,17 @@ from quorate.metadata.ids import uuid_from_text
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.server.config import files as config_files
 
-_AGAIN = "run `inspect` here again, then `convert` with the new inventory"
+_AGAIN = (
+    "put back what the inventory saw. Or release this conversion with `revert --zookeeper`, and begin again with "
+    "`inspect`; once a broker has started in KRaft mode, that is the whole way back, with --backup"
+)
 
 
 @attrs.frozen(kw_only=True)
 class DirectoryWork:
     directory: LogDir
     plan: DirectoryPlan
+    """With the id that the directory gets."""
     journal: Journal
     contents: Mapping[str, bytes]
     """The partition.metadata of each replica in the journal."""
@@ -84,26 +88,10 @@ def _decide(
     assert plan is not None
     blockers = list(log_dirs.unexpected_directories(broker))
     path, plans = log_dirs.kraft_config_path(broker.config), {one.path: one for one in plan.directories}
-    works = []
-    for directory in broker.directories:
-        mine = plans[directory.path]
-        if log_dirs.fingerprint_of(directory, progress) != mine.fingerprint:
-            words = "the directory has changed since its inventory"
-            blockers.append(Blocker(code="changed", path=directory.path, words=words, remedy=_AGAIN))
-            continue
-        contents, missing = _topic_id_files(directory, mine, manifest, blockers, progress)
-        journal = directory.journal or Journal(
-            manifest=digest,
-            fingerprint=mine.fingerprint,
-            kraft_config=str(path),
-            old_meta=pathlib.Path(directory.path, META).read_bytes().decode("latin-1"),
-            topic_id_files=missing,
-            strays=mine.strays,
-        )
-        journal = attrs.evolve(journal, topic_id_files={**missing, **journal.topic_id_files})
-        contents = {name: contents[name] for name in journal.topic_id_files if name in contents}
-        works.append(DirectoryWork(directory=directory, plan=mine, journal=journal, contents=contents))
-        blockers += host_files.not_owned(f"{directory.path}/{name}" for name in contents)
+    found = (
+        _work(one, plans[one.path], manifest, digest, path, blockers, progress) for one in broker.directories
+    )
+    works = [one for one in found if one is not None]
     statements = config_files.read_statements(broker.config)
     old = _old_config(broker, plan, manifest, choices, backup)
     new = server_properties.rewrite(str(broker.config), statements, old, broker.id, manifest, choices)
@@ -119,6 +107,43 @@ def _decide(
         config_path=path,
         config=new,
         keeps_edited_config=is_edited,
+    )
+
+
+def _work(
+    directory: LogDir,
+    plan: DirectoryPlan,
+    manifest: Manifest,
+    digest: str,
+    config: pathlib.Path,
+    blockers: list[Blocker],
+    progress: Progress,
+) -> DirectoryWork | None:
+    ran = directory.reverted if directory.reverted and directory.reverted.manifest == digest else None
+    if not log_dirs.is_unchanged(directory, plan.fingerprint if ran is None else ran.fingerprint, progress):
+        words = f"the logs have changed since {'the inventory' if ran is None else '`revert`'}"
+        blockers.append(Blocker(code="changed", path=directory.path, words=words, remedy=_AGAIN))
+        return None
+    # A broker that was started too early has drawn an id, and the controllers may know it.
+    own_id = (ran and ran.directory_id) or directory.meta.directory_id or plan.directory_id
+    contents, missing = ({}, {}) if ran else _topic_id_files(directory, plan, manifest, blockers, progress)
+    journal = directory.journal or Journal(
+        manifest=digest,
+        fingerprint=plan.fingerprint if ran is None else ran.fingerprint,
+        kraft_config=str(config),
+        old_meta=pathlib.Path(directory.path, META).read_bytes().decode("latin-1"),
+        topic_id_files=missing,
+        strays=plan.strays,
+        started=ran is not None,
+        metadata_end=None if ran is None else ran.metadata_end,
+        directory_id=None if own_id == plan.directory_id else own_id,
+    )
+    journal = attrs.evolve(journal, topic_id_files={**missing, **journal.topic_id_files})
+    contents = {name: contents[name] for name in journal.topic_id_files if name in contents}
+    replicas = [f"{directory.path}/{name}" for name in contents]
+    blockers += [*host_files.not_owned(replicas), *log_dirs.read_only(replicas)]
+    return DirectoryWork(
+        directory=directory, plan=attrs.evolve(plan, directory_id=own_id), journal=journal, contents=contents
     )
 
 
@@ -162,7 +187,10 @@ def _other_conversion(
 ) -> Iterator[Blocker]:
     """Whether the manifest is for this broker, as it is now."""
     config = str(broker.config)
-    if broker.has_started:
+    if broker.has_started and not all(
+        one.reverted and one.reverted.manifest == digest and not one.has_metadata_log
+        for one in broker.directories
+    ):
         words = "the broker has already run in KRaft mode"
         remedy = f"start it with {log_dirs.kraft_config_path(broker.config)}, or go back with `revert`"
         yield Blocker(code="started", path=config, words=words, remedy=remedy)
@@ -185,6 +213,7 @@ def _other_conversion(
         yield Blocker(code="changed", path=config, words=words, remedy=_AGAIN)
     else:
         ids = {one.path: one.directory_id for one in plan.directories}
+        others = {one.directory_id for each in manifest.brokers for one in each.directories}
         for one in broker.directories:
             if one.journal is not None and one.journal.manifest != digest:
                 words, remedy = "it was prepared with another manifest", f"run `revert {config}` first"
@@ -198,9 +227,11 @@ def _other_conversion(
                     f"run `revert {config}` first",
                 )
                 yield Blocker(code="other-config", path=one.path, words=words, remedy=remedy)
-            elif one.meta.directory_id not in (None, ids[one.path]):
-                words = f"its directory.id is {one.meta.directory_id}, and the manifest has {ids[one.path]}"
-                yield Blocker(code="directory-id", path=f"{one.path}/{META}", words=words, remedy=_AGAIN)
+            elif one.meta.directory_id not in (None, ids[one.path]) and one.meta.directory_id in others:
+                words = f"its directory.id {one.meta.directory_id} is that of another directory"
+                yield Blocker(
+                    code="directory-id", path=f"{one.path}/{META}", words=words, remedy="check the mounts"
+                )
 
 
 def _topic_id_files(
@@ -228,7 +259,7 @@ def _topic_id_files(
                     words = (
                         f"its topic id is not {manifest.topics[topic].id}: the replica would be served empty"
                     )
-                    remedy = f"if it is left from a deleted topic, move it out of the log directory; {_AGAIN}"
+                    remedy = "if the directory has this topic's messages, delete this file, and run this command again"
                     blockers.append(Blocker(code="topic-id", path=path, words=words, remedy=remedy))
             advance(len(contents))
     for name in sorted(present.difference(plan.strays) ^ contents.keys()):
@@ -276,6 +307,9 @@ def _apply(preparation: Preparation, cluster_id: str, old_config: pathlib.Path, 
             _, *rest = os.stat(f"{preparation.directories[0].directory.path}/{META}")
             like = os.stat_result((stat.S_IFREG | stat.S_IRUSR | stat.S_IWUSR, *rest))
         host_files.replace_durably(str(preparation.config_path), preparation.config.content, like)
+    for work in preparation.directories:
+        if work.directory.reverted is not None:
+            host_files.remove(f"{work.directory.path}/{REVERTED}")
 
 
 def _write_topic_id(replica: str, content: bytes, old_size: int) -> None:

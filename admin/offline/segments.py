@@ -186,6 +186,25 @@ def read_log_end(replica: str, names: Sequence[str], recovery_point: int | None)
     )
 
 
+def content_mark(replica: str, names: Sequence[str]) -> tuple[object, ...]:
+    """What tells two states of a log apart: its segments with their sizes, and the header of its last intact batch.
+
+    A start that serves nothing changes times, indexes, checkpoints and a torn or preallocated end, but none of these.
+    """
+    bases = numbered(names, ".log")
+    for at in reversed(range(len(bases))):
+        path, last = segment_path(replica, bases[at]), None
+        with open(path, "rb") as file:
+            size, position = os.fstat(file.fileno()).st_size, _indexed(file, path, bases[at], 2**63)
+            file.seek(position)
+            while isinstance(batch := _batch(file, position, size - position), Batch):
+                last, position = position, position + batch.size
+            if last is not None:
+                earlier = [(base, os.path.getsize(segment_path(replica, base))) for base in bases[:at]]
+                return earlier, bases[at], last, os.pread(file.fileno(), _PREFIX.size + 4, last)
+    return (max(bases, default=0),)
+
+
 def oldest_format(replica: str, names: Sequence[str]) -> int:
     """That of the first batch; -1 if there is none."""
     for base in numbered(names, ".log"):

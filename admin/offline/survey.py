@@ -3,7 +3,7 @@
 import hashlib
 import uuid
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -11,8 +11,8 @@ import attrs
 from quorate.admin.offline import claims
 from quorate.admin.offline.config_rules import converted_configs, is_for_the_file
 from quorate.admin.offline.effective import UNCLEAN_ELECTION, Configs, OldConfig, is_true, ran_with
-from quorate.admin.offline.formats import Target
-from quorate.metadata.ids import FIRST_FREE_UUID, uuid_to_text
+from quorate.admin.offline.formats import Inventory, Replica, Target
+from quorate.metadata.ids import FIRST_FREE_UUID, uuid_from_text, uuid_to_text
 from quorate.metadata.image.configs import BROKER, TOPIC, Resource
 from quorate.metadata.records import ConfigRecord
 from quorate.metadata.zookeeper.kafka_znodes import paths
@@ -23,7 +23,7 @@ from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import Reading, ReadOptions
 from quorate.metadata.zookeeper.kafka_znodes.secrets import looks_encrypted
-from quorate.metadata.zookeeper.kafka_znodes.topics import decode_topic, encode_topic
+from quorate.metadata.zookeeper.kafka_znodes.topics import TopicZnode, decode_topic, encode_topic
 from quorate.metadata.zookeeper.znodes import Tree
 
 FIRST_METADATA_VERSION: Final = 21
@@ -62,13 +62,18 @@ class Survey:
         return ran_with(broker_id, file, stored)
 
 
-def survey(tree: Tree, target: Target, secrets: tuple[str, ...], controller_ids: Collection[int]) -> Survey:
+def survey(
+    tree: Tree,
+    target: Target,
+    secrets: tuple[str, ...],
+    controller_ids: Collection[int],
+    inventories: Sequence[Inventory] = (),
+) -> Survey:
     """Reads the tree for a target release. Running brokers are no issue here."""
     options = ReadOptions(metadata_version=FIRST_METADATA_VERSION, secrets=secrets)
-    reading = read(_with_topic_ids(tree), options)
-    issues = IssueCollector(
-        frozenset(), [_adapted(one) for one in reading.issues if one.code not in _NOT_OFFLINE]
-    )
+    issues = IssueCollector(frozenset())
+    reading = read(_with_topic_ids(tree, inventories, issues), options)
+    issues.found += [_adapted(one) for one in reading.issues if one.code not in _NOT_OFFLINE]
     stored: defaultdict[Resource, dict[str, str]] = defaultdict(dict)
     for record in reading.records():
         if isinstance(record, ConfigRecord) and record.value is not None:
@@ -109,11 +114,6 @@ def forecast(found: Survey, files: Mapping[str, OldConfig]) -> list[Issue]:
     for topic, index in found.reading.defaulted:
         words = "It has no state: `convert` refuses if its replicas contradict each other"
         issues.warn(Category.PARTITIONS, paths.state(topic, index), "no-state", words, "Start its brokers")
-    if found.reading.brokers:
-        for id in sorted(found.reading.assigned.keys() - found.reading.brokers.keys()):
-            words = f"Broker {id} has replicas and does not run: `convert` needs its inventory too"
-            remedy = "Reassign its partitions if its disks are gone for good"
-            issues.warn(Category.BROKERS, f"{paths.BROKER_IDS}/{id}", "missing-broker", words, remedy)
     return issues.found
 
 
@@ -132,8 +132,12 @@ def derived_id(*parts: object) -> uuid.UUID:
     return found
 
 
-def _with_topic_ids(tree: Tree) -> Tree:
+def _with_topic_ids(tree: Tree, inventories: Sequence[Inventory], issues: IssueCollector) -> Tree:
     """Topics have no id before protocol 2.8. The czxid tells a topic from an earlier one of its name."""
+    on_disks: defaultdict[str, list[tuple[int, Replica]]] = defaultdict(list)
+    for inventory in inventories:
+        for replica in (one for directory in inventory.directories for one in directory.replicas):
+            on_disks[replica.topic].append((inventory.broker_id, replica))
     cluster = tree.get(paths.CLUSTER_ID)
     completed = dict(tree)
     for path, node in tree.items():
@@ -143,10 +147,27 @@ def _with_topic_ids(tree: Tree) -> Tree:
             topic = decode_topic(node.data)
         except ZnodeFormatError:
             continue  # the reader reports it
-        if topic.topic_id is None:
+        id = _id_of_disks(topic, on_disks[paths.name(path)])
+        if id is not None:
+            words = f"It keeps the id {uuid_to_text(id)} of all its replicas; an old tool removed it here (KAFKA-14190)"
+            issues.warn(Category.TOPICS, path, "topic-id-from-disks", words, "")
+        elif topic.topic_id is None:
             id = derived_id(None if cluster is None else cluster.data, path, node.stat.czxid)
+        if id is not None:
             completed[path] = attrs.evolve(node, data=encode_topic(attrs.evolve(topic, topic_id=id)))
     return completed
+
+
+def _id_of_disks(topic: TopicZnode, replicas: Sequence[tuple[int, Replica]]) -> uuid.UUID | None:
+    """The id on which the disks agree, if ZooKeeper has none or another.
+
+    Against ZooKeeper's id, a replica without one counts as dissent: it may be the one of a recreated topic.
+    """
+    ids = {one.topic_id for broker, one in replicas if broker in topic.partitions.get(one.partition, ())}
+    if topic.topic_id is None:
+        ids.discard(None)
+    text = ids.pop() if len(ids) == 1 else None
+    return None if text is None or uuid_from_text(text) == topic.topic_id else uuid_from_text(text)
 
 
 def _clear_passwords(tree: Tree, stored: Mapping[Resource, Mapping[str, str]]) -> Iterator[tuple[str, str]]:

@@ -2,7 +2,7 @@
 
 Before the first start it only deletes the claim. Afterwards ZooKeeper has outdated epochs, ISRs and producer ids, so it
 is first made equal to a backup of the quorum. The claim lasts until the last write, so no old broker serves from half
-of it, and another run continues.
+of it, and another run continues. Either way the brokers' disks are compared with the metadata first.
 """
 
 from collections.abc import Callable, Iterator
@@ -14,13 +14,21 @@ from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.restore import Backup
 from quorate.admin.offline.broker_rules import parse_release
 from quorate.admin.offline.claims import Claim, check_no_quorum, check_stopped, claim_in
+from quorate.admin.offline.config_rules import converted_configs
 from quorate.admin.offline.coordinator_logs import OFFSETS, TOLERANT, Release
 from quorate.admin.offline.formats import Manifest, Target, content_digest
+from quorate.admin.offline.way_back_rules import Disks, check_disks
+from quorate.metadata.ids import uuid_to_text
+from quorate.metadata.image.configs import BROKER, TOPIC, Resource
+from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.records import ConfigRecord
 from quorate.metadata.records.features import METADATA_VERSION
 from quorate.metadata.zookeeper.controller_fence import Fence
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, IssueCollector, Severity
 from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions, unwritable
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
@@ -44,6 +52,7 @@ class Return:
     """What the operator asks for."""
 
     manifest: Manifest
+    disks: Disks
     backup: Backup | None = None
     """None: no broker has started in KRaft mode."""
     release: Release | None = None
@@ -64,12 +73,31 @@ class WayBack:
     epoch: int = 0
     """The controller epoch of the writes: above that of every state (KAFKA-20488)."""
 
+    @property
+    def is_blocked(self) -> bool:
+        return any(one.severity is Severity.BLOCKER for one in self.issues)
+
 
 async def read_claim(zookeeper: ZooKeeper) -> Tree:
     """The znodes that `plan_way_back` needs without a backup."""
     await zookeeper.sync()
     nodes = await zookeeper.get_many([paths.CLUSTER_ID, paths.CONTROLLER, paths.CONTROLLER_EPOCH])
     return {node.path: node for node in nodes if node is not None}
+
+
+def require_claim(tree: Tree, manifest: Manifest) -> None:
+    """Without its claim, old brokers may have served since the conversion.
+
+    Raises:
+        Refused
+    """
+    if claim_in(tree) != Claim(content_digest(manifest)):
+        raise Refused(
+            "ZooKeeper does not have this manifest's claim.",
+            where=paths.CONTROLLER,
+            why="the conversion was reverted, or it is of an earlier attempt or of another ZooKeeper",
+            remedy="use the manifest of the last `convert`, or begin again with `inspect`; check --zookeeper",
+        )
 
 
 def plan_way_back(tree: Tree, asked: Return) -> WayBack:
@@ -80,9 +108,15 @@ def plan_way_back(tree: Tree, asked: Return) -> WayBack:
     """
     reading = read(tree, ReadOptions(secrets=asked.secrets))
     claim = _checked_claim(tree, reading, asked)
+    issues = IssueCollector(frozenset())
+    claimed_ms = 0 if claim is None else tree[paths.CONTROLLER].stat.ctime
+    check_disks(asked.manifest, asked.disks, asked.backup, asked.release, claimed_ms, issues)
     if asked.backup is None:
-        return WayBack(is_done=claim is None)
-    image, present = asked.backup.image, reading.controller_epoch or 0
+        return WayBack(is_done=True) if claim is None else WayBack(issues=issues.sorted())
+    image, present = (
+        _with_old_configs(asked.backup.image, tree, asked.manifest),
+        reading.controller_epoch or 0,
+    )
     epoch = max(present, reading.highest_controller_epoch) + 1
     secret = asked.secrets[0] if asked.secrets else None
     writes = tuple(
@@ -96,7 +130,6 @@ def plan_way_back(tree: Tree, asked: Return) -> WayBack:
             where=paths.CONTROLLER_EPOCH,
             why="the claim is gone and the epoch has risen: the backup would overwrite newer metadata",
         )
-    issues = IssueCollector(frozenset())
     check_stopped(tree, issues)
     check_no_quorum(tree, issues)
     _check_brokers(image, asked.manifest, issues)
@@ -135,6 +168,34 @@ async def go_back(
         await zookeeper.multi([fence.check, *write.ops])
         progress(done)
     await zookeeper.multi([fence.check, Delete(paths.CONTROLLER)])
+
+
+def _with_old_configs(image: MetadataImage, tree: Tree, manifest: Manifest) -> MetadataImage:
+    """Undoes what `convert` dropped or changed, unless it was set since. ZooKeeper still has the old values."""
+    resources: dict[Resource, str] = {
+        (BROKER, name): paths.broker_config(name) for name in ("", *(str(one.id) for one in manifest.brokers))
+    }
+    for name, plan in manifest.topics.items():
+        if (topic := image.topics.by_name(name)) is not None and uuid_to_text(topic.id) == plan.id:
+            resources[TOPIC, name] = paths.topic_config(name)
+    records = []
+    for (kind, name), path in resources.items():
+        try:
+            old = decode_config(tree[path].data) if path in tree else {}
+        except ZnodeFormatError:
+            continue  # the backup replaces it
+        moved = (
+            converted_configs(kind, name, old, manifest.target, IssueCollector(frozenset())) if old else {}
+        )
+        now = image.configs.of(kind, name)
+        records += [
+            ConfigRecord(resource_type=kind, resource_name=name, name=key, value=old.get(key))
+            for key in sorted({*old, *moved})
+            if old.get(key) != moved.get(key) == now.get(key)
+        ]
+    delta = MetadataDelta(image)
+    delta.replay_all(records)
+    return delta.apply(image.provenance)
 
 
 def _checked_claim(tree: Tree, reading: Reading, asked: Return) -> Claim | None:
@@ -183,7 +244,13 @@ def _check_features(image: MetadataImage, manifest: Manifest, issues: IssueColle
     for name, level in sorted(image.features.levels.items()):
         if level > (first := manifest.features.get(name, 0)):
             words = f"It was raised from {first} to {level}: brokers may have written what ZooKeeper mode cannot read"
-            issues.block(Category.CLUSTER, f"feature {name}", "feature-raised", words, "There is no way back")
+            issues.block(
+                Category.CLUSTER,
+                f"feature {name}",
+                "feature-raised",
+                words,
+                "There is no way back. Stay in KRaft mode: `prepare` restores a disk that is already reverted",
+            )
 
 
 def _check_group_offsets(image: MetadataImage, asked: Return, issues: IssueCollector) -> None:

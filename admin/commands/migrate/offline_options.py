@@ -1,4 +1,4 @@
-"""The options that `migrate plan --to` and `migrate offline convert` share."""
+"""The options that `migrate plan --to` and the steps of `migrate offline` share."""
 
 from collections.abc import Sequence
 from typing import Annotated
@@ -29,6 +29,12 @@ ControllerSetOption = Annotated[
         "--controller-set",
         metavar="KEY=VALUE",
         help="A setting of the controllers' files; an empty value leaves the key out. Repeatable.",
+    ),
+]
+LostBrokerOption = Annotated[
+    list[int] | None,
+    typer.Option(
+        "--lost-broker", metavar="ID", min=0, help="A broker whose disks are gone for good. Repeatable."
     ),
 ]
 

@@ -16,13 +16,16 @@ from quorate.admin.commands.migrate.offline_options import (
     ControllerSecurityOption,
     ControllerSetOption,
     ControllersOfOption,
+    LostBrokerOption,
     controller_choices,
 )
 from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes, tree_command
 from quorate.admin.offline import log_dirs, server_properties
+from quorate.admin.offline.broker_rules import check_settings
 from quorate.admin.offline.controller_config import ControllerChoices, OldBroker, controller_settings
 from quorate.admin.offline.formats import ControllersOf, Target
 from quorate.admin.offline.issue_text import issue_lines, issues_document, raise_blockers
+from quorate.admin.offline.lost_brokers import check_absent, check_lost
 from quorate.admin.offline.survey import Survey, forecast, survey
 from quorate.controller.migration.plan import Estimate, Plan, PlanOptions, Sample, planned
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, IssueCollector, Severity, in_order
@@ -72,6 +75,7 @@ def plan(
     controllers_of: ControllersOfOption = ControllersOf.QUORATE,
     controller_security: ControllerSecurityOption = None,
     controller_set: ControllerSetOption = None,
+    lost: LostBrokerOption = None,
 ) -> None:
     """Shows what a migration would do, and what blocks it.
 
@@ -81,10 +85,14 @@ def plan(
         if lenient or replace or quorum_epoch is not None:
             raise WrongUsage("--lenient, --replace and --quorum-epoch do not apply with --to.")
         choices = controller_choices(controller_security, controller_set)
-        _plan_offline(found, target, controllers or (), configs or (), controllers_of, choices)
+        _plan_offline(
+            found, target, controllers or (), configs or (), frozenset(lost or ()), controllers_of, choices
+        )
         return
-    if configs or controller_security or controller_set or controllers_of is ControllersOf.KAFKA:
-        raise WrongUsage("--server-properties and the options for the controllers' files need --to.")
+    if configs or lost or controller_security or controller_set or controllers_of is ControllersOf.KAFKA:
+        raise WrongUsage(
+            "--server-properties, --lost-broker and the options for the controllers' files need --to."
+        )
     options = PlanOptions(
         reading=ReadOptions(secrets=found.secrets, lenient=frozenset(lenient or ())),
         controller_ids=tuple(controllers or ()),
@@ -113,6 +121,7 @@ def _plan_offline(
     target: Target,
     controllers: Sequence[int],
     configs: Sequence[pathlib.Path],
+    lost: frozenset[int],
     of: ControllersOf,
     choices: ControllerChoices,
 ) -> None:
@@ -121,10 +130,12 @@ def _plan_offline(
         surveyed = survey(found.tree, target, found.secrets, controllers)
     reading, issues = (
         surveyed.reading,
-        in_order([*surveyed.issues, *_foreseen(surveyed, files, target, len(controllers), of, choices)]),
+        in_order(
+            [*surveyed.issues, *_foreseen(surveyed, files, target, len(controllers), lost, of, choices)]
+        ),
     )
     records = Counter(type(record).__name__ for record in reading.records())
-    brokers = sorted({*reading.brokers, *reading.assigned})
+    brokers = sorted({*reading.brokers, *reading.assigned} - lost)
     can_run = all(issue.severity is not Severity.BLOCKER for issue in issues)
     document = {
         "source": found.source,
@@ -167,13 +178,17 @@ def _foreseen(
     files: Mapping[str, Mapping[str, str]],
     target: Target,
     controllers: int,
+    lost: frozenset[int],
     of: ControllersOf,
     choices: ControllerChoices,
 ) -> list[Issue]:
     """What `convert` and `prepare` will say."""
     olds = {path: found.old_config(log_dirs.configured_id(file), file) for path, file in files.items()}
     issues = IssueCollector(frozenset(), forecast(found, olds))
+    check_absent(found.reading, lost, issues)
+    check_lost(found.reading, lost, found.reading.brokers, issues)
     for path, old in olds.items():
+        check_settings(path, old, found.reading, issues)
         issues.found += server_properties.forecast(path, old, target)
     brokers = [OldBroker(where=path, config=old) for path, old in olds.items()]
     controller_settings(brokers, target, of, choices, controllers or 3, issues)

@@ -74,6 +74,31 @@ def test_another_topic_id_on_a_disk_blocks() -> None:
     assert blockers(done) == [("topic-id-differs", "broker 2, /data/orders-0")]
 
 
+@pytest.mark.parametrize(
+    ("in_zookeeper", "second", "taken"),
+    [
+        (None, ORDERS, True),
+        (None, WITHOUT_ID, True),
+        (OTHER_ID, ORDERS, True),
+        (OTHER_ID, WITHOUT_ID, False),
+        (None, ORDERS._replace(topic_id=OTHER_ID), False),
+    ],
+)
+def test_the_topic_id_on_which_the_disks_agree_is_taken(in_zookeeper, second, taken: bool) -> None:
+    znode = topic(topic_id=in_zookeeper) if in_zookeeper else '{"version":1,"partitions":{"0":[1,2]}}'
+
+    done = converting(tree({TOPIC: znode}), broker(1), broker(2, second))
+
+    if taken:
+        assert (done.manifest.topics["orders"].id, warnings(done)) == (
+            ORDERS_ID,
+            [("topic-id-from-disks", TOPIC)],
+        )
+    else:
+        assert {code for code, _ in blockers(done)} == {"topic-id-differs"}
+        assert not any("out of log.dirs" in one.remedy for one in done.issues)
+
+
 def test_directory_ids_are_kept_or_drawn() -> None:
     two = (directory(ORDERS, directory_id=OTHER_ID), directory(path="/more"))
     done = converting(tree(), broker(1), broker(2, directories=two))
@@ -226,6 +251,47 @@ def test_unclean_elections_are_judged_by_the_effective_value(file: str, stored, 
     done = converting(znodes, broker(1, BEHIND), broker(2, settings={key: file}))
 
     assert found(done.issues, Severity.BLOCKER) == [("unclean-election", STATE)] * is_blocked
+
+
+@pytest.mark.parametrize(
+    ("replicas", "isr", "first", "end", "cost"),
+    [
+        ([9, 1], [9, 1], (ORDERS,), 100, None),
+        ([9, 1, 2], [9], (ORDERS,), 100, "lost-tail"),
+        ([9, 1], [9], (), 0, "lost-tail"),
+        ([9], [9], (), 0, "lost-partition"),
+        ([9], [9], (ORDERS,), 100, "lost-partition"),  # from a copy that was a stray
+    ],
+)
+def test_a_lost_broker_leaves_its_partitions_and_the_cost_is_listed(replicas, isr, first, end, cost) -> None:
+    znodes = tree({TOPIC: topic(replicas), STATE: state(9, isr)})
+    inventories = [
+        broker(1, directories=(directory(*first),)),
+        *([broker(2, BEHIND)] if 2 in replicas else []),
+    ]
+    assert ("inventory-missing", "broker 9") in blockers(converting(znodes, *inventories))
+
+    done = converting(znodes, *inventories, lost={9})
+
+    assert (partition(done).isr, 9 in partition(done).replicas) == ((1,), False)
+    assert done.manifest.topics["orders"].partitions == ((1, end),)
+    assert warnings(done) == [("lost-broker", "broker 9"), *([(cost, STATE)] if cost else [])]
+
+
+@pytest.mark.parametrize("id", [2, 7])
+def test_only_an_absent_broker_with_replicas_can_be_lost(id: int) -> None:
+    assert ("not-lost", f"broker {id}") in blockers(converting(lost={id}))
+
+
+def test_the_tree_of_another_chroot_blocks() -> None:
+    def old(id: int, *replicas: Replica):
+        return broker(id, *replicas, cluster_id=None, settings={"zookeeper.connect": "z:1,y:1/kafka"})
+
+    unknown, other_tree = Replica("payments", 0), [("other-tree", "/brokers/topics")]
+
+    assert blockers(converting(tree(None, TOPIC, STATE, CONFIG), broker(1, unknown))) == other_tree
+    assert blockers(converting(tree(), old(1, ORDERS, unknown), old(2), zookeeper="z:1")) == other_tree
+    assert converting(tree(), old(1, ORDERS, unknown), old(2), zookeeper="y:1/kafka/").manifest
 
 
 # --- what stays behind
@@ -393,6 +459,7 @@ def test_the_start_offset_is_the_highest_in_the_isr() -> None:
         ),
         ({"/migration": "unreadable"}, "other-migration", "/migration"),
         ({CONFIG: config({"remote.storage.enable": "true"})}, "tiered-storage", CONFIG),
+        ({CONFIG: config({"confluent.tier.enable": "true"})}, "tiered-storage", CONFIG),
         ({TOPIC: topic([1, 2, 2])}, "double-replica", STATE),
         ({STATE: "{"}, "not-json", STATE),
     ],

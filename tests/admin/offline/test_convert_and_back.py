@@ -14,10 +14,21 @@ import trio
 
 from quorate.admin.cli.errors import Refused
 from quorate.admin.directories import kraft_export
+from quorate.admin.directories.new_quorum import with_recovery
 from quorate.admin.directories.restore import Backup, read_backup, restore
 from quorate.admin.offline.convert import converted, publish
-from quorate.admin.offline.formats import BACKUP_FILE, MANIFEST_FILE, Manifest, Target, read_manifest
+from quorate.admin.offline.formats import (
+    BACKUP_FILE,
+    MANIFEST_FILE,
+    Inventory,
+    Manifest,
+    Replica,
+    Target,
+    content_digest,
+    read_manifest,
+)
 from quorate.admin.offline.way_back import Return, WayBack, go_back, plan_way_back
+from quorate.admin.offline.way_back_rules import Disks
 from quorate.metadata.ids import Endpoint, NodeId, uuid_from_text
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.raft.log.initial_voters import InitialVoter
@@ -31,13 +42,28 @@ from quorate.metadata.records import (
     RegisterBrokerRecord,
     TopicRecord,
 )
+from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
 from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_controller, decode_producer_ids
 from quorate.metadata.zookeeper.kafka_znodes.topics import decode_state
 from quorate.metadata.zookeeper.live_tree import read_tree
 from quorate.metadata.zookeeper.znodes import ZooKeeperError
-from tests.admin.offline.stopped import CONFIG, ORDERS_ID, OTHER_ID, STATE, broker, config, found, order, tree
+from tests.admin.offline.stopped import (
+    CONFIG,
+    ORDERS,
+    ORDERS_ID,
+    OTHER_ID,
+    STATE,
+    broker,
+    config,
+    directory,
+    found,
+    order,
+    tree,
+)
 from tests.metadata.zookeeper.faulty import Fault, FaultyServer
+
+NOW_MS = 2**42
 
 
 class Killed(BaseException):
@@ -57,12 +83,27 @@ def converting(server: FaultyServer, out: pathlib.Path, meanwhile=None, *invento
     return trio.run(run)
 
 
-def returning(server: FaultyServer, manifest: Manifest, backup: Backup | None = None, **changes) -> WayBack:
+def now(id: int, *replicas: Replica, **changes) -> Inventory:
+    return broker(id, *replicas, **{"taken_at_ms": NOW_MS} | changes)
+
+
+def returning(
+    server: FaultyServer,
+    manifest: Manifest,
+    backup: Backup | None = None,
+    inventories=None,
+    lost=(),
+    **changes,
+) -> WayBack:
+    disks = Disks(inventories=inventories or (now(1), now(2)), lost=lost, now_ms=NOW_MS)
+
     async def run() -> WayBack:
         session = server.connect()
         znodes = await read_tree(session)
-        way = plan_way_back(znodes, Return(manifest=manifest, backup=backup, entropy=os.urandom, **changes))
-        if not way.issues:
+        way = plan_way_back(
+            znodes, Return(manifest=manifest, disks=disks, backup=backup, entropy=os.urandom, **changes)
+        )
+        if not way.is_blocked:
             await go_back(session, znodes, manifest, way, lambda done: None)
         return way
 
@@ -360,6 +401,121 @@ def test_revert_refuses_a_release_that_would_lose_group_offsets(
     way = returning(server, manifest, backup, release=release)
 
     assert [one.code for one in way.issues] == ["offsets-unreadable"] * is_refused
+
+
+LONGER = ORDERS._replace(end_offset=150)
+AT_2 = "broker 2, /data/orders-0"
+
+
+@pytest.mark.parametrize(
+    ("second", "code", "where"),
+    [
+        (None, "inventory-missing", "broker 2"),
+        (broker(2), "inventory-outdated", "broker 2"),
+        (now(2, directories=(directory(fingerprint=""),)), "inventory-outdated", "broker 2"),
+        (now(2, directories=(directory(path="/other"),)), "inventory-outdated", "broker 2"),
+        (now(2, after_start=True), "already-started", "broker 2"),
+        (now(2, LONGER), "disk-ahead", AT_2),
+        (now(2, ORDERS, Replica("later", 0, end_offset=1)), "disk-ahead", "broker 2, /data/later-0"),
+    ],
+)
+def test_revert_without_a_backup_keeps_the_claim_unless_all_disks_are_unused(
+    tmp_path: pathlib.Path, second, code, where
+) -> None:
+    server = FaultyServer(tree())
+    manifest = converting(server, tmp_path)
+
+    way = returning(server, manifest, None, [now(1), *filter(None, [second])])
+
+    assert found(way.issues, Severity.BLOCKER) == [(code, where)]
+    assert "/controller" in contents(server)
+
+
+def test_revert_without_a_backup_knows_a_reverted_disk_and_a_lost_broker(tmp_path: pathlib.Path) -> None:
+    server = FaultyServer(tree())
+    manifest = converting(server, tmp_path, None, broker(1, LONGER._replace(leader_epoch=8)), broker(2))
+
+    assert returning(
+        server, manifest, None, [now(1), now(2, reverted_from=content_digest(manifest))]
+    ).is_blocked
+    way = returning(server, manifest, None, [now(1, LONGER, reverted_from="an earlier attempt")], lost=[2])
+
+    assert [one.code for one in way.issues] == ["lost-broker"]
+    assert "/controller" not in contents(server)
+
+
+@pytest.mark.parametrize(
+    ("second", "code", "where"),
+    [
+        (now(2, ORDERS._replace(leader_epoch=12)), "disk-ahead", AT_2),
+        (now(2, LONGER), "disk-ahead", "orders-0"),
+        (now(2, ORDERS._replace(topic_id=OTHER_ID)), "disk-ahead", AT_2),
+        (now(2, ORDERS, ORDERS._replace(partition=1)), "disk-ahead", "broker 2, /data/orders-1"),
+        (
+            now(2, ORDERS, Replica("later", 0, OTHER_ID, end_offset=1)),
+            "disk-ahead",
+            "broker 2, /data/later-0",
+        ),
+        (now(2, metadata_end=2), "backup-outdated", "broker 2"),
+        (now(2, config={"port": "1"}), "old-config", "broker 2, server.properties"),
+    ],
+)
+def test_revert_writes_no_backup_that_the_disks_have_outrun(
+    tmp_path: pathlib.Path, second, code, where
+) -> None:
+    server = FaultyServer(tree())
+    manifest = converting(server, tmp_path)
+    before = contents(server)
+
+    way = returning(server, manifest, saved(tmp_path), [now(1), second], release=(3, 9, 2))
+
+    assert found(way.issues, Severity.BLOCKER) == [(code, where)]
+    assert contents(server) == before
+
+
+@pytest.mark.parametrize("is_own", [False, True])
+def test_revert_refuses_the_backup_of_another_attempt(tmp_path: pathlib.Path, is_own: bool) -> None:
+    server = FaultyServer(tree())
+    manifest, backup = converting(server, tmp_path), saved(tmp_path)
+    record = restore(
+        attrs.evolve(backup, sha256=manifest.backup_sha256 if is_own else "earlier"),
+        directory=tmp_path / "controller",
+        node_id=NodeId(100),
+        endpoint=Endpoint("CONTROLLER", "c.example", 9093),
+        initial=(),
+        cluster_id=None,
+        epoch_above=0,
+        rng=random.Random(1),
+    ).record
+
+    way = returning(server, manifest, attrs.evolve(backup, image=with_recovery(backup.image, record)))
+
+    assert [one.code for one in way.issues] == ["backup-outdated"] * (not is_own)
+
+
+def test_revert_restores_what_convert_dropped_and_keeps_later_changes(tmp_path: pathlib.Path) -> None:
+    of_topic = {
+        "message.format.version": "2.4",
+        "message.timestamp.difference.max.ms": "5",
+        "retention.ms": "1",
+    }
+    of_broker = {"advertised.listeners": "A://b:1", "metric.reporters": "a.B"}
+    server = FaultyServer(tree({CONFIG: config(of_topic), "/config/brokers/1": config(of_broker)}))
+    manifest = converting(server, tmp_path)
+    later = {"retention.ms": "2", "message.timestamp.after.max.ms": "9"}
+    backup = saved(
+        tmp_path,
+        *(
+            ConfigRecord(resource_type=2, resource_name="orders", name=key, value=value)
+            for key, value in later.items()
+        ),
+    )
+
+    assert returning(server, manifest, backup).issues == ()
+
+    assert decode_config(contents(server)[CONFIG]) == of_topic | later
+    assert decode_config(contents(server)["/config/brokers/1"]) == of_broker
+    assert returning(server, manifest, backup).is_done
 
 
 def test_revert_refuses_files_that_are_not_of_this_claim(tmp_path: pathlib.Path) -> None:

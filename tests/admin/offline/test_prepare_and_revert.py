@@ -210,11 +210,10 @@ def test_no_broker_gets_the_lock_during_prepare(host, manifest, monkeypatch):
     "change",
     [
         lambda host: host.replica("orders-0", {FIRST: batch(0) + batch(1)}),
-        lambda host: os.utime(host.dirs[0] / "orders-0" / FIRST, (1, 1)),  # a preallocated one keeps its size
+        lambda host: host.replica("orders-0", {FIRST: batch(0, [(None, b"other")])}),  # of the same size
         lambda host: host.replica("orders-0", {"leader-epoch-checkpoint": b"0\n1\n5 1\n"}),
         lambda host: host.replica("new-0"),
         lambda host: shutil.rmtree(host.dirs[0] / "orders-0"),
-        lambda host: (host.dirs[0] / ".kafka_cleanshutdown").unlink(),
         lambda host: host.config.write_text(host.config.read_text() + "delete.topic.enable=false\n"),
         lambda host: host.config.write_text(host.config.read_text() + f"log.dirs={host.dirs[0]}\n"),
     ],
@@ -223,6 +222,33 @@ def test_prepare_refuses_what_changed_since_the_inventory(host, manifest, change
     change(host)
 
     assert host.blocked(host.prepare, manifest).code == "changed"
+
+
+def test_prepare_accepts_a_start_of_the_old_broker_that_served_nothing(host):
+    epochs = "leader-epoch-checkpoint"
+    host.replica("orders-0", {FIRST: batch(0) + bytes(500), epochs: b"0\n2\n0 0\n5 1\n"})
+    manifest = host.manifest()
+
+    host.replica("orders-0", {FIRST: batch(0), epochs: b"0\n1\n0 0\n", f"{1:020}.log": b""})
+    host.crash()
+
+    host.prepare(manifest)
+
+
+def test_a_lost_segment_changes_the_fingerprint(host):
+    replica = host.replica("orders-0", {f"{n:020}.log": batch(n) for n in range(3)})
+    manifest = host.manifest()
+    (replica / f"{1:020}.log").unlink()
+
+    assert host.blocked(host.prepare, manifest).code == "changed"
+
+
+def test_a_read_only_directory_blocks_inspect_and_a_dry_run(host, manifest):
+    host.dirs[1].chmod(0o555)
+
+    assert host.blocked(host.inspect).code == "read-only"
+    assert host.blocked(lambda: host.prepare(manifest, dry_run=True)).code == "read-only"
+    host.dirs[1].chmod(0o755)
 
 
 def test_prepare_refuses_a_topic_id_that_differs(host, manifest):
@@ -256,11 +282,16 @@ def test_prepare_refuses_a_manifest_that_does_not_fit(host, manifest, change, co
     assert host.blocked(host.prepare, change(manifest)).code == code
 
 
-def test_prepare_refuses_to_replace_a_directory_id(host, manifest):
-    with (host.dirs[0] / "meta.properties").open("a") as file:
-        file.write(f"directory.id={id_of('another disk')}\n")
-
+def test_prepare_keeps_the_directory_id_of_an_early_start_unless_it_is_anothers(host, manifest):
+    meta = host.dirs[0] / "meta.properties"
+    old = meta.read_text()
+    meta.write_text(f"{old}directory.id={id_of('data-1')}\n")
     assert host.blocked(host.prepare, manifest).code == "directory-id"
+
+    meta.write_text(f"{old}directory.id={id_of('drawn')}\n")
+    host.prepare(manifest)
+
+    assert meta.read_text().endswith(f"directory.id={id_of('drawn')}\n")
 
 
 def test_prepare_refuses_a_second_manifest_and_a_broker_that_has_started(host, manifest):
@@ -346,7 +377,49 @@ def test_revert_after_the_first_start_keeps_the_replicas_and_restores_the_identi
         "data-0/orders-0/partition.metadata",
         f"data-0/orders-0/{FIRST}",
         "data-1/orders-2/partition.metadata",
+        *(f"data-{n}/quorate-offline.reverted" for n in (0, 1)),
     }
+
+
+def test_prepare_undoes_a_revert_after_the_start_until_the_old_broker_has_written(host, manifest):
+    host.prepare(manifest)
+    host.start_in_kraft_mode()
+    host.replica("later-0", topic_id=id_of("later"))
+    files = [host.new_config, *(one / "meta.properties" for one in host.dirs)]
+    prepared = [path.read_bytes() for path in files]
+    host.revert((3, 9, 2))
+
+    host.prepare(manifest)
+
+    assert [path.read_bytes() for path in files] == prepared
+    assert (host.inspect().inventory.after_start, host.inspect().inventory.metadata_end) == (True, 1)
+    assert host.revert((3, 9, 2)).after_start
+    host.replica("later-0", {FIRST: batch(0) + batch(1)})
+    assert host.blocked(host.prepare, manifest).code == "changed"
+
+
+@pytest.mark.parametrize(
+    ("line", "fits", "does_not"),
+    [
+        ("authorizer.class.name=kafka.security.auth.SimpleAclAuthorizer", (2, 8, 2), (3, 0, 0)),
+        ("authorizer.class.name=kafka.security.authorizer.AclAuthorizer", (2, 4, 0), (2, 3, 1)),
+        (
+            "principal.builder.class=org.apache.kafka.common.security.auth.DefaultPrincipalBuilder",
+            (2, 8, 2),
+            (3, 9, 2),
+        ),
+        ("port=9099", (2, 8, 2), (3, 9, 2)),
+        ("advertised.host.name=b", (2, 8, 2), (3, 9, 2)),
+        ("inter.broker.protocol.version=3.5-IV2", (3, 5, 0), (3, 4, 1)),
+        ("delegation.token.secret.key=x", (2, 8, 0), (2, 7, 2)),
+    ],
+)
+def test_revert_refuses_a_release_that_does_not_fit_the_old_file(tmp_path, line, fits, does_not):
+    host = populated(tmp_path, settings=line)
+    host.prepare()
+
+    assert host.blocked(host.revert, does_not).code == "old-config"
+    assert host.revert(fits).journals
 
 
 def test_revert_refuses_a_stray_that_would_stop_an_old_broker(host, manifest):

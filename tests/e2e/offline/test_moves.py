@@ -171,7 +171,11 @@ async def there_and_back(site: Site, before: list[str], read: list[str]) -> None
     await cluster.stop(cluster.brokers)
     await steps.save_backup(site, "last.backup")
     await cluster.stop(cluster.controllers)
+    with pytest.raises(Refused) as refused:
+        await steps.revert(site)
+    assert "already-started" in refused.value.text()
     await steps.revert(site, "--backup last.backup")
     await cluster.start_kafka(site.old, cluster.brokers)
-    assert await site.view() == between
+    back, dropped = await site.view(), [line for line in before if "message.format.version" in line]
+    assert (len(dropped), sorted(back)) == (2, sorted([*between, *dropped]))
     await check_clients_go_on(site, read, orders=2500)

@@ -21,6 +21,7 @@ from quorate.admin.commands.migrate.offline_options import (
     ControllerSecurityOption,
     ControllerSetOption,
     ControllersOfOption,
+    LostBrokerOption,
     controller_choices,
 )
 from quorate.admin.directories.zookeeper_trees import (
@@ -99,6 +100,7 @@ def convert(
     controller_security: ControllerSecurityOption = None,
     controller_settings: ControllerSetOption = None,
     configs: _FilesOption = None,
+    lost: LostBrokerOption = None,
     zookeeper: ZooKeeperOption = None,
     zookeeper_config: ZooKeeperConfigOption = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Check everything, and change nothing.")] = False,
@@ -119,6 +121,8 @@ def convert(
         controllers_of=controllers_of,
         controllers=voters,
         inventories=taken,
+        lost=frozenset(lost or ()),
+        zookeeper=zookeeper,
         secrets=encoder_secrets(zookeeper_config),
         files=_files(configs or (), zookeeper_config, taken),
         choices=controller_choices(controller_security, controller_settings),

@@ -27,7 +27,8 @@ def inspect(
     """Writes the inventory of a stopped broker's disks.
 
     Run it on each broker's host. It only reads the log directories. After the first start in KRaft mode the broker
-    may be running, and the inventory lists its stray directories for `verify`.
+    may be running, and the inventory lists its stray directories for `verify`. The way back needs an inventory of the
+    stopped broker.
     """
     _check_replaceable(out)
     config = pathlib.Path(os.path.abspath(server_properties))
@@ -36,7 +37,8 @@ def inspect(
     _check_outside(out, inventory)
     write_inventory(out, inventory)
     printer.warn(found.warnings)
-    step = "verify" if inventory.after_start else "convert"
+    is_stopped = all(one.fingerprint for one in inventory.directories)
+    step = ("revert" if is_stopped else "verify") if inventory.after_start else "convert"
     following = (
         f"inspect the other brokers, copy all inventories to one host, and give them to "
         f"`quorate migrate offline {step}`; this one is {shlex.quote(str(out))}"

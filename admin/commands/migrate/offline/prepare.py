@@ -4,19 +4,36 @@ import os
 import pathlib
 import shlex
 from collections.abc import Iterator
-from typing import Annotated
+from typing import Annotated, Final
 
 import attrs
+import trio
 import typer
 
 from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Document, Printer, Table
 from quorate.admin.cli.parsing import one_pair_each
+from quorate.admin.cli.zookeeper_option import ZooKeeperOption, check_hosts
 from quorate.admin.commands.migrate.offline_options import ControllerSecurityOption
-from quorate.admin.offline.formats import BACKUP_FILE, read_manifest
+from quorate.admin.offline.formats import BACKUP_FILE, Manifest, read_manifest
 from quorate.admin.offline.preparation import Preparation, prepare_broker
 from quorate.admin.offline.server_properties import FIXED_KEYS, Choices
+from quorate.admin.offline.way_back import read_claim, require_claim
+from quorate.metadata.zookeeper.client import CannotConnect, connected
+from quorate.metadata.zookeeper.interface import ConnectSettings
+from quorate.metadata.zookeeper.znodes import ZooKeeperError
+
+_CONNECT_MS: Final = 5000
+_BackupOption = Annotated[
+    pathlib.Path | None,
+    typer.Option(
+        "--backup",
+        metavar="FILE",
+        help=f"The backup that `convert` wrote, if the broker has dynamic passwords. Default: {BACKUP_FILE} "
+        "beside the manifest.",
+    ),
+]
 
 
 @offline_command
@@ -36,15 +53,8 @@ def prepare(
             "--set", metavar="KEY=VALUE", help="A setting of the new configuration. Can be repeated."
         ),
     ] = None,
-    backup: Annotated[
-        pathlib.Path | None,
-        typer.Option(
-            "--backup",
-            metavar="FILE",
-            help=f"The backup that `convert` wrote, if the broker has dynamic passwords. Default: {BACKUP_FILE} "
-            "beside the manifest.",
-        ),
-    ] = None,
+    backup: _BackupOption = None,
+    zookeeper: ZooKeeperOption = None,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Check and show everything; write nothing.")
     ] = False,
@@ -53,7 +63,7 @@ def prepare(
 
     Run it on each broker's host, as the broker's user or as root. It gives every replica its topic id, and writes
     NAME.kraft.properties beside the old file, with the dynamic configs that the broker ran with. It never writes to a
-    segment. It can be repeated, and `revert` undoes it.
+    segment. It can be repeated, and `revert` undoes it. With --zookeeper it refuses the manifest of an earlier attempt.
     """
     choices = Choices(
         controller_security=controller_security, settings=one_pair_each("--set", settings or ())
@@ -61,6 +71,9 @@ def prepare(
     if fixed := [key for key in FIXED_KEYS if key in choices.settings]:
         raise WrongUsage(f"--set cannot change {fixed[0]}.", why="the prepared directories depend on it")
     config, decided = pathlib.Path(os.path.abspath(server_properties)), read_manifest(manifest)
+    if zookeeper:
+        check_hosts(zookeeper)
+        trio.run(_check_claim, printer, zookeeper, decided)
     if backup is None and (beside := manifest.with_name(BACKUP_FILE)).exists():
         backup = beside
     done = prepare_broker(config, decided, choices, backup=backup, dry_run=dry_run, progress=printer.progress)
@@ -71,6 +84,17 @@ def prepare(
         f"`kafka-server-start.sh {shlex.quote(str(done.config_path))}`, and run `quorate migrate offline verify`"
     )
     printer.show(_document(done, dry_run, following), *_report(done, dry_run), f"Next: {following}.")
+
+
+async def _check_claim(printer: Printer, hosts: str, manifest: Manifest) -> None:
+    """Everybody may read the claim. ZooKeeper is not needed after `convert`, so it may be stopped."""
+    try:
+        async with connected(ConnectSettings(hosts=hosts, connect_timeout_ms=_CONNECT_MS)) as session:
+            tree = await read_claim(session)
+    except (CannotConnect, ZooKeeperError) as error:
+        printer.warn([f"ZooKeeper cannot tell whether the manifest is of the last attempt: {error}"])
+    else:
+        require_claim(tree, manifest)
 
 
 def _document(done: Preparation, dry_run: bool, following: str) -> Document:

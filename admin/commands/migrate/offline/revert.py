@@ -16,8 +16,26 @@ from quorate.admin.commands.migrate.offline.revert_disks import (
     revert_disks,
 )
 from quorate.admin.commands.migrate.offline.revert_zookeeper import revert_zookeeper
+from quorate.admin.commands.migrate.offline_options import LostBrokerOption
 from quorate.admin.directories.zookeeper_trees import ZooKeeperConfigOption
 from quorate.admin.offline.disk_revert import parse_release
+
+_InventoriesOption = Annotated[
+    list[pathlib.Path] | None,
+    typer.Option(
+        "--inventory",
+        metavar="FILE",
+        help="With --zookeeper: a new inventory of each stopped broker that is on another host. Repeatable.",
+    ),
+]
+_BackupOption = Annotated[
+    pathlib.Path | None,
+    typer.Option(
+        "--backup",
+        metavar="FILE",
+        help="With --zookeeper, after the first start: what `quorate snapshot save` wrote with all brokers stopped.",
+    ),
+]
 
 
 @offline_command
@@ -31,15 +49,9 @@ def revert(
             "--manifest", metavar="FILE", help="With --zookeeper: the manifest that `convert` wrote."
         ),
     ] = None,
-    backup: Annotated[
-        pathlib.Path | None,
-        typer.Option(
-            "--backup",
-            metavar="FILE",
-            help="With --zookeeper, after the first start: what `quorate snapshot save` wrote once all brokers had "
-            "stopped.",
-        ),
-    ] = None,
+    backup: _BackupOption = None,
+    inventories: _InventoriesOption = None,
+    lost: LostBrokerOption = None,
     zookeeper_config: ZooKeeperConfigOption = None,
     release: ReleaseOption = None,
     dry_run: Annotated[
@@ -50,10 +62,10 @@ def revert(
     """Returns a broker's disks, or the metadata, to ZooKeeper.
 
     Run it once with --zookeeper and --manifest, and on each broker host with SERVER_PROPERTIES. Once a broker has
-    started in KRaft mode, ZooKeeper is outdated: add --backup. Refuses if group offsets or metadata would be lost.
-    Running it again continues an interrupted run.
+    started in KRaft mode, ZooKeeper is outdated: add --backup. Compares every broker's disks with the metadata, and
+    refuses if messages, group offsets or metadata would be lost. Running it again continues an interrupted run.
     """
-    if server_properties is not None and (manifest, backup, zookeeper_config) == (None, None, None):
+    if server_properties is not None and not any((manifest, backup, zookeeper_config, inventories, lost)):
         revert_disks(printer, server_properties, release, dry_run=dry_run)
         return
     if server_properties is not None or manifest is None or not zookeeper:
@@ -67,6 +79,8 @@ def revert(
         printer,
         zookeeper,
         manifest,
+        inventories=inventories or (),
+        lost=lost or (),
         backup=backup,
         zookeeper_config=zookeeper_config,
         release=parsed,

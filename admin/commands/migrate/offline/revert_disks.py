@@ -37,10 +37,11 @@ def revert_disks(
     done = revert_broker(config, parsed, dry_run=dry_run, progress=printer.progress)
     backup = " --backup FILE" if done.after_start else ""
     following = (
-        "check the other brokers too, then run this command without --dry-run"
+        "check the other brokers too, and revert ZooKeeper; then run this command without --dry-run"
         if dry_run
-        else f"revert the other brokers, and run `quorate migrate offline revert --zookeeper CONNECT --manifest FILE"
-        f"{backup}` once. Only then start this broker with {shlex.quote(str(config))}"
+        else f"revert the other brokers. Run `quorate migrate offline revert --zookeeper CONNECT --manifest FILE"
+        f"{backup}` if you have not yet; if that refuses, `prepare` undoes this step. Only then start this broker "
+        f"with {shlex.quote(str(config))}"
     )
     document = {
         "broker": done.broker_id,

@@ -2,8 +2,9 @@
 
 import os
 import pathlib
+import socket
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 import trio
@@ -16,12 +17,15 @@ from quorate.admin.cli.zookeeper_option import check_hosts
 from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
 from quorate.admin.directories.restore import read_backup
 from quorate.admin.directories.zookeeper_trees import encoder_secrets, read_with_progress
+from quorate.admin.offline import log_dirs
 from quorate.admin.offline.coordinator_logs import Release
-from quorate.admin.offline.formats import Manifest, read_manifest
+from quorate.admin.offline.formats import Manifest, read_inventory, read_manifest
+from quorate.admin.offline.inspection import inspect_broker
 from quorate.admin.offline.issue_text import issue_lines, issues_document, raise_blockers
-from quorate.admin.offline.this_host import local_directories
+from quorate.admin.offline.this_host import local_brokers
 from quorate.admin.offline.way_back import Return, WayBack, go_back, plan_way_back, read_claim
-from quorate.metadata.ids import METADATA_TOPIC
+from quorate.admin.offline.way_back_rules import Disks
+from quorate.metadata.clock import wall_ms
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Failure
 from quorate.metadata.zookeeper.client import connected
@@ -36,6 +40,8 @@ def revert_zookeeper(
     zookeeper: str,
     manifest: pathlib.Path,
     *,
+    inventories: Sequence[pathlib.Path],
+    lost: Sequence[int],
     backup: pathlib.Path | None,
     zookeeper_config: pathlib.Path | None,
     release: Release | None,
@@ -44,8 +50,10 @@ def revert_zookeeper(
 ) -> None:
     """Runs the command with these options."""
     check_hosts(zookeeper)
+    decided = read_manifest(manifest)
     asked = Return(
-        manifest=read_manifest(manifest),
+        manifest=decided,
+        disks=_disks(printer, decided, inventories, lost),
         backup=None if backup is None else read_backup(backup),
         release=release,
         secrets=encoder_secrets(zookeeper_config),
@@ -66,6 +74,20 @@ def revert_zookeeper(
     raise_blockers(way.issues)
 
 
+def _disks(printer: Printer, manifest: Manifest, paths: Sequence[pathlib.Path], lost: Sequence[int]) -> Disks:
+    """The brokers of this host are inspected now. One that runs has no usable inventory."""
+    taken, host = (
+        {one.broker_id: one for one in sorted(map(read_inventory, paths), key=lambda one: one.taken_at_ms)},
+        socket.gethostname(),
+    )
+    for broker in local_brokers(manifest, host):
+        taken.pop(broker.id, None)
+        if broker.has_started or not any(log_dirs.running(broker)):
+            found = inspect_broker(broker.config, host=host, now_ms=wall_ms(), progress=printer.progress)
+            taken[broker.id] = found.inventory
+    return Disks(inventories=list(taken.values()), lost=lost, now_ms=wall_ms())
+
+
 async def _run(printer: Printer, settings: ConnectSettings, asked: Return, dry_run: bool) -> WayBack:
     async with connected(settings) as session:
         tree = await (read_claim(session) if asked.backup is None else read_with_progress(printer, session))
@@ -73,21 +95,14 @@ async def _run(printer: Printer, settings: ConnectSettings, asked: Return, dry_r
             way = plan_way_back(tree, asked)
         if asked.backup is None and not way.is_done:
             await _require_unstarted(asked.manifest)
-        if not (dry_run or way.issues):
+        if not (dry_run or way.is_blocked):
             with printer.progress("Writing ZooKeeper", len(way.writes)) as progress:
                 await go_back(session, tree, asked.manifest, way, progress)
     return way
 
 
 async def _require_unstarted(manifest: Manifest) -> None:
-    """ZooKeeper cannot tell whether the new cluster has started, but a broker's disk or a running controller can."""
-    for (broker, path), names in local_directories(manifest).items():
-        if f"{METADATA_TOPIC}-0" in names:
-            raise Refused(
-                f"Broker {broker} has started in KRaft mode, so ZooKeeper's metadata is outdated.",
-                where=path,
-                remedy=f"with the controllers running, {_SAVE}",
-            )
+    """A running controller would let a broker start after its disks were read."""
     requests = {one: (Address(one.host, one.port), IDENTITY_REQUEST) for one in manifest.controllers}
     for controller, response in (await call_nodes(requests, RequestOptions(timeout_ms=_PROBE_MS))).items():
         if not isinstance(response, Failure) or response.kind in ACCEPTED_CONNECTION:
@@ -101,6 +116,7 @@ async def _require_unstarted(manifest: Manifest) -> None:
 def _lines(way: WayBack, dry_run: bool) -> Iterator[str | Table]:
     if way.issues:
         yield from issue_lines(way.issues)
+    if way.is_blocked:
         return
     writes = plural(len(way.writes), "write")
     if way.is_done:
@@ -111,10 +127,10 @@ def _lines(way: WayBack, dry_run: bool) -> Iterator[str | Table]:
         return
     elif way.fence is None:
         yield "Released /controller. ZooKeeper is as it was before `convert`."
-        yield "If a broker has ever started in KRaft mode, this is not enough: run it again with --backup first."
     else:
         yield f"ZooKeeper equals the backup after {writes}. Released /controller."
-        yield "Stop the controllers, and never start them with these directories again."
+    if not way.is_done:
+        yield "Stop the controllers, and move their directories and the files of `convert` away: they are outdated."
     yield ""
     yield "Next, on each broker host where it has not run: quorate migrate offline revert SERVER_PROPERTIES"
     yield "Then start the brokers with their old configuration."

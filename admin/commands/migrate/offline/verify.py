@@ -1,6 +1,7 @@
 """`quorate migrate offline verify`: compares the started cluster with the manifest. It only reads."""
 
 import pathlib
+import socket
 from collections.abc import Iterator, Sequence
 from typing import Annotated, Any, Final
 
@@ -21,7 +22,7 @@ from quorate.admin.offline.observation import (
     observe_placement,
     observe_settings,
 )
-from quorate.admin.offline.this_host import local_directories
+from quorate.admin.offline.this_host import local_brokers
 from quorate.admin.offline.verification import Finding, Strays, findings, holding, is_serving
 from quorate.controller.migration.checks import Outcome
 
@@ -146,8 +147,8 @@ def _reported_strays(manifest: Manifest, paths: Sequence[pathlib.Path]) -> Stray
 
 
 def _local_strays(manifest: Manifest) -> Strays:
-    listed = local_directories(manifest)
-    return {key: [name for name in names if name.endswith("-stray")] for key, names in listed.items()}
+    brokers = local_brokers(manifest, socket.gethostname())
+    return {(broker.id, one.path): one.strays for broker in brokers for one in broker.directories}
 
 
 def _document(finding: Finding) -> dict[str, Any]:

@@ -1,7 +1,6 @@
 """The commands of the metadata's side of `migrate offline`, on a ZooKeeper server of the test's own."""
 
 import json
-import shutil
 import socket
 import threading
 
@@ -15,7 +14,6 @@ from quorate.admin.offline.formats import (
     Acl,
     BrokerPlan,
     Quota,
-    read_manifest,
     write_inventory,
     write_manifest,
 )
@@ -26,7 +24,19 @@ from quorate.metadata.zookeeper.tree_dump import dump_lines
 from quorate.metadata.zookeeper.tree_loading import load_tree
 from tests.admin.command import Ran, check_golden
 from tests.admin.commands.test_documented_shapes import EXAMPLES, members
-from tests.admin.offline.stopped import CONFIG, ORDERS, broker, config, converting, directory, tree
+from tests.admin.offline.hosts import FIRST, Host, batch
+from tests.admin.offline.stopped import (
+    CLUSTER,
+    CONFIG,
+    ORDERS,
+    STATE,
+    broker,
+    config,
+    converting,
+    directory,
+    state,
+    tree,
+)
 from tests.metadata.zookeeper.kafka_znodes.trees import BROKER
 
 DROPPED = {CONFIG: config({"message.format.version": "0.10.2"})}
@@ -158,18 +168,43 @@ def test_convert_rejects_bad_controllers(run, controller, text):
     assert (ran.code, ran.err.split("\n")[0]) == (2, "Invalid --controllers.")
 
 
-def test_revert_releases_the_claim_unless_the_new_cluster_has_started(run, convert, zookeeper, tmp_path):
-    run(f"{convert} 1.json 2.json")
-    revert = f"migrate offline revert --zookeeper {zookeeper} --manifest move/manifest.json"
-    (plan,) = read_manifest(tmp_path / "move" / "manifest.json").broker(2).directories
-    (tmp_path / "data-2" / "__cluster_metadata-0").mkdir(parents=True)
-    (tmp_path / "data-2" / "meta.properties").write_text(f"directory.id={plan.directory_id}\n")
+def test_plan_blocks_on_a_broker_that_is_needed_until_it_is_declared_lost(run, tmp_path):
+    running = {"/brokers/ids/1": BROKER, STATE: state(isr=[2])}
+    (tmp_path / "dump").write_text("".join(f"{line}\n" for line in dump_lines(tree(running))))
 
-    assert "Broker 2 has started in KRaft mode" in run(revert).err
-    shutil.rmtree(tmp_path / "data-2")
+    blocked, declared = (run(f"migrate plan --dump dump --to 4.4 {more}") for more in ("", "--lost-broker 2"))
+
+    assert (blocked.code, declared.code) == (10, 0)
+    assert "--lost-broker 2" in blocked.out
+    assert "lost-tail" in declared.out
+
+
+def test_revert_releases_the_claim_unless_the_new_cluster_has_started(run, convert, zookeeper, tmp_path):
+    host = Host.make(tmp_path / "host", cluster_id=CLUSTER)
+    host.replica("orders-0", {FIRST: batch(99, epoch=9)})
+    run(f"migrate offline inspect {host.config} --out 1.json")
+    assert run(f"{convert} 1.json 2.json").code == 0
+    revert = f"migrate offline revert --zookeeper {zookeeper} --manifest move/manifest.json"
+    assert "broker 2: It runs, or its disks are on another host" in run(revert).out
+    revert += " --inventory 2.json"
+    assert "older than the conversion" in run(revert).out
+    write_inventory(
+        tmp_path / "2.json", broker(2, taken_at_ms=wall_ms(), directories=(directory(ORDERS, path="data-2"),))
+    )
+
+    prepare = f"migrate offline prepare {host.config} --manifest move/manifest.json --zookeeper {zookeeper}"
+    assert run(prepare).code == 0
+    host.start_in_kraft_mode()
+    assert "Broker 1 has started in KRaft mode" in run(revert).err
+    assert run(f"migrate offline revert {host.config}").code == 0
+    assert "Broker 1 has started in KRaft mode" in run(revert).err
+    for path in host.root.glob("*/quorate-offline.reverted"):
+        path.unlink()
+
     assert is_documented("migrate offline revert", run(f"{revert} --dry-run --output json"))
     golden("revert", run(revert))
     assert "nothing is left to do" in run(revert).out
+    assert "does not have this manifest's claim" in run(prepare).err
     assert run(f"{revert} server.properties").code == run("migrate offline revert").code == 2
 
 

@@ -1,0 +1,231 @@
+"""Two brokers on generated directories, an embedded ZooKeeper, and an operator's steps. No JVM.
+
+The brokers follow Kafka where messages are at stake: a replica in sync leads, followers copy the leader's log, and a
+broker in KRaft mode sets aside replicas without the right topic id. Each start is followed by a stop.
+"""
+
+import json
+import os
+import pathlib
+import random
+import shutil
+import uuid
+
+import attrs
+import trio
+
+from quorate.admin.cli.errors import Refused
+from quorate.admin.directories.new_quorum import with_recovery
+from quorate.admin.directories.restore import Backup, read_backup, restore
+from quorate.admin.offline import segments
+from quorate.admin.offline.claims import claim_in
+from quorate.admin.offline.convert import converted, publish
+from quorate.admin.offline.formats import BACKUP_FILE, Inventory, Manifest, content_digest
+from quorate.admin.offline.inspection import inspect_broker
+from quorate.admin.offline.way_back import Return, go_back, plan_way_back, require_claim
+from quorate.admin.offline.way_back_rules import Disks
+from quorate.metadata.ids import Endpoint, NodeId, uuid_to_text
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.records import PartitionChangeRecord
+from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
+from quorate.metadata.zookeeper.kafka_znodes.topics import decode_state, decode_topic
+from quorate.metadata.zookeeper.live_tree import read_tree
+from tests.admin.offline.hosts import FIRST, HEX, Host, batch, silent
+from tests.admin.offline.stopped import CLUSTER, STATE, STOPPED_MS, TOPIC, order, state, topic, tree
+from tests.metadata.zookeeper.faulty import FaultyServer
+
+BROKERS = (1, 2)
+_EPOCHS = "leader-epoch-checkpoint"
+
+
+class _Server(FaultyServer):
+    @property
+    def wall_ms(self) -> int:
+        return STOPPED_MS + self.now_ms
+
+
+@attrs.frozen
+class Attempt:
+    manifest: Manifest
+    backup: Backup
+
+
+class Site:
+    """Each step returns the codes of its blockers: none if the command would exit with 0."""
+
+    def __init__(self, root: pathlib.Path, *, with_ids: bool) -> None:
+        self.root = root
+        self.server = _Server(tree({TOPIC: topic(**({} if with_ids else {"topic_id": None}))}))
+        self.hosts = {id: _host(root / str(id), id) for id in BROKERS}
+        self.acknowledged = b""
+        """The log as producers know it."""
+        self.inventories: dict[int, list[Inventory]] = {id: [] for id in BROKERS}
+        self.attempts: list[Attempt] = []
+        self.saved: list[Backup] = []
+        self.quorum: Backup | None = None
+        """The controllers' metadata."""
+        self._end = 0
+        self.start_old(BROKERS)
+
+    @property
+    def claimed(self) -> Attempt | None:
+        claim = claim_in(self.server.znodes())
+        return claim and next(
+            one for one in self.attempts[::-1] if content_digest(one.manifest) == claim.conversion
+        )
+
+    # --- the operator
+
+    def inspect(self, id: int) -> list[str]:
+        return self._step(lambda: self.inventories[id].append(self._inventory(id)))
+
+    def convert(self, age: int = 0) -> list[str]:
+        """`age`: how many inventories of each broker are newer than the given one."""
+        taken = [each[-1 - age % len(each)] for each in self.inventories.values() if each]
+        out = self.root / f"move-{len(self.attempts)}"
+
+        async def run() -> list[str]:
+            session = self.server.connect()
+            znodes = await read_tree(session)
+            done = converted(znodes, attrs.evolve(order(), inventories=taken), out)
+            if done.manifest is not None:
+                await publish(session, znodes, done.manifest, done.backup, out)
+                self.attempts.append(Attempt(done.manifest, read_backup(out / BACKUP_FILE)))
+            return [one.code for one in done.issues if one.severity is Severity.BLOCKER]
+
+        return self._step(lambda: trio.run(run))
+
+    def restore(self) -> None:
+        """`storage restore` refuses a directory that is in use."""
+        if self.quorum is None and (attempt := self.claimed) is not None:
+            shutil.rmtree(self.root / "controller", ignore_errors=True)
+            done = restore(
+                attempt.backup,
+                directory=self.root / "controller",
+                node_id=NodeId(100),
+                endpoint=Endpoint("CONTROLLER", "c.example", 9093),
+                initial=(),
+                cluster_id=None,
+                epoch_above=0,
+                rng=random.Random(1),
+            )
+            image = with_recovery(attempt.backup.image, done.record)
+            self.quorum = attrs.evolve(attempt.backup, image=image, sha256="of the quorum")
+
+    def prepare(self, id: int, attempt: Attempt) -> list[str]:
+        def run() -> None:
+            require_claim(self.server.znodes(), attempt.manifest)
+            self.hosts[id].prepare(attempt.manifest)
+
+        return self._step(run)
+
+    def save(self) -> None:
+        self.saved += filter(None, [self.quorum])
+
+    def revert_disks(self, id: int) -> list[str]:
+        return self._step(lambda: self.hosts[id].revert((3, 9, 2)) and None)
+
+    def revert_zookeeper(
+        self, attempt: Attempt, backup: Backup | None, *, first_inventories: bool = False
+    ) -> list[str]:
+        """Afterwards the controllers' directories are moved away, as it says."""
+
+        async def run() -> list[str]:
+            session = self.server.connect()
+            znodes = await read_tree(session)
+            taken = [self.inventories[id][0] if first_inventories else self._inventory(id) for id in BROKERS]
+            disks = Disks(inventories=taken, now_ms=self.server.wall_ms)
+            way = plan_way_back(
+                znodes, Return(manifest=attempt.manifest, disks=disks, backup=backup, entropy=os.urandom)
+            )
+            if not way.is_blocked and not way.is_done:
+                await go_back(session, znodes, attempt.manifest, way, lambda done: None)
+                self.quorum = None
+            return [one.code for one in way.issues if one.severity is Severity.BLOCKER]
+
+        return self._step(lambda: trio.run(run))
+
+    # --- Kafka
+
+    def start_old(self, ids: tuple[int, ...]) -> bool:
+        """Whether a producer could write."""
+        self.server.advance(1)
+        up = [id for id in ids if "version=0" in (self.hosts[id].dirs[0] / "meta.properties").read_text()]
+        for id in up:
+            if (epochs := self._replica(id) / _EPOCHS).exists():
+                epochs.write_bytes(epochs.read_bytes())
+        znodes = self.server.znodes()
+        before = decode_state(znodes[STATE].data)
+        if claim_in(znodes) or (leader := next((id for id in up if id in before.isr), None)) is None:
+            return False
+        self._serve(leader, up, before.leader_epoch + 1, decode_topic(znodes[TOPIC].data).topic_id)
+        self._set(STATE, state(leader, up, before.leader_epoch + 1)[0])
+        self._set("/controller_epoch", str(int(znodes["/controller_epoch"].data) + 1))
+        return True
+
+    def start_new(self, ids: tuple[int, ...]) -> bool:
+        """Whether a producer could write."""
+        self.server.advance(1)
+        up = [id for id in ids if self.hosts[id].new_config.exists()]
+        for id in up:
+            self.hosts[id].replica("__cluster_metadata-0", {})
+        if self.quorum is None:
+            return False
+        image = self.quorum.image
+        orders = image.topics.by_name("orders")
+        for id in up:
+            if segments.read_topic_id(str(self._replica(id))) != orders.id:
+                self._replica(id).rename(f"{self._replica(id)}.{HEX}-stray")
+                self.hosts[id].replica("orders-0", {FIRST: b""})
+        if (leader := next((id for id in up if id in orders.partition(0).isr), None)) is None:
+            return False
+        delta = MetadataDelta(image)
+        delta.replay_all(
+            [PartitionChangeRecord(partition_id=0, topic_id=orders.id, isr=tuple(up), leader=leader)]
+        )
+        self.quorum = attrs.evolve(self.quorum, image=delta.apply(image.provenance))
+        self._serve(
+            leader, up, self.quorum.image.topics.by_name("orders").partition(0).leader_epoch, orders.id
+        )
+        return True
+
+    def lose_topic_id(self) -> None:
+        """What an old kafka-topics --alter does (KAFKA-14190)."""
+        if self.claimed is None:
+            self._set(TOPIC, json.dumps({"version": 1, "partitions": {"0": BROKERS}}))
+
+    def _serve(self, leader: int, up: list[int], epoch: int, topic_id: uuid.UUID | None) -> None:
+        assert (self._replica(leader) / FIRST).read_bytes() == self.acknowledged, (
+            "acknowledged messages are lost"
+        )
+        self.acknowledged += batch(self._end, epoch=epoch)
+        for id in up:
+            files = {FIRST: self.acknowledged, _EPOCHS: f"0\n1\n{epoch} {self._end}\n".encode()}
+            self.hosts[id].replica("orders-0", files, topic_id=topic_id and uuid_to_text(topic_id))
+        self._end += 1
+
+    def _replica(self, id: int) -> pathlib.Path:
+        return self.hosts[id].dirs[0] / "orders-0"
+
+    def _set(self, path: str, data: str) -> None:
+        trio.run(self.server.connect().set, path, data.encode())
+
+    def _inventory(self, id: int) -> Inventory:
+        return inspect_broker(
+            self.hosts[id].config, host="h", now_ms=self.server.wall_ms, progress=silent
+        ).inventory
+
+    def _step(self, run) -> list[str]:
+        self.server.advance(1)
+        try:
+            return run() or []
+        except Refused as error:
+            return [one.code for one in getattr(error, "blockers", ())] or [error.what]
+
+
+def _host(root: pathlib.Path, id: int) -> Host:
+    host = Host.make(root, cluster_id=CLUSTER)
+    for path in (host.config, *(one / "meta.properties" for one in host.dirs)):
+        path.write_text(path.read_text().replace("broker.id=1", f"broker.id={id}"))
+    host.replica("orders-0", {FIRST: b""})
+    return host
