@@ -24,7 +24,7 @@ from quorate.admin.offline.effective import (
     without_secrets,
 )
 from quorate.admin.offline.formats import Controller, ControllersOf, Inventory, Target, secret_mark
-from quorate.admin.offline.server_properties import Protocol
+from quorate.admin.offline.server_properties import Choices, Protocol
 from quorate.admin.offline.survey import Survey
 from quorate.metadata.configs.keys import BROKER_KEYS, base_name
 from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
@@ -42,6 +42,7 @@ DECISIVE: Final = (
 """Plain values by which a controller decides for clients."""
 OWN_KEYS: Final = ("node.id", "process.roles", "listeners", "metadata.log.dir", "log.dirs")
 """They differ between the controllers, so the operator cannot set them for all."""
+LISTENER_NAMES: Final = "controller.listener.names"
 DIRECTORY: Final = "/var/lib/quorate"
 
 _SECRET: Final = "delegation.token.secret.key"
@@ -52,10 +53,8 @@ _OTHERS: Final = (
 )  # fmt: skip
 _FALSE_IS_SAFE: Final = ("allow.everyone.if.no.acl.found", "delete.topic.enable", UNCLEAN_ELECTION)
 _DEFAULT_BUILDER: Final = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"
-_LISTENER: Final = "listener.name.controller."
 _MAP: Final = "listener.security.protocol.map"
 _MECHANISM: Final = "sasl.mechanism.controller.protocol"
-_PLAIN_LOGIN: Final = f"{_LISTENER}plain.sasl.jaas.config"
 _ANONYMOUS: Final = "User:ANONYMOUS"
 _USERNAME: Final = re.compile(r'\busername\s*=\s*"?([^"\s;]+)')
 _WHERE: Final = "the controllers' files"
@@ -70,6 +69,12 @@ class ControllerChoices:
     """None: as between brokers."""
     settings: Mapping[str, str] = attrs.field(factory=dict, repr=False)
     """These values are final, and settle a blocker of their key. An empty one leaves its key out."""
+
+    @property
+    def for_brokers(self) -> Choices:
+        """What `prepare` must be told."""
+        names = {key: value for key, value in self.settings.items() if key == LISTENER_NAMES and value}
+        return Choices(controller_security=self.security, settings=names)
 
 
 @attrs.frozen(kw_only=True)
@@ -117,7 +122,7 @@ def controller_settings(
         )
         issues.warn(Category.CLUSTER, _WHERE, "controller-settings", words, _GIVE_FILE)
     brokers = [one for one in brokers if one.is_complete] or brokers
-    new = [server_properties.carried(one.config, target, choices.security) for one in brokers]
+    new = [server_properties.carried(one.config, target, choices.for_brokers) for one in brokers]
     if of is ControllersOf.QUORATE:
         for broker, values in zip(brokers, new, strict=True):
             _check_plugins(broker.where, values, choices, issues)
@@ -167,17 +172,17 @@ def file_name(controller: Controller) -> str:
 
 def controller_file(own: Controller, voters: Sequence[Controller], directory: str, common: Configs) -> bytes:
     """`directory`: its metadata.log.dir."""
-    name = common.get("controller.listener.names") or "CONTROLLER"
+    name = common.get(LISTENER_NAMES) or "CONTROLLER"
     identity = {
         "process.roles": "controller",
         "node.id": str(own.id),
         "listeners": f"{name.partition(',')[0]}://{own.address}",
-        "controller.listener.names": name,
+        LISTENER_NAMES: name,
         "controller.quorum.bootstrap.servers": ",".join(one.address for one in voters),
         "metadata.log.dir": directory,
         "log.dirs": directory,  # Kafka's controllers would look into /tmp/kafka-logs
     }
-    others = {key: value for key, value in known(common).items() if key != "controller.listener.names"}
+    others = {key: value for key, value in known(common).items() if key != LISTENER_NAMES}
     lines = [
         properties_text(identity),
         "\n# From the brokers: the controllers now decide by these. The file may contain passwords.\n",
@@ -238,7 +243,7 @@ def _of_kafka(values: Configs, old: OldConfig, issues: IssueCollector) -> Config
             Category.CLUSTER, _WHERE, "java-plugin", words, "Add the keys with --controller-set KEY=VALUE"
         )
     threads = {
-        key: value for key, value in old.dynamic.items() if key in ("num.io.threads", "num.network.threads")
+        key: value for key, value in old.defaults.items() if key in ("num.io.threads", "num.network.threads")
     }
     builders = [value for key, value in plugins.items() if base_name(key) == _BUILDER]
     return threads | ({_BUILDER: builders[0]} if builders else {})
@@ -248,13 +253,15 @@ def _listener(
     settings: dict[str, str | None], broker: Configs, of: ControllersOf, issues: IssueCollector
 ) -> str | None:
     """Adds the listener's security, as the brokers' new files expect it. Returns the nodes' principal, if known."""
+    own = (broker.get(LISTENER_NAMES) or "CONTROLLER").partition(",")[0].strip().upper()
+    prefix = f"listener.name.{own.lower()}."
     entries = (one.strip().upper().partition(":") for one in (broker.get(_MAP) or "").split(","))
-    protocol = next((one.strip() for name, _, one in entries if name.strip() == "CONTROLLER"), "PLAINTEXT")
-    settings[_MAP] = f"CONTROLLER:{protocol}"
+    protocol = next((one.strip() for name, _, one in entries if name.strip() == own), "PLAINTEXT")
+    settings[_MAP] = f"{own}:{protocol}"
     kinds = ("ssl.",) * protocol.endswith("SSL") + ("sasl.",) * protocol.startswith("SASL")
     for key, value in broker.items():
         base = base_name(key)
-        is_own = key.startswith(_LISTENER) or (key == base and "inter.broker" not in key)
+        is_own = key.startswith(prefix) or (key == base and "inter.broker" not in key)
         if is_own and base.startswith(kinds) and (of is ControllersOf.KAFKA or base in SECURITY_KEYS):
             settings[key] = value
     if protocol.endswith("SSL"):
@@ -264,15 +271,15 @@ def _listener(
         words += ", as PKCS12 or PEM" * (of is ControllersOf.QUORATE)
         issues.warn(Category.CLUSTER, _WHERE, "controller-tls", words, "Or name others with --controller-set")
     if protocol.startswith("SASL"):
-        return _logins(settings, broker.get(_MECHANISM) or "GSSAPI", of, issues)
-    client_auth = settings.get(f"{_LISTENER}ssl.client.auth") or settings.get("ssl.client.auth") or "none"
+        return _logins(settings, prefix, broker.get(_MECHANISM) or "GSSAPI", of, issues)
+    client_auth = settings.get(f"{prefix}ssl.client.auth") or settings.get("ssl.client.auth") or "none"
     return _ANONYMOUS if client_auth.lower() == "none" else None
 
 
 def _logins(
-    settings: dict[str, str | None], mechanism: str, of: ControllersOf, issues: IssueCollector
+    settings: dict[str, str | None], prefix: str, mechanism: str, of: ControllersOf, issues: IssueCollector
 ) -> str | None:
-    settings.pop(f"{_LISTENER}sasl.enabled.mechanisms", None)
+    settings.pop(f"{prefix}sasl.enabled.mechanisms", None)
     settings |= {"sasl.enabled.mechanisms": mechanism, _MECHANISM: mechanism}
     if mechanism != "PLAIN" and not mechanism.startswith("SCRAM-"):
         if of is ControllersOf.QUORATE:
@@ -282,7 +289,7 @@ def _logins(
             remedy = "Choose another protocol with --controller-security, or use --controllers-of kafka"
             issues.warn(Category.CLUSTER, _WHERE, "controller-login", words, remedy)
         return None
-    login = settings.get(f"{_LISTENER}{mechanism.lower()}.sasl.jaas.config")
+    login = settings.get(f"{prefix}{mechanism.lower()}.sasl.jaas.config")
     if mechanism != "PLAIN":
         # A controller knows SCRAM's users only once it is in the quorum. Every run derives the same login.
         user, password = (
@@ -294,7 +301,7 @@ def _logins(
             f'username="{user}" password="{password}" user_{user}="{password}";'
         )
         settings |= {"sasl.enabled.mechanisms": f"PLAIN,{mechanism}", _MECHANISM: "PLAIN"}
-    settings[_PLAIN_LOGIN] = login
+    settings[f"{prefix}plain.sasl.jaas.config"] = login
     named = _USERNAME.search(login or "")
     return None if named is None else f"User:{named[1]}"
 

@@ -52,6 +52,8 @@ class OldConfig:
     """The result of `ran_with`."""
 
     file: Configs = attrs.field(repr=False)
+    defaults: Configs = attrs.field(repr=False)
+    """The cluster's dynamic defaults."""
     dynamic: Configs = attrs.field(repr=False)
     """The broker's own values over the cluster's defaults."""
     values: Configs = attrs.field(repr=False)
@@ -65,7 +67,7 @@ def ran_with(broker_id: int | None, file: Configs, stored: Mapping[str, Configs]
     """`stored`: the dynamic configs by broker id; "" is the default of all. `broker_id` is None if it is unknown."""
     both = {**stored.get("", {}), **stored.get(str(broker_id), {})}
     dynamic = {key: value for key, value in both.items() if key not in _ONLY_DYNAMIC}
-    return OldConfig(file=file, dynamic=dynamic, values={**file, **dynamic})
+    return OldConfig(file=file, defaults=stored.get("", {}), dynamic=dynamic, values={**file, **dynamic})
 
 
 def without_secrets(settings: Mapping[str, str]) -> dict[str, str | None]:

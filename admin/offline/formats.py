@@ -269,6 +269,10 @@ class Manifest:
     """The number of delegation tokens."""
     notices: tuple[Notice, ...] = ()
 
+    @property
+    def had_authorizer(self) -> bool:
+        return any(one.settings.get("authorizer.class.name") for one in self.brokers)
+
     def broker(self, id: int) -> BrokerPlan | None:
         return next((one for one in self.brokers if one.id == id), None)
 

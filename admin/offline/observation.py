@@ -208,7 +208,7 @@ async def observe_controllers(
             if not isinstance(answer, Failure) and answer.results[0].error_code is ErrorCode.none:
                 configs[id] = _running(answer.results[0])
     active = None
-    if len(has_authorizer) < len(manifest.controllers):
+    if manifest.had_authorizer and len(has_authorizer) < len(manifest.controllers):
         # Brokers answer all reads themselves. This is forwarded, and no ACL has that principal.
         nothing = DeleteAclsFilter(
             resource_type_filter=_ANY,

@@ -27,7 +27,7 @@ from quorate.admin.offline.effective import (
 from quorate.admin.offline.formats import Manifest, Target
 from quorate.admin.offline.host_blockers import Blocker
 from quorate.metadata.configs.codes import ResourceType
-from quorate.metadata.configs.keys import InvalidConfigValue, key_for
+from quorate.metadata.configs.keys import InvalidConfigValue, base_name, key_for
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity
 
 FIXED_KEYS: Final = ("broker.id", "log.dir", "log.dirs", "metadata.log.dir", "node.id", "process.roles")
@@ -42,6 +42,10 @@ _OF_IDENTITY: Final = (
 """`_identity` replaces their values."""
 _SETTLED_BY_SET: Final = ("authorizer", "invalid-value", "listener-name")
 _HEAD: Final = "# For KRaft mode, by `quorate migrate offline {step}`. Checksum as written: "
+_THREADS: Final = (
+    "background.threads", "log.cleaner.threads", "num.io.threads", "num.network.threads",
+    "num.recovery.threads.per.data.dir", "num.replica.fetchers",
+)  # fmt: skip
 _HIDDEN: Final = "${hidden}"
 _MAP: Final = "listener.security.protocol.map"
 _AUTHORIZER: Final = "authorizer.class.name"
@@ -138,6 +142,7 @@ def rewrite(
     draft = _draft(path, old, manifest.target, choices)
     _identity(draft, broker_id, manifest)
     _convert(draft)
+    _check_live_change(draft, manifest)
     for key in choices.settings:
         draft.set(CHOSEN + key, "true", f"tells `verify` that {key} differs on purpose")
     from_dynamic = {key: draft.values[key] for key in old.dynamic if key in draft.values}
@@ -155,10 +160,10 @@ def rewrite(
     )
 
 
-def carried(old: OldConfig, target: Target, security: Protocol | None = None) -> dict[str, str | None]:
+def carried(old: OldConfig, target: Target, choices: Choices | None = None) -> dict[str, str | None]:
     """The values of the new file, but for its identity and the hold. What is hidden stays so."""
     shown = {key: _HIDDEN if value is None else value for key, value in old.values.items()}
-    draft = _draft("", attrs.evolve(old, values=shown), target, Choices(controller_security=security))
+    draft = _draft("", attrs.evolve(old, values=shown), target, choices or Choices())
     _convert(draft)
     return {
         key: None if value == _HIDDEN else value
@@ -390,6 +395,22 @@ def _check(draft: _Draft) -> None:
         if (rejection := _rejection(name, value, draft.is_kafka_4)) is not None:
             words = f"{name}={value!r:.80} would end the new broker at its start: {rejection[0]}"
             draft.block("invalid-value", words, f"give it {rejection[1]}: --set {name}=VALUE")
+
+
+def _check_live_change(draft: _Draft, manifest: Manifest) -> None:
+    """A dynamic config overrides --set, and Kafka must accept that step."""
+    stored = {*manifest.broker_configs.get("", ()), *manifest.broker_configs.get(draft.values["node.id"], ())}
+    for key, value in draft.choices.settings.items():
+        dynamic = draft.old.get(key, value).strip()
+        if key not in stored or dynamic == value:
+            continue
+        if base_name(key) in _THREADS and all(one.isdecimal() and len(one) < 10 for one in (value, dynamic)):
+            is_legal = int(value) // 2 <= int(dynamic) <= int(value) * 2
+        else:
+            is_legal = key == base_name(key)
+        if not is_legal:
+            words = f"the dynamic {key} differs too much from --set: the broker would reject all its dynamic configs"
+            draft.block("set-dynamic", words, "leave it out, and change it with kafka-configs after the move")
 
 
 def _rejection(name: str, value: str, is_kafka_4: bool) -> tuple[str, str] | None:

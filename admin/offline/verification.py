@@ -203,7 +203,7 @@ def _unasked(manifest: Manifest, answered: Collection[int]) -> str:
 def _authorizers(manifest: Manifest, controllers: Controllers) -> Finding:
     """The active controller authorizes the requests that brokers forward."""
     about = "authorization"
-    if not any(one.settings.get("authorizer.class.name") for one in manifest.brokers):
+    if not manifest.had_authorizer:
         return Finding(about, 0)
     lacking = [f"controller {id}" for id, has in controllers.has_authorizer.items() if not has]
     if not lacking and controllers.active_has_authorizer is False:
@@ -307,7 +307,7 @@ def _canonical(kind: ResourceType, configs: Configs, hidden: set[str]) -> dict[s
 def _acls(manifest: Manifest, found: frozenset[Acl] | None) -> Finding:
     wanted = frozenset(manifest.acls)
     if found is None:
-        if any(one.settings.get("authorizer.class.name") for one in manifest.brokers):
+        if manifest.had_authorizer:
             return Finding("ACLs", len(wanted), ("the broker has no authorizer, and the old ones had",))
         return Finding("ACLs", 0, unchecked="the brokers have no authorizer, as before" if wanted else "")
     differences = (

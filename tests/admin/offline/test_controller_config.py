@@ -133,6 +133,21 @@ def test_the_controllers_accept_the_brokers_login_and_have_one_among_themselves(
     own = done.of_controllers["listener.name.controller.plain.sasl.jaas.config"].split('"')[1]
     assert (loaded.super_users, warned(done)) == ({"User:admin", f"User:{own}"}, set())
     assert warned(converted(file, at_hand=False)) == {"controller-secret"}
+    renamed = load(
+        converted(file, choices=ControllerChoices(settings={"controller.listener.names": "QUORUM"}))
+    )
+    assert (renamed.listeners[0].name, list(renamed.listener_security)) == ("QUORUM", ["QUORUM"])
+
+
+def test_kafkas_controllers_start_with_the_clusters_number_of_threads():
+    stored = {
+        f"/config/brokers/{name}": config({"num.io.threads": n})
+        for name, n in (("<default>", "2"), (1, "32"))
+    }
+
+    done = converted({}, znodes=tree(stored), controllers_of=ControllersOf.KAFKA)
+
+    assert done.of_controllers["num.io.threads"] == "2"
 
 
 @pytest.mark.parametrize(

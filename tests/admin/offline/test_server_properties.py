@@ -101,6 +101,24 @@ def test_a_dynamic_listener_and_login_also_reach_the_controllers(convert):
     assert any("clear text" in one and login in one for one in made.notices)
 
 
+@pytest.mark.parametrize(
+    ("key", "value", "is_blocked"),
+    [
+        ("num.io.threads", "3", True),
+        ("num.io.threads", "4", False),
+        ("listener.name.a.plain.sasl.jaas.config", "other", True),
+        ("listener.name.a.plain.sasl.jaas.config", "8", False),
+        ("log.retention.ms", "1", False),
+    ],
+)
+def test_set_cannot_make_the_broker_reject_its_dynamic_configs(convert, key, value, is_blocked):
+    stored = {"1": {key: "8"}}
+
+    _, made = convert("", Choices(settings={key: value}), stored, broker_configs=stored)
+
+    assert [one.code for one in made.blockers] == ["set-dynamic"] * is_blocked
+
+
 def test_the_hold_is_the_end_of_the_file_and_hides_the_old_values(convert, tmp_path):
     dynamic = {"": {"log.segment.delete.delay.ms": "7"}}
     values, made = convert("log.cleaner.backoff.ms=5", dynamic=dynamic)

@@ -50,7 +50,7 @@ from quorate.admin.offline.formats import (
     read_inventory,
 )
 from quorate.admin.offline.issue_text import issue_lines, issues_document, raise_blockers
-from quorate.admin.offline.server_properties import Protocol
+from quorate.admin.offline.server_properties import Choices
 from quorate.admin.offline.survey import derived_id
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.network.addresses import parse_server
@@ -137,7 +137,7 @@ def convert(
     steps = (
         []
         if dry_run
-        else list(_next_steps(done.manifest, out, os.path.abspath(metadata_dir), controller_security))
+        else list(_next_steps(done.manifest, out, os.path.abspath(metadata_dir), order.choices.for_brokers))
     )
     printer.show(
         document | _document(done.manifest, out) | {"next": steps},
@@ -254,9 +254,7 @@ def _written(out: pathlib.Path) -> Iterator[str]:
     yield "Next:"
 
 
-def _next_steps(
-    manifest: Manifest, out: pathlib.Path, metadata_dir: str, security: Protocol | None
-) -> Iterator[str]:
+def _next_steps(manifest: Manifest, out: pathlib.Path, metadata_dir: str, choices: Choices) -> Iterator[str]:
     def quoted(name: str) -> str:
         return shlex.quote(str(out / name))
 
@@ -270,6 +268,9 @@ def _next_steps(
             f"for each of Kafka's controllers: quorate storage export-kraft {quoted(EXPORT_DIRECTORY)} "
             f"--into {shlex.quote(os.path.join(metadata_dir, 'controller-ID'))} --node-id ID --dynamic {voters}"
         )
-    option = "" if security is None else f" --controller-security {security}"
+    option = "".join(f" --set {shlex.quote(f'{key}={value}')}" for key, value in choices.settings.items())
+    option += (
+        "" if choices.controller_security is None else f" --controller-security {choices.controller_security}"
+    )
     options = f"--manifest {quoted(MANIFEST_FILE)}{option}"
     yield f"on each broker host: quorate migrate offline prepare SERVER_PROPERTIES {options}"
