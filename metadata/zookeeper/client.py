@@ -191,8 +191,8 @@ class _Transaction(TransactionRequest):  # type: ignore[misc]
 
 
 class _Client(KazooClient):  # type: ignore[misc]
-    def __init__(self, **options: Any) -> None:
-        super().__init__(**options)
+    def __init__(self, handler: _Handler, **options: Any) -> None:
+        super().__init__(handler=handler, **options)
         self.granted_timeout_ms = 0
         """kazoo does not keep it, but derives its read timeout from it."""
         connect = self._connection._connect
@@ -207,11 +207,11 @@ class _Client(KazooClient):  # type: ignore[misc]
 
         def expand_and_count() -> Any:
             addresses = expand()
-            self.handler.address_count = len(addresses)
+            handler.address_count = len(addresses)
             return addresses
 
-        def invoke_in_time(timeout_s: float, request: Any, xid: int | None = None) -> Any:
-            return invoke(self.handler.limit_attempt(timeout_s) if xid is None else timeout_s, request, xid)
+        def invoke_in_time(timeout: float, request: Any, xid: int | None = None) -> Any:
+            return invoke(handler.limit_attempt(timeout) if xid is None else timeout, request, xid)
 
         self._connection._expand_client_hosts, self._connection._invoke = expand_and_count, invoke_in_time
 

@@ -64,15 +64,15 @@ def test_a_replica_fetches_a_snapshot_and_the_log_after_it_while_newer_snapshots
     assert most <= 3 < len(seen)
 
 
-def test_the_voters_elect_a_leader_while_one_still_receives_the_response_of_the_dead_one():
+def test_the_voters_elect_a_leader_while_one_still_receives_the_response_of_a_paused_one():
     world, leader, (slow, _) = started()
     world.network.narrow[leader.id, slow.id] = 10
     write(world, leader)
     world.run_until(world.schedule.now_ms + 3_000)
 
-    leader.crash()
+    leader.pause()
 
-    world.run_while(lambda: world.leader() is None, 5_000, "election")
+    world.run_while(lambda: world.leader() in (None, leader), 5_000, "election")
 
 
 @pytest.mark.parametrize("seed", range(size(6, full=60)))
