@@ -467,7 +467,7 @@ def _with_certificates(
 def _tls(keys: _Keys, prefix: str, *, is_used: bool, needs: str) -> TlsSettings | None:
     stores = r"(key|trust)Store\.(location|password|passwordPath|type)"
     if not is_used:
-        pattern = rf"{re.escape(prefix)}({stores}|clientAuth|enabledProtocols|hostnameVerification)"
+        pattern = rf"{re.escape(prefix)}({stores}|clientAuth|enabledProtocols|(h|clientH)ostnameVerification)"
         for key in keys.matching(pattern):
             keys.ignore(key, f"{needs} is not set")
         return None
@@ -485,12 +485,18 @@ def _tls(keys: _Keys, prefix: str, *, is_used: bool, needs: str) -> TlsSettings 
     versions = tuple(version for version in _TLS_VERSIONS if version in wanted)
     if not versions:
         keys.problem(f"{prefix}enabledProtocols", f"It must have one or both of {', '.join(_TLS_VERSIONS)}.")
+    of_peers = prefix != "ssl."
+    check_host = not of_peers or keys.is_on(f"{prefix}hostnameVerification", default=True)
     return TlsSettings(
         identity=identity,
         trusted=trusted,
         client_auth=client_auth or "required",
         versions=versions,
-        check_host=prefix == "ssl." or keys.is_on(f"{prefix}hostnameVerification", default=True),
+        check_host=check_host,
+        check_caller=of_peers
+        and keys.is_on(f"{prefix}clientHostnameVerification", default=True)
+        and check_host,
+        as_zookeeper=True,
     )
 
 
@@ -507,7 +513,13 @@ def _store(keys: _Keys, store: str) -> StoreSource | None:
     names = StoreKeys(
         location=f"{store}.location", store_password=f"{store}.password", key_password=f"{store}.password"
     )
-    return StoreSource(path=path.absolute(), store_password=password or "", key_password=password, keys=names)
+    return StoreSource(
+        path=path.absolute(),
+        store_password=password or "",
+        key_password=password,
+        keys=names,
+        as_zookeeper=True,
+    )
 
 
 def _first_line(text: str) -> str:

@@ -61,7 +61,6 @@ REFUSED_IF_ON: Final[Mapping[str, str]] = {
     "audit.enable": "There is no audit log.",
     "allowSaslFailedClients": "A failed login always closes the connection.",
     "ssl.clientHostnameVerification": "The host of a client is not compared with its certificate.",
-    "ssl.quorum.clientHostnameVerification": "The host of a connecting member is not compared with its certificate.",
     "ssl.crl": _NO_REVOCATION,
     "ssl.ocsp": _NO_REVOCATION,
     "ssl.quorum.crl": _NO_REVOCATION,

@@ -47,6 +47,8 @@ def load_zookeeper_settings(
     def reject(key: str, why: str) -> None:
         if key == SET_ACL:
             return  # most commands create nothing, and a broker's own file may have its login elsewhere
+        if any(one.key == key for one in problems):
+            return
         value = "[hidden]" if key in SECRET and key in texts else texts.get(key)
         problems.append(Problem(origin=str(path), key=key, value=value, why=why))
 

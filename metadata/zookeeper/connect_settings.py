@@ -15,6 +15,7 @@ _SASL_PREFIX: Final = "quorate.zookeeper.sasl."
 DIGEST: Final = "quorate.zookeeper.digest"
 SET_ACL: Final = "zookeeper.set.acl"
 _TIMEOUTS: Final = ("zookeeper.session.timeout.ms", "zookeeper.connection.timeout.ms")
+_REVOCATION: Final = ("zookeeper.ssl.crl.enable", "zookeeper.ssl.ocsp.enable")
 KEYS: Final = frozenset({
     DIGEST,
     SET_ACL,
@@ -72,6 +73,9 @@ def connect_settings(
             f"it requires authentication to ZooKeeper: add {DIGEST}, {_SASL_PREFIX}username and .password, "
             "or a certificate (zookeeper.ssl.keystore.location)",
         )
+    for key in _REVOCATION if hosts and settings.tls else ():
+        if texts.get(key, "").lower() == "true":
+            report(key, "revocation is not checked, so a revoked server would be accepted; remove this key")
     if hosts and warn is not None:
         _warn_of_unused_stores(settings, texts, warn)
     return settings

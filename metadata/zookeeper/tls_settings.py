@@ -15,6 +15,7 @@ def tls_settings(settings: ConnectSettings) -> TlsSettings | None:
         trusted=_source("truststore", settings.ca_file, settings.ca_password),
         client_auth="required" if settings.cert_file else "none",
         check_host=settings.verify_host,
+        as_zookeeper=True,
     )
 
 
@@ -25,5 +26,9 @@ def _source(store: str, file: str | None, password: str | None) -> StoreSource |
     key = f"zookeeper.ssl.{store}.password"
     keys = StoreKeys(location=f"zookeeper.ssl.{store}.location", store_password=key, key_password=key)
     return StoreSource(
-        path=pathlib.Path(file), store_password=password or "", key_password=password, keys=keys
+        path=pathlib.Path(file),
+        store_password=password or "",
+        key_password=password,
+        keys=keys,
+        as_zookeeper=True,
     )

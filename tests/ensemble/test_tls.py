@@ -87,3 +87,16 @@ async def test_members_with_ssl_quorum_accept_only_certificates_of_their_authori
             await until(lambda: any("TLS failed" in one.get("why", "") for one in logs), 0.02)
             await until(lambda: any("has no log yet" in one["event"] for one in logs), 0.02)
         assert not m.is_formatted(3)
+
+
+async def test_member_refuses_a_peer_whose_certificate_is_for_another_host(tmp_path):
+    async with members(tmp_path) as m:
+        lines = {**m.lines([1], observers=[2]), "sslQuorum": "true"}
+        m.start(1, {**lines, **stores(tmp_path, "ssl.quorum.", "zk1")})
+        await m.until_serving(1)
+        elsewhere = stores(tmp_path, "ssl.quorum.", "zk2")
+        (tmp_path / "zk2.p12").write_text(issue("zk2", CA, host="127.0.0.2").keystore())
+        with structlog.testing.capture_logs() as logs:
+            m.start(2, {**lines, **elsewhere})
+            await until(lambda: "a peer calls from 127.0.0.1" in str(logs), 0.02)
+        assert not m.is_formatted(2)

@@ -175,6 +175,23 @@ def test_key_of_tls_that_loses_against_another_gets_a_warning(read, tmp_path):
     assert [one.key for one in warnings] == ["ssl.clientAuth", "ssl.keyStore.password"]
 
 
+@pytest.mark.parametrize(
+    ("line", "checks"),
+    [
+        ("", True),
+        ("ssl.quorum.clientHostnameVerification=false", False),
+        ("ssl.quorum.hostnameVerification=false", False),
+    ],
+)
+def test_members_check_the_host_of_a_caller_by_default(read, tmp_path, line, checks):
+    (tmp_path / "own.pem").write_text(issue("own").keystore())
+    stores = "ssl.quorum.keyStore.location=own.pem\nssl.quorum.trustStore.location=own.pem"
+
+    config, _ = read(f"{SERVERS}sslQuorum=true\n{stores}\n{line}")
+
+    assert [one.settings.check_caller for one in config.certificates.values()] == [checks]
+
+
 def test_no_secret_is_shown(read):
     found = problems(
         read, "DigestAuthenticationProvider.superDigest=super:sesame\nssl.keystore.password=sesame"

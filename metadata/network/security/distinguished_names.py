@@ -6,8 +6,9 @@ nor `cryptography` exposes, so the subject is read from the certificate's DER.
 """
 
 import re
-from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import Final
+
+from quorate.metadata.network.security.der import Element, certificate_fields, dotted, elements
 
 _KEYWORDS: Final = {
     "2.5.4.3": "CN",
@@ -20,25 +21,10 @@ _KEYWORDS: Final = {
     "0.9.2342.19200300.100.1.1": "UID",
     "0.9.2342.19200300.100.1.25": "DC",
 }
-_ENCODINGS: Final = {
-    0x0C: "utf-8",  # UTF8String
-    0x13: "latin-1",  # PrintableString
-    0x14: "latin-1",  # TeletexString
-    0x16: "latin-1",  # IA5String
-    0x1B: "latin-1",  # GeneralString
-    0x1E: "utf-16-be",  # BMPString
-}
-_VERSION_TAG: Final = 0xA0
+_STRINGS: Final = frozenset({0x0C, 0x13, 0x14, 0x16, 0x1B, 0x1E})
+"""UTF8String, PrintableString, TeletexString, IA5String, GeneralString and BMPString. JDK 17 reads all as UTF-8."""
 _SPECIAL: Final = re.compile(r'[,=+<>#;"\\]')
 _BLANKS: Final = " \r"
-
-
-class _Element(NamedTuple):
-    """One value in DER."""
-
-    tag: int
-    content: bytes
-    encoded: bytes
 
 
 def distinguished_name(certificate: bytes) -> str:
@@ -47,54 +33,21 @@ def distinguished_name(certificate: bytes) -> str:
     Raises:
         ValueError: the certificate is not in DER.
     """
-    (whole,) = _elements(certificate)
-    signed, *_ = _elements(whole.content)
-    fields = (one for one in _elements(signed.content) if one.tag != _VERSION_TAG)
-    _serial, _algorithm, _issuer, _validity, subject, *_ = fields
-    parts = ["+".join(map(_attribute, _elements(part.content))) for part in _elements(subject.content)]
+    _serial, _algorithm, _issuer, _validity, subject, *_ = certificate_fields(certificate)
+    parts = ["+".join(map(_attribute, elements(part.content))) for part in elements(subject.content)]
     return ",".join(reversed(parts))
 
 
-def _attribute(attribute: _Element) -> str:
-    kind, value = _elements(attribute.content)
-    identifier = _dotted(kind.content)
-    keyword, encoding = _KEYWORDS.get(identifier), _ENCODINGS.get(value.tag)
-    if keyword is None or encoding is None:
+def _attribute(attribute: Element) -> str:
+    kind, value = elements(attribute.content)
+    identifier = dotted(kind.content)
+    keyword = _KEYWORDS.get(identifier)
+    if keyword is None or value.tag not in _STRINGS:
         return f"{keyword or identifier}=#{value.encoded.hex()}"
-    return f"{keyword}={_escaped(value.content.decode(encoding, 'replace'))}"
+    return f"{keyword}={_escaped(value.content.decode(errors='replace'))}"
 
 
 def _escaped(value: str) -> str:
     text = _SPECIAL.sub(r"\\\g<0>", value).replace("\0", r"\00")
     begin, end = len(text) - len(text.lstrip(_BLANKS)), len(text.rstrip(_BLANKS))
     return "".join(char if begin <= at < end else f"\\{char}" for at, char in enumerate(text))
-
-
-def _dotted(identifier: bytes) -> str:
-    """X.690, section 8.19: numbers in base 128, of which the first holds two."""
-    numbers, number = [], 0
-    for byte in identifier:
-        number = number << 7 | byte & 0x7F
-        if byte < 0x80:
-            numbers.append(number)
-            number = 0
-    both, *rest = numbers
-    first = min(both // 40, 2)
-    return ".".join(map(str, (first, both - 40 * first, *rest)))
-
-
-def _elements(data: bytes) -> Iterator[_Element]:
-    at = 0
-    while at < len(data):
-        tag, length = data[at : at + 2]
-        begin = at + 2
-        if length == 0x80:
-            raise ValueError("an element has an indefinite length")
-        if length > 0x80:
-            begin += length - 0x80
-            length = int.from_bytes(data[at + 2 : begin])
-        end = begin + length
-        if end > len(data):
-            raise ValueError("an element is cut off")
-        yield _Element(tag, data[begin:end], data[at:end])
-        at = end

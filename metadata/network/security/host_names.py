@@ -1,64 +1,60 @@
-"""Checks that a server's certificate names the host that the client connects to, as Java does (pure; RFC 2818).
+"""Checks that a certificate names a host, as Java or ZooKeeper does (pure; RFC 2818).
 
 OpenSSL's check rejects names that Kafka's clients accept: `kafka-*.example.com`, `*.kafka`, a host with a final dot.
+Certificates are in the form of `getpeercert`.
 """
 
-import contextlib
 import fnmatch
 import ipaddress
 import re
-import ssl
+import unicodedata
 from collections.abc import Mapping
 from typing import Any, Final
 
-from quorate.metadata.network.handshakes import WRONG_HOST
-
 _MAX_NAMES_SHOWN: Final = 5
+_LABEL: Final = re.compile(r"(?!-)[a-z0-9*-]{1,63}(?<!-)")
+_NUMERIC: Final = re.compile(r"[0-9.]*")
+"""Java takes `127.1` for an address."""
 
 
-def verify_host_names(context: ssl.SSLContext) -> None:
-    """Every handshake of this client context then fails if the certificate does not name the host."""
-    context.sslobject_class, context.sslsocket_class = _VerifyingObject, _VerifyingSocket
+def host_mismatch(certificate: Mapping[str, Any], host: str, *, as_zookeeper: bool = False) -> str | None:
+    """Why a certificate is not valid for a host; None: it is.
 
-
-class _VerifyingObject(ssl.SSLObject):
-    def do_handshake(self) -> None:
-        super().do_handshake()
-        _verify(self.getpeercert(), self.server_hostname)
-
-
-class _VerifyingSocket(ssl.SSLSocket):
-    def do_handshake(self, block: bool = False) -> None:
-        super().do_handshake(block)
-        _verify(self.getpeercert(), self.server_hostname)
-
-
-def _verify(certificate: Mapping[str, Any] | None, host: str | None) -> None:
-    if (why := host_mismatch(certificate or {}, host or "")) is not None:
-        error = ssl.SSLCertVerificationError(ssl.SSL_ERROR_SSL, why)
-        error.reason, error.verify_code, error.verify_message = "CERTIFICATE_VERIFY_FAILED", WRONG_HOST, why
-        raise error
-
-
-def host_mismatch(certificate: Mapping[str, Any], host: str) -> str | None:
-    """Why a certificate, in the form of `getpeercert`, is not valid for a host; None: it is.
-
-    An address must be among its IP addresses. A name must match a DNS name, or the common name if there is none.
+    An address must be among its IP addresses. A name must match a DNS name, or the last common name if there is none.
+    For ZooKeeper, an IP address rules out the common name too.
     """
     alternatives = certificate.get("subjectAltName", ())
     addresses = [value.strip() for kind, value in alternatives if kind == "IP Address"]
-    common = [
-        value for part in certificate.get("subject", ()) for kind, value in part if kind == "commonName"
-    ]
-    names = [value for kind, value in alternatives if kind == "DNS"] or common
+    names = [value for kind, value in alternatives if kind == "DNS"]
+    candidates = [name for name in names if name.isascii()]
+    if not names and not (as_zookeeper and addresses):
+        names = candidates = _common_name(certificate)
+    matches, bare = _matches_in_zookeeper if as_zookeeper else _matches, host.removesuffix(".")
     if (address := _address(host)) is not None:
         if address in map(_address, addresses):
             return None
-    elif any(_matches(host, name) for name in names):
+    elif not _NUMERIC.fullmatch(host) and any(matches(bare, name) for name in candidates):
         return None
     known = [*(f"DNS:{name}" for name in names), *(f"IP:{one}" for one in addresses)]
     shown = ", ".join([*known[:_MAX_NAMES_SHOWN], *(["..."] if len(known) > _MAX_NAMES_SHOWN else [])])
-    return f"its certificate is not valid for the host {host!r}, but for {shown or 'no host'!r}"
+    why = f"its certificate is not valid for the host {host!r}, but for {shown or 'no host'!r}"
+    return why + ("; as in Java, a host name has no _" if "_" in host and not as_zookeeper else "")
+
+
+def caller_mismatch(certificate: Mapping[str, Any], address: str, name: str | None) -> str | None:
+    """Why ZooKeeper refuses a member that calls from an address; None: it does not. `name`: that of the address."""
+    why = host_mismatch(certificate, address, as_zookeeper=True)
+    return why if why is None or name is None else host_mismatch(certificate, name, as_zookeeper=True)
+
+
+def _common_name(certificate: Mapping[str, Any]) -> list[str]:
+    """The most specific one, unless that part of the subject has two."""
+    parts = (
+        [value for kind, value in part if kind == "commonName"]
+        for part in certificate.get("subject", ())[::-1]
+    )
+    found = next(filter(None, parts), [])
+    return found if len(found) == 1 and unicodedata.is_normalized("NFKC", found[0]) else []
 
 
 def _address(text: str) -> bytes | None:
@@ -70,17 +66,28 @@ def _address(text: str) -> bytes | None:
 
 
 def _matches(host: str, name: str) -> bool:
-    """A `*` stands for any part of one label. The last label has none."""
-    labels, patterns = _labels(host.removesuffix(".")), _labels(name)
-    if len(labels) != len(patterns) or "*" in patterns[-1] or not all(labels):
+    """A `*` stands for any part of one label, but not for a part of its Punycode. The last label has none."""
+    labels, patterns = _labels(host), _labels(name)
+    if not labels or len(labels) != len(patterns) or "*" in patterns[-1] or "*" in host:
         return False
     return all(
-        fnmatch.fnmatchcase(label, re.sub(r"[?[]", r"[\g<0>]", pattern))
+        pattern in ("*", label) if label.startswith("xn--") else fnmatch.fnmatchcase(label, pattern)
         for label, pattern in zip(labels, patterns, strict=True)
     )
 
 
 def _labels(name: str) -> list[str]:
-    with contextlib.suppress(UnicodeError):
-        name = name.encode("idna").decode()
-    return name.lower().split(".")
+    """Empty: it is not a host name."""
+    try:
+        labels = name.encode("idna").decode().lower().split(".")
+    except UnicodeError:
+        return []
+    return labels if all(map(_LABEL.fullmatch, labels)) else []
+
+
+def _matches_in_zookeeper(host: str, name: str) -> bool:
+    """The first `*` stands for any text without a dot."""
+    before, star, after = name.partition("*")
+    if not star:
+        return name.isascii() and host.lower() == name.lower()
+    return re.fullmatch(f"{re.escape(before)}[^.]*{re.escape(after)}", host.lower()) is not None

@@ -15,12 +15,17 @@ DIGEST: Final = "org.apache.zookeeper.server.auth.DigestLoginModule"
 MODULES: Final = (PLAIN, SCRAM)
 _FLAGS: Final = frozenset({"required", "requisite", "sufficient", "optional"})
 
-_TOKEN = re.compile(r"""\s*(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'|([=;])|([^\s=;"']+))""", re.DOTALL)
+_TOKEN = re.compile(
+    r'''"((?:[^"\\\r\n]|\\.)*+)"''' r"""|'((?:[^'\\\r\n]|\\.)*+)'|([=;])|([^\x00-\x20=;"'/]+)""", re.DOTALL
+)
+_BETWEEN = re.compile(r"(?:[\x00-\x20]|/\*.*?(?:\*/|\Z)|/[^\r\n]*)*+", re.DOTALL)
+"""Blanks and comments. For Java's StreamTokenizer, a single slash begins a comment too."""
 _FILE_TOKEN = re.compile(
     r"""("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*')|([{}])|//[^\r\n]*|/\*.*?(?:\*/|\Z)""", re.DOTALL
 )
 """A quoted text, a brace, or a comment."""
-_ESCAPE = re.compile(r"\\(.)", re.DOTALL)
+_ESCAPE = re.compile(r"\\(?:([0-3][0-7]{2}|[0-7]{1,2})|(.))", re.DOTALL)
+_CONTROLS: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
 
 
 @attrs.frozen
@@ -63,7 +68,8 @@ def parse_login(text: str) -> LoginEntry:
     tokens = _tokens(text)
     if len(tokens) < 3 or tokens[-1] != (";", True):
         raise ValueError(
-            'A login entry has the form MODULE required option="value" ...; and ends with a semicolon'
+            'A login entry has the form MODULE required option="value" ...; and ends with a semicolon; outside '
+            "quotation marks, a / begins a comment"
         )
     (module, _), (flag, _), *rest = tokens[:-1]
     if (";", True) in rest:
@@ -118,16 +124,26 @@ def _options(rest: list[tuple[str, bool]]) -> dict[str, str]:
 def _tokens(text: str) -> list[tuple[str, bool]]:
     """(text, whether it is an unquoted sign) of each token."""
     tokens: list[tuple[str, bool]] = []
-    position, end = 0, len(text.rstrip())
-    while position < end:
+    position = 0
+    while (position := _after_blanks(text, position)) < len(text):
         match = _TOKEN.match(text, position)
         if match is None:
-            raise ValueError("A quotation mark is not closed")
+            raise ValueError("A quotation mark is not closed in its line")
         double, single, sign, bare = match.groups()
         quoted = double if double is not None else single
         if quoted is not None:
-            tokens.append((_ESCAPE.sub(r"\1", quoted), False))
+            tokens.append((_ESCAPE.sub(_unescaped, quoted), False))
         else:
             tokens.append((sign or bare, sign is not None))
         position = match.end()
     return tokens
+
+
+def _after_blanks(text: str, position: int) -> int:
+    found = _BETWEEN.match(text, position)
+    return position if found is None else found.end()
+
+
+def _unescaped(escape: re.Match[str]) -> str:
+    octal, other = escape.groups()
+    return chr(int(octal, 8)) if octal else _CONTROLS.get(other, other)

@@ -3,14 +3,19 @@
 The two differ in syntax: named groups, properties, quoting, nested and intersected classes, flags in the middle of a
 pattern. They also differ in meaning: in Java the shorthand classes and `(?i)` know only ASCII unless a flag says
 otherwise. Each character or class is translated under the flags in force, so the result needs no flags of its own.
+
+The reference is JDK 17. Where Python's tables of Unicode cannot tell Java's result, a pattern does not decide a text.
 """
 
 import itertools
 import re
 import sys
 import unicodedata
+from collections.abc import Callable
 from functools import cache
 from typing import Final
+
+import attrs
 
 _MAX_DEPTH: Final = 50
 _ANY: Final = "(?s:.)"
@@ -55,21 +60,63 @@ _CATEGORIES: Final = {
 }
 """The general categories of `IsLetter`, `javaLetter` and the like, and of POSIX classes under `(?U)`."""
 _CATEGORY: Final = re.compile(r"L[ultmo]?|M[nce]?|N[dlo]?|P[cdseifo]?|S[mcko]?|Z[slp]?|C[cfson]?")
-_END: Final = rf"(?=(?:\r\n|[{_LINE_ENDS}])?\Z)"
-_ANCHORS: Final = {"A": r"\A", "z": r"\Z", "Z": _END, "R": rf"(?:\r\n|[{_SHORTHANDS['v']}])"}
+_CASED: Final = {"Lu", "Ll", "Lt"}
+_UNICODE_SHORTHANDS: Final = {
+    "d": ("Nd", ""),
+    "s": ("Z", r"\t-\r\x85"),
+    "w": ("L Nl Nd M Pc", r"\u200c\u200d"),
+}
+"""Under `(?U)`: general categories, and further members."""
+_NOT_IN_CRLF: Final = r"(?!(?<=\r)\n)"
+_ANCHORS: Final = {"A": r"\A", "z": r"\Z", "R": rf"(?:\r\n|[{_SHORTHANDS['v']}])"}
 
 
-def compile_java(pattern: str) -> re.Pattern[str]:
+def _is_mark(char: str) -> bool:
+    """Some of them are alphabetic, and for a word boundary they follow their base."""
+    return unicodedata.category(char).startswith("M")
+
+
+def _has_other_case(char: str) -> bool:
+    """Lower or upper case without being such a letter, as ª and Ⓐ."""
+    return (char.islower() or char.isupper()) and unicodedata.category(char) not in _CASED
+
+
+def _is_beyond_ascii(char: str) -> bool:
+    return not char.isascii()
+
+
+def _folds_irregularly(char: str) -> bool:
+    """As ß, the dotless i and the Kelvin sign."""
+    return char not in (char.upper().lower(), char.lower().upper()) or len(char.lower() + char.upper()) > 2
+
+
+@attrs.frozen
+class JavaPattern:
+    """A translated pattern."""
+
+    compiled: re.Pattern[str]
+    unsure_characters: frozenset[Callable[[str], bool]]
+    unsure_groups: frozenset[int]
+    """Those in which Java keeps the text of an attempt that failed."""
+
+    def decides(self, text: str) -> bool:
+        """Whether `compiled` gives Java's result for this text."""
+        return text.isascii() or not any(any(map(is_unsure, text)) for is_unsure in self.unsure_characters)
+
+
+def compile_java(pattern: str) -> JavaPattern:
     """
     Raises:
         ValueError: the pattern is invalid, or has a construct that is not supported.
     """
+    translator = _Translator(pattern)
     try:
-        return re.compile(_Translator(pattern).whole())
+        compiled = re.compile(translator.whole())
     except re.error as error:
         raise ValueError(error.msg) from None
     except OverflowError as error:
         raise ValueError(str(error)) from None
+    return JavaPattern(compiled, frozenset(translator.unsure_characters), frozenset(translator.unsure_groups))
 
 
 class _Translator:
@@ -79,11 +126,19 @@ class _Translator:
         self._text = re.sub(r"\\Q(.*?)(?:\\E|\Z)|\\.", _unquoted, pattern, flags=re.DOTALL)
         self._at = 0
         self._flags: frozenset[str] = frozenset()
+        self.unsure_characters: set[Callable[[str], bool]] = set()
+        self.unsure_groups: set[int] = set()
+        self._groups = 0
+        self._never_undone: set[int] = set()
+        """Groups in a lookaround or an atomic group. Java does not reset them when it backtracks."""
+        self._has_branches = False
 
     def whole(self) -> str:
         translated = self._sequence(0)
         if self._at < len(self._text):
             raise ValueError("a ) has no (")
+        if self._has_branches:
+            self.unsure_groups |= self._never_undone
         return translated
 
     def _take(self, syntax: str) -> re.Match[str] | None:
@@ -110,6 +165,7 @@ class _Translator:
 
     def _item(self, depth: int) -> str:
         if found := self._take(rf"\||{_QUANTIFIER}"):
+            self._has_branches |= depth == 0 and found[0] == "|"
             return found[0]
         if found := self._take(r"\(\?([idmsuxU]*)(?:-([idmsuxU]*))?\)"):
             self._set_flags(found)
@@ -117,19 +173,29 @@ class _Translator:
         if self._take(r"\("):
             return self._group(depth + 1)
         if self._take(r"\["):
-            return self._cased(self._class(depth + 1))
+            return self._class(depth + 1)
         if found := self._take(r"[.^$]"):
             return self._by_lines(found[0])
-        if found := self._take(r"\\([AzZR])"):
+        if self._take(r"\\Z"):
+            return self._end()
+        if found := self._take(r"\\([AzR])"):
             return _ANCHORS[found[1]]
         if found := self._take(r"\\[bB]"):
-            return found[0] if "U" in self._flags else f"(?a:{found[0]})"
+            return self._boundary(is_negated=found[0][1] == "B")
         if found := self._take(r"\\k<(\w+)>|\\([1-9])"):
             return self._cased(f"(?P={found[1]})" if found[1] else f"(?:{found[0]})")
-        return self._cased(self._named_class() or re.escape(self._character()))
+        return self._named_class() or self._cased(re.escape(self._character()))
 
     def _set_flags(self, found: re.Match[str]) -> None:
-        self._flags = self._flags.union(found[1]).difference(found[2] or "")
+        on, off = ((letters or "").replace("U", "Uu") for letters in found.groups())
+        self._flags = self._flags.union(on).difference(off)
+
+    def _boundary(self, *, is_negated: bool) -> str:
+        """Letters and digits of all scripts make a word, also without `(?U)`."""
+        self.unsure_characters |= {_is_mark, _has_other_case}
+        word = f"[{self._shorthand('w')}]" if "U" in self._flags else f"[_{_in_categories('L Nd')}]"
+        after_word, elsewhere = ("=", "!") if is_negated else ("!", "=")
+        return f"(?:(?<={word})(?{after_word}{word})|(?<!{word})(?{elsewhere}{word}))"
 
     def _group(self, depth: int) -> str:
         if depth > _MAX_DEPTH:
@@ -144,7 +210,16 @@ class _Translator:
             opening = found[0]
         elif self._take(r"\?"):
             raise ValueError("(? begins no group that Java has")
+        self._groups += opening == "" or opening.startswith("?P")
+        before = self._groups
         inner = self._sequence(depth)
+        if opening.endswith(("=", "!")) or opening == "?>":
+            is_optional = (
+                depth > 1 or "!" in opening or self._text[self._at + 1 : self._at + 2] in ("?", "*", "{")
+            )
+            (self.unsure_groups if is_optional else self._never_undone).update(
+                range(before + 1, self._groups + 1)
+            )
         if not self._take(r"\)"):
             raise ValueError("a ( has no )")
         self._flags = outer
@@ -155,13 +230,20 @@ class _Translator:
         if symbol == ".":
             return _ANY if "s" in self._flags else f"[^{ends}]"
         if "m" in self._flags:
-            return f"(?<![^{ends}])" if symbol == "^" else f"(?![^{ends}])"
-        return r"\A" if symbol == "^" else _END
+            whole = "" if "d" in self._flags else _NOT_IN_CRLF
+            return f"(?:{whole}(?<![^{ends}])(?={_ANY}))" if symbol == "^" else f"(?:{whole}(?![^{ends}]))"
+        return r"\A" if symbol == "^" else self._end()
+
+    def _end(self) -> str:
+        return r"(?=\n?\Z)" if "d" in self._flags else rf"(?={_NOT_IN_CRLF}(?:\r\n|[{_LINE_ENDS}])?\Z)"
 
     def _cased(self, translated: str) -> str:
         if "i" not in self._flags:
             return translated
-        return f"(?i:{translated})" if self._flags & {"u", "U"} else f"(?ai:{translated})"
+        if "u" not in self._flags:
+            return f"(?ai:{translated})"
+        self.unsure_characters.add(_folds_irregularly)
+        return f"(?i:{translated})"
 
     def _class(self, depth: int) -> str:
         """After `[`. A union is an atomic group, so members that overlap cause no backtracking."""
@@ -180,7 +262,7 @@ class _Translator:
             elif self._take(r"\["):
                 unions[-1].append(self._class(depth + 1))
             else:
-                unions[-1].append(self._named_class() or self._range())
+                unions[-1].append(self._named_class() or self._cased(self._range()))
         *required, last = (f"(?>{'|'.join(members)})" for members in unions if members)
         translated = "".join(f"(?={one})" for one in required) + last
         return f"(?:(?!{translated}){_ANY})" if negated else f"(?:{translated})"
@@ -191,13 +273,39 @@ class _Translator:
 
     def _named_class(self) -> str | None:
         if found := self._take(r"\\([dDwWsShHvV])"):
-            letter = found[1].lower()
-            members = rf"\{letter}" if "U" in self._flags and letter in "dws" else _SHORTHANDS[letter]
+            members = self._shorthand(found[1].lower())
         elif found := self._take(r"\\([pP])(?:\{([^}]*)\}|(\w))"):
-            members = _property(found[2] or found[3] or "", in_unicode="U" in self._flags)
+            members = self._property(found[2] or found[3] or "")
         else:
             return None
         return f"[^{members}]" if found[1].isupper() else f"[{members}]"
+
+    def _shorthand(self, letter: str) -> str:
+        if "U" not in self._flags or letter not in _UNICODE_SHORTHANDS:
+            return _SHORTHANDS[letter]
+        if letter == "w":
+            self.unsure_characters.add(_has_other_case)
+        categories, others = _UNICODE_SHORTHANDS[letter]
+        return _in_categories(categories) + others
+
+    def _property(self, name: str) -> str:
+        """The members of `\\p{name}`, as the inside of a class. Under `(?i)`, one case stands for all."""
+        bare, in_unicode = re.sub(r"^(Is|java|gc=|general_category=)", "", name), "U" in self._flags
+        if _CATEGORY.fullmatch(bare):
+            categories = bare
+        elif bare.lower() in _CATEGORIES and (in_unicode or bare != name):
+            categories = _CATEGORIES[bare.lower()]
+            if categories in _CASED or "Nl" in categories:
+                self.unsure_characters |= {_has_other_case, *([] if categories in _CASED else [_is_mark])}
+        elif name in _POSIX:
+            if in_unicode:
+                self.unsure_characters.add(_is_beyond_ascii)
+            return _POSIX["Alpha" if "i" in self._flags and name in ("Lower", "Upper") else name]
+        else:
+            raise ValueError(
+                rf"\p{{{name}}} is not supported; use a POSIX class, a general category or a range"
+            )
+        return _in_categories("Lu Ll Lt" if "i" in self._flags and categories in _CASED else categories)
 
     def _character(self) -> str:
         if found := self._take(r"\\(?:x([0-9a-fA-F]{2})|x\{([0-9a-fA-F]{1,6})\}|u([0-9a-fA-F]{4}))"):
@@ -215,18 +323,6 @@ class _Translator:
 
 def _unquoted(found: re.Match[str]) -> str:
     return found[0] if found[1] is None else "".join(rf"\x{{{ord(char):x}}}" for char in found[1])
-
-
-def _property(name: str, *, in_unicode: bool) -> str:
-    """The members of `\\p{name}`, as the inside of a class."""
-    bare = re.sub(r"^(Is|java|gc=|general_category=)", "", name)
-    if _CATEGORY.fullmatch(bare):
-        return _in_categories(bare)
-    if bare.lower() in _CATEGORIES and (in_unicode or bare != name):
-        return _in_categories(_CATEGORIES[bare.lower()])
-    if name in _POSIX:
-        return _POSIX[name]
-    raise ValueError(rf"\p{{{name}}} is not supported; use a POSIX class, a general category or a range")
 
 
 @cache

@@ -18,6 +18,7 @@ from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.network.authentication import AuthenticatedStream
 from quorate.metadata.network.call import ANONYMOUS, Call, Service, advertised
 from quorate.metadata.network.handshakes import explain_handshake
+from quorate.metadata.network.security.callers import check_caller
 from quorate.metadata.network.security.principals import ClientName
 from quorate.metadata.network.security.sasl_mechanisms import Credentials, Identity, server_mechanism
 from quorate.metadata.network.security.sasl_server import SASL_KEYS, SaslServer, SaslSession
@@ -89,6 +90,8 @@ class ListenerSecurity:
             await secured.do_handshake()
         except trio.BrokenResourceError as error:
             raise RemoteProtocolError(f"TLS failed: {explain_handshake(error)}") from None
+        if tls.settings.check_caller:
+            await check_caller(stream, secured.peer_certificate())
         return secured, ANONYMOUS if self._settings.sasl is not None else self._principal(secured)
 
     def _principal(self, secured: TlsStream) -> str:

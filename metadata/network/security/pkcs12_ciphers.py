@@ -43,7 +43,7 @@ def decrypt(algorithm: EncryptionAlgorithm, encrypted: bytes, password: str) -> 
         key = hashlib.pbkdf2_hmac(
             algorithm.kdf_hmac, password.encode(errors="replace"), salt, iterations, length
         )
-        return _unpadded(_cbc(algorithms.AES(key), algorithm.encryption_iv, encrypted), 16)
+        return _unpadded(_cbc(algorithms.AES(key), algorithm.encryption_iv or b"", encrypted), 16)
     if scheme not in (("pkcs12_kdf", "tripledes"), ("pkcs12_kdf", "rc2")):
         raise ValueError(f"its cipher {algorithm['algorithm'].native} is not supported")
     key = derived_key(password, salt, iterations, _KEY, length)

@@ -27,8 +27,10 @@ class _Bag:
     is_private_key: bool = False
 
 
-def trusted_certificates(content: bytes, password: str | None) -> list[bytes]:
+def trusted_certificates(content: bytes, password: str | None, *, with_keys: bool) -> list[bytes]:
     """In DER. Without a password, encrypted sections are skipped. The store's MAC is not checked.
+
+    `with_keys`: whether the certificates of keys count.
 
     Raises:
         ValueError, TypeError, LookupError: the store is damaged, or cannot be decrypted.
@@ -56,7 +58,9 @@ def trusted_certificates(content: bytes, password: str | None) -> list[bytes]:
                 alias=alias, key_id=key_id, certificate=certificate, is_private_key=kind == _KEY
             )
     found = (
-        _certificate_of(one, others) if one.is_private_key else one.certificate for one in entries.values()
+        _certificate_of(one, others) if one.is_private_key else one.certificate
+        for one in entries.values()
+        if with_keys or not one.is_private_key
     )
     return [one for one in found if one is not None]
 

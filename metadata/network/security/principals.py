@@ -14,7 +14,8 @@ import attrs
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY, RespelledPrincipal
 from quorate.metadata.network.security.distinguished_names import distinguished_name
 from quorate.metadata.network.security.former_spelling import Subject, former_name, former_rewriting
-from quorate.metadata.network.security.java_patterns import compile_java
+from quorate.metadata.network.security.java_patterns import JavaPattern, compile_java
+from quorate.metadata.network.security.java_replacements import Replacement, parse_replacement
 
 _Rewriting: TypeAlias = Callable[[str], str | None]
 """Gives the user for a name; None: the rule does not match."""
@@ -72,20 +73,28 @@ class PrincipalRules:
 
     def in_kafka(self, name: ClientName) -> str | None:
         """The principal without regard to the former spelling."""
-        return _first((rule, rule.in_java(name.text)) for rule in self.rules)
+        try:
+            return _first((rule, rule.in_java(name.text)) for rule in self.rules)
+        except _Undecided:
+            return None
+
+
+class _Undecided(Exception):
+    """Java's result for a name is not known. A later rule must not give the name another user."""
 
 
 def _first(results: Iterable[tuple[_Rule, str | None]]) -> str | None:
     return next((f"User:{rule.case(user)}" for rule, user in results if user is not None), None)
 
 
-_RULE = re.compile(r"\s*(DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))?\s*(?:,|$)", re.DOTALL)
+_RULE = re.compile(r"\s*(DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))?\s*(?:,|$)", re.ASCII)
 _CASES: Final[Mapping[str, Callable[[str], str]]] = {"": str, "L": str.lower, "U": str.upper}
-_REFERENCE: Final = re.compile(r"\\(.)|\$([0-9]{1,9})|\$\{(\w+)\}", re.DOTALL)
 
 
 def parse_rules(text: str, *, former_grants: bool = False) -> PrincipalRules:
     """`RULE:pattern/replacement/[LU],...,DEFAULT`, where `$1` is the pattern's first group. Empty rules are skipped.
+
+    Without any rule no name has a principal, as in Kafka.
 
     Raises:
         ValueError: with the reason.
@@ -102,51 +111,52 @@ def parse_rules(text: str, *, former_grants: bool = False) -> PrincipalRules:
         if match[1] is not None:
             rules.append(_Rule() if match[1] == "DEFAULT" else _rule(match, former_grants))
         position = match.end()
-    return PrincipalRules(tuple(rules) or (_Rule(),), former_grants)
+    return PrincipalRules(tuple(rules), former_grants)
 
 
 def _rule(parts: re.Match[str], former_grants: bool) -> _Rule:
-    """A pattern that is valid in only one dialect is used for both spellings."""
+    """A rule that is valid in only one dialect is used for both spellings."""
     text, pattern, replacement, case = parts.groups()
     formerly = former_rewriting(pattern, replacement)
     try:
-        compiled = compile_java(pattern)
+        in_java = _in_java(pattern, replacement)
     except ValueError as error:
         if formerly is None:
-            raise ValueError(f"{pattern!r} is not a valid regular expression: {error}") from None
+            raise
         if not former_grants:
             raise ValueError(
-                f"{pattern!r} is a regular expression only as release 0.1.0 read it: {error}. Write it as in Java, "
-                f"or set {FORMER_SPELLING_KEY} until then"
+                f"{error}. Release 0.1.0 took this rule; write it as for Kafka, or set {FORMER_SPELLING_KEY} until then"
             ) from None
         return _Rule(text, formerly, formerly, _CASES[case])
-    for reference in _REFERENCE.finditer(replacement):
-        _, number, name = reference.groups()
-        if (name and name not in compiled.groupindex) or (
-            number and number[0] != "0" and not compiled.groups
-        ):
-            raise ValueError(f"The replacement uses {reference[0]}, and {pattern!r} has no such group")
-    in_java = partial(_replace_all, compiled, replacement)
-    return _Rule(text, in_java, formerly or in_java, _CASES[case])
+    return _Rule(text, in_java, formerly or partial(_if_decided, in_java), _CASES[case])
 
 
-def _replace_all(pattern: re.Pattern[str], replacement: str, name: str) -> str | None:
+def _in_java(pattern: str, replacement: str) -> _Rewriting:
+    try:
+        java = compile_java(pattern)
+    except ValueError as error:
+        raise ValueError(f"{pattern!r} is not a valid regular expression: {error}") from None
+    return partial(_replace_all, java, parse_replacement(replacement, java, pattern))
+
+
+def _if_decided(rewriting: _Rewriting, name: str) -> str | None:
+    try:
+        return rewriting(name)
+    except _Undecided:
+        return None
+
+
+def _replace_all(java: JavaPattern, replacement: Replacement, name: str) -> str | None:
     """Java's `replaceAll`, if the whole name matches. Unlike `re.sub`, it moves on after an empty match."""
-    if pattern.fullmatch(name) is None:
+    if not java.decides(name):
+        raise _Undecided
+    if java.compiled.fullmatch(name) is None:
         return None
     result, copied, at = "", 0, 0
-    while at <= len(name) and (match := pattern.search(name, at)):
-        result += name[copied : match.start()] + _REFERENCE.sub(partial(_referred, match), replacement)
+    while at <= len(name) and (match := java.compiled.search(name, at)):
+        if not match[0] and name[match.end() : match.end() + 1] > "\uffff":
+            raise _Undecided  # Java goes on between the two halves of that character
+        result += name[copied : match.start()]
+        result += "".join(part if isinstance(part, str) else match[part] or "" for part in replacement)
         copied, at = match.end(), max(match.end(), match.start() + 1)
     return result + name[copied:]
-
-
-def _referred(match: re.Match[str], reference: re.Match[str]) -> str:
-    """`$12` is the longest number that is a group. Kafka leaves a reference to no group as text."""
-    literal, digits, name = reference.groups()
-    if digits is None:
-        return literal or match[name] or ""
-    for length in range(len(digits), 0, -1):
-        if int(digits[:length]) <= match.re.groups:
-            return f"{match[int(digits[:length])] or ''}{digits[length:]}"
-    return reference[0]

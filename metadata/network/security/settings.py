@@ -58,6 +58,8 @@ class StoreSource:
     store_password: str | None = attrs.field(default=None, repr=False)
     key_password: str | None = attrs.field(default=None, repr=False)
     keys: StoreKeys = StoreKeys()
+    as_zookeeper: bool = False
+    """Whether a truststore is read as in ZooKeeper, which trusts no key's certificate and knows fewer layouts."""
 
 
 @attrs.frozen(kw_only=True)
@@ -73,6 +75,10 @@ class TlsSettings:
     versions: tuple[str, ...] = _VERSIONS
     check_host: bool = True
     """For a client: whether the server's certificate must match the host name."""
+    check_caller: bool = False
+    """For a server: whether a client's certificate must match its address, or the name of that address."""
+    as_zookeeper: bool = False
+    """Whether hosts are matched by ZooKeeper's rules, not by Java's."""
 
 
 @attrs.frozen(kw_only=True)
@@ -372,7 +378,7 @@ def _tls(given: SecurityValues, *, serves: bool) -> TlsSettings:
         identity=identity,
         trusted=trusted,
         client_auth=str(client_auth or "none"),
-        versions=_versions(given),
+        versions=_versions(given, serves=serves),
         check_host=algorithm != "",
     )
 
@@ -453,7 +459,7 @@ def _check_store(given: SecurityValues, store: str, *inline_names: str) -> None:
         given.warn(password, "it has no effect on a store in PEM")
 
 
-def _versions(given: SecurityValues) -> tuple[str, ...]:
+def _versions(given: SecurityValues, *, serves: bool) -> tuple[str, ...]:
     """An empty list gives the default, as in Kafka."""
     key = "ssl.enabled.protocols"
     words = [word.strip() for word in (given.text(key) or "").split(",") if word.strip()]
@@ -465,19 +471,20 @@ def _versions(given: SecurityValues) -> tuple[str, ...]:
         )
     elif words and not versions:
         given.problem(key, f"Older versions are not supported. Add one or both of {', '.join(_VERSIONS)}.")
-    elif versions == _VERSIONS[1:] and given.text("ssl.protocol") == _VERSIONS[0]:
-        given.warn("ssl.protocol", f"it has no effect: {given.key_of(key)} does not have this version")
+    elif not serves and versions == _VERSIONS[1:] and given.text("ssl.protocol") == _VERSIONS[0]:
+        given.problem("ssl.protocol", f"{given.key_of(key)} does not have this version. Remove one of them.")
     return versions or _VERSIONS
 
 
 def _rules(given: SecurityValues, node: SecurityValues) -> PrincipalRules:
+    key = "ssl.principal.mapping.rules"
     former_grants = (node.text(FORMER_SPELLING_KEY) or "").lower() == "true"
     try:
         return parse_rules(
-            given.text("ssl.principal.mapping.rules") or "DEFAULT", former_grants=former_grants
+            (given.text(key) or "") if given.has(key) else "DEFAULT", former_grants=former_grants
         )
     except ValueError as error:
-        given.problem("ssl.principal.mapping.rules", f"{error}.")
+        given.problem(key, f"{error}.")
         return PrincipalRules()
 
 

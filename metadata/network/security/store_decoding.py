@@ -54,7 +54,9 @@ def truststore_as_pem(content: bytes, source: StoreSource) -> bytes:
     """
     _, password = _open(content, source)
     try:
-        trusted = trusted_certificates(content, None if source.store_password is None else password)
+        trusted = trusted_certificates(
+            content, None if source.store_password is None else password, with_keys=not source.as_zookeeper
+        )
     except (ValueError, TypeError, LookupError, RecursionError) as error:
         raise UnusableStore(
             f"the entries of this PKCS12 store cannot be read: {str(error).splitlines()[0]:.100}",

@@ -8,7 +8,7 @@ import base64
 import codecs
 import re
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 import attrs
@@ -24,6 +24,10 @@ _ENCRYPTION: Final = re.compile(r"\s*Proc-Type:\s*4,ENCRYPTED\s*DEK-Info:\s*([\w
 """The headers of an encrypted key in OpenSSL's traditional format (RFC 1421)."""
 _CERTIFICATES: Final = ("CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE")
 _KEYS: Final = tuple(f"{kind}PRIVATE KEY" for kind in ("", "ENCRYPTED ", "RSA ", "EC ", "DSA "))
+_READ_BY_KAFKA, _READ_BY_ZOOKEEPER = (
+    re.compile(rb"CERTIFICATE-++\s++[A-Za-z0-9+/=%b]++-++END[\sA-Z0-9]{1,40}CERTIFICATE" % blanks)
+    for blanks in (rb"\s", rb"\r\n")
+)
 _LINE: Final = 64
 
 
@@ -94,6 +98,20 @@ def read_pem(content: bytes, file: str, *, with_key: bool) -> list[Block]:
         )
     wanted = _CERTIFICATES + _KEYS if with_key else _CERTIFICATES
     return [_block(label, body, at) for at, (label, body) in enumerate(found, 1) if label in wanted]
+
+
+def check_layout(content: bytes, blocks: Sequence[Block], *, as_zookeeper: bool) -> None:
+    """Java skips a certificate in a layout that it does not know, and trusts only the others.
+
+    Raises:
+        UnusableStore: Java would read some certificates of this truststore, but not all.
+    """
+    count = len((_READ_BY_ZOOKEEPER if as_zookeeper else _READ_BY_KAFKA).findall(content))
+    if 0 < count < len(blocks):
+        raise UnusableStore(
+            f"Java would trust only {count} of its {len(blocks)} certificates, because of their layout",
+            "write each in plain lines between -----BEGIN CERTIFICATE----- and -----END CERTIFICATE-----",
+        )
 
 
 def _text(content: bytes) -> str:

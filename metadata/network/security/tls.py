@@ -15,9 +15,15 @@ from typing import Final, TypeVar
 import attrs
 
 from quorate.metadata import system
-from quorate.metadata.network.security.host_names import verify_host_names
+from quorate.metadata.network.security.peer_verification import VerifyingContext
 from quorate.metadata.network.security.settings import StoreSource, TlsSettings
-from quorate.metadata.network.security.store_formats import Block, UnusableStore, is_pkcs12, read_pem
+from quorate.metadata.network.security.store_formats import (
+    Block,
+    UnusableStore,
+    check_layout,
+    is_pkcs12,
+    read_pem,
+)
 
 _MAX_STORE_BYTES: Final = 16 * 1024 * 1024
 _VERSIONS: Final = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
@@ -60,7 +66,10 @@ class Store:
         try:
             if is_pkcs12(self.content):
                 return self._from_pkcs12()
-            return b"".join(block.pem for block in self.blocks())
+            blocks = self.blocks()
+            if isinstance(self, Truststore):
+                check_layout(self.content, blocks, as_zookeeper=self.source.as_zookeeper)
+            return b"".join(block.pem for block in blocks)
         except UnusableStore as fault:
             raise self.error(fault) from None
 
@@ -153,17 +162,12 @@ def make_context(settings: TlsSettings, stores: Stores, *, serves: bool) -> ssl.
     Raises:
         TlsConfigError: a store is malformed, or the key does not belong to the certificate.
     """
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if serves else ssl.PROTOCOL_TLS_CLIENT)
+    context = VerifyingContext(ssl.PROTOCOL_TLS_SERVER if serves else ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_as(settings)
     chosen = [_VERSIONS[version] for version in settings.versions]
     context.minimum_version, context.maximum_version = min(chosen), max(chosen)
     if serves:
         context.verify_mode = _CLIENT_AUTH[settings.client_auth]
-    else:
-        context.check_hostname = False
-        if settings.check_host:
-            verify_host_names(context)
-    # For Java every certificate of a truststore is a trust anchor, also one that is not a root.
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if stores.keystore is not None:
         with _as_file(stores.keystore) as chain, system.memory_file(stores.keystore.pem) as key:
             context.load_cert_chain(chain, key, password=stores.keystore.password)

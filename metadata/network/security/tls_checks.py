@@ -102,7 +102,7 @@ def faults_of(found: Inspection, settings: TlsSettings, use: TlsUse, now_s: floa
         if len(found.chain) > 1 and len(path) == 1 and not path[0].issued(path[0]):
             faults.append(_lacks_issuer(path[0]))
         kinds = {fault.kind for fault in usage}
-        if FaultKind.SERVER_USAGE not in kinds:
+        if kinds.isdisjoint((FaultKind.SERVER_USAGE, FaultKind.KEY_USAGE)):
             presents = presents and FaultKind.CLIENT_USAGE not in kinds
             faults += _handshake_faults(found, path, settings, use, presents=presents)
     return list(dict.fromkeys(faults))
@@ -175,7 +175,12 @@ def _handshake_faults(
             if (former := use.rules.formerly(trial.client_name)) in use.super_users:
                 why += f"; its former spelling {former} counts only with {FORMER_SPELLING_KEY}"
             yield Fault(FaultKind.PRINCIPAL, why)
-    if use.serves and use.host and settings.check_host and host_mismatch(trial.server_certificate, use.host):
+    if (
+        use.serves
+        and use.host
+        and settings.check_host
+        and host_mismatch(trial.server_certificate, use.host, as_zookeeper=settings.as_zookeeper)
+    ):
         yield Fault(FaultKind.HOST, f"{own} is not valid for the advertised host {use.host}")
     if use.connects:
         trial = _Trial(settings, found.stores, as_server=use.serves, as_client=presents)

@@ -73,7 +73,7 @@ class TlsContexts:
             TlsConfigError: the stores cannot be loaded.
         """
         self.use = use
-        self._settings = settings
+        self.settings = settings
         self._reread = reread
         self._loaded = self._load(read_stores(settings))
         self._inspection: Inspection | None = None
@@ -104,7 +104,7 @@ class TlsContexts:
         """Of the stores in use."""
         from quorate.metadata.network.security.tls_checks import faults_of
 
-        return faults_of(self._in_use(), self._settings, self.use, now_s)
+        return faults_of(self._in_use(), self.settings, self.use, now_s)
 
     def expiring(self, now_s: float) -> "dict[str, Certificate]":
         """See `Inspection.expiring`."""
@@ -143,7 +143,7 @@ class TlsContexts:
         return self._loaded
 
     def _read(self) -> Stores:
-        return read_stores(self._settings if self._reread is None else self._reread(), self._loaded.stores)
+        return read_stores(self.settings if self._reread is None else self._reread(), self._loaded.stores)
 
     def _is_waiting(self, stores: Stores, now_s: float) -> bool:
         refusal = self._refusal
@@ -165,8 +165,8 @@ class TlsContexts:
         from quorate.metadata.network.security.tls_checks import Inspection, new_faults, with_peers
 
         loaded = self._load(stores)
-        renewal = Inspection.of(stores, self._settings, self.use)
-        faults = new_faults(renewal, self._in_use(), self._settings, self.use, now_s)
+        renewal = Inspection.of(stores, self.settings, self.use)
+        faults = new_faults(renewal, self._in_use(), self.settings, self.use, now_s)
         # Nodes that all get a new authority and a new certificate at once would wait for each other for ever.
         asks_peers = not (self.use.serves and self._replaces_both(stores))
         if asks_peers and loaded.client is not None:
@@ -192,15 +192,15 @@ class TlsContexts:
     def _load(self, stores: Stores) -> _Loaded:
         return _Loaded(
             stores=stores,
-            server=make_context(self._settings, stores, serves=True) if self.use.serves else None,
-            client=make_context(self._settings, stores, serves=False) if self.use.connects else None,
+            server=make_context(self.settings, stores, serves=True) if self.use.serves else None,
+            client=make_context(self.settings, stores, serves=False) if self.use.connects else None,
         )
 
     def _in_use(self) -> "Inspection":
         from quorate.metadata.network.security.tls_checks import Inspection
 
         if self._inspection is None:
-            self._inspection = Inspection.of(self._loaded.stores, self._settings, self.use)
+            self._inspection = Inspection.of(self._loaded.stores, self.settings, self.use)
         return self._inspection
 
 

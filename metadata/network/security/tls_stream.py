@@ -79,6 +79,10 @@ class TlsStream(trio.abc.Stream):
         """See `client_name`."""
         return client_name(self._tls)
 
+    def peer_certificate(self) -> dict[str, Any]:
+        """In the form of `getpeercert`; empty if the other side has none."""
+        return self._tls.getpeercert() or {}
+
     # ---- writing
 
     def write(self, data: bytes) -> int:

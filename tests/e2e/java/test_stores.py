@@ -1,7 +1,5 @@
-"""Stores that Java's keytool made, at a quorum and at Kafka's Java client; Java's principals and host names."""
+"""Stores that Java's keytool made, at a quorum and at Kafka's Java client."""
 
-import os
-import pathlib
 import shlex
 import subprocess
 import sys
@@ -13,10 +11,8 @@ from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.network.security.tls import TlsConfigError
 from tests.e2e.conftest import WITHIN_S, needs, started
-from tests.e2e.java.artifacts import QUICK_START, VERSIONS, class_path
+from tests.e2e.java.artifacts import QUICK_START, VERSIONS
 from tests.e2e.java.jvm import Jvm
-from tests.metadata.network.security.java_cases import CA, HOSTS, RULES, SUBJECTS, server_certificate
-from tests.pki import issue
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
@@ -108,36 +104,3 @@ def test_quorum_and_java_client_use_the_stores_of_keytool(stores, tmp_path):
     assert (created.exit, created.out) == (0, "Created topic orders.\n"), created
     assert (quorum.exit, quorum.out.count("Leader"), quorum.out.count("Follower")) == (0, 1, 2), quorum
     assert (listed.returncode, listed.stderr, "orders" in listed.stdout) == (0, "", True)
-
-
-def test_java_gives_the_principals_and_host_names_of_the_tables():
-    """The unit tests compare Quorate with the same tables."""
-    for program in ("java", "mvn"):
-        needs(program)
-    cases = [
-        *((("subject", issue(name, CA).pem), java) for name, java, _ in SUBJECTS),
-        *((("rules", rules, name), str(user)) for rules, name, user in RULES),
-        *((("host", server_certificate(*names).pem, host), str(matches)) for *names, host, matches in HOSTS),
-    ]
-    clients = next(one for one in class_path(VERSIONS[-1]).split(os.pathsep) if "kafka-clients" in one)
-    source = pathlib.Path(__file__).with_name("Names.java")
-
-    done = subprocess.run(
-        [
-            "java",
-            *QUICK_START,
-            "--add-exports=java.base/sun.security.util=ALL-UNNAMED",
-            "-cp",
-            clients,
-            source,
-        ],
-        input="".join(" ".join(word.encode().hex() for word in words) + "\n" for words, _ in cases),
-        capture_output=True,
-        text=True,
-        timeout=WITHIN_S,
-        check=False,
-    )
-
-    assert done.returncode == 0, done.stderr
-    results = [bytes.fromhex(line).decode() for line in done.stdout.splitlines()]
-    assert [(case, got) for case, got in zip(cases, results, strict=True) if got != case[1]] == []

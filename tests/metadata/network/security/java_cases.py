@@ -1,6 +1,6 @@
 """What Java and Kafka make of subjects, mapping rules and host names.
 
-The unit tests compare Quorate with these tables, and tests/e2e/java/test_stores.py compares Java with them.
+The unit tests compare Quorate with these tables, and tests/e2e/java/security compares Java with them.
 """
 
 import ipaddress
@@ -114,6 +114,12 @@ RULES = [  # the rules, a name, the user; None: no rule matches
     (r"RULE:^(?=.*\bOU=Ops\b)(?>CN=)(?<![,;])(\w{2,3}?)(?!i).*$/$1/", ALICE, "ali"),
     ("RULE:^CN=([^,]++),.*$/$1/", ALICE, "alice"),
     ("RULE:^CN=([^,]*+)e,.*$/$1/", ALICE, None),
+    (r"RULE:^CN=(admin)\b.*$/$1/", "CN=adminü", None),
+    (r"RULE:^CN=(ü)\b.*$/$1/", "CN=ü-x", "ü"),
+    (r"RULE:(?U)^CN=(\w+)$/$1/", "CN=a²", None),
+    (r"RULE:(?iu)^CN=(\p{Alpha}+)$/$1/", "CN=\u212a", None),
+    (r"RULE:^(?=.*OU=(Ops|Dev))CN=(\w+).*$/$2@$1/", ALICE, "alice@Ops"),
+    (",", ALICE, None),
     ("RULE:^CN=(.*)$/$1/", "CN=a\u2028b", None),
 ]
 

@@ -19,6 +19,16 @@ def test_parse_login_unescapes_quotes_and_backslashes() -> None:
     assert parse_login(rf'{PLAIN} required password="a\"b\\c";').password == 'a"b\\c'
 
 
+def test_parse_login_reads_javas_escapes() -> None:
+    assert parse_login(rf'{PLAIN} required password="a\tb\101\q";').password == "a\tbAq"
+
+
+def test_user_in_a_comment_is_no_user() -> None:
+    entry = parse_login(f'{PLAIN} required /*user_a="a" user_b=b*/ user_c="//" // user_d="d"\n; // done')
+
+    assert entry.users == {"c": "//"}
+
+
 def test_tokenauth_option_marks_a_token_login() -> None:
     assert parse_login(f'{SCRAM} required username="id" password="hmac" tokenauth="true";').by_token
 

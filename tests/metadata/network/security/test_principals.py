@@ -22,15 +22,22 @@ def name_at_server(name):
 
 @pytest.mark.parametrize(("name", "java", "former"), SUBJECTS, ids=[repr(one[1][:40]) for one in SUBJECTS])
 def test_certificate_gives_javas_principal_and_keeps_its_former_spelling(name, java, former):
-    principal = parse_rules("").principal(name_at_server(name))
+    principal = parse_rules("DEFAULT").principal(name_at_server(name))
 
     assert all_spellings(principal) == tuple(f"User:{one}" for one in (java, former) if one is not None)
     assert spellings(principal) == (f"User:{java}",)
 
 
-def test_bmp_string_is_decoded_as_utf16():
-    """Java 25 does so. Java 17.0.15 takes its bytes for UTF-8."""
-    assert name_at_server(subject((CN, "Jürgen", Type.BMPString))).text == "CN=Jürgen"
+def test_bmp_string_does_not_give_the_principal_of_its_text():
+    """JDK 17 takes its bytes for UTF-8. The former spelling is the text."""
+    principal = parse_rules("DEFAULT").principal(name_at_server(subject((CN, "jo", Type.BMPString))))
+
+    assert all_spellings(principal) == (r"User:CN=\00j\00o", "User:CN=jo")
+
+
+@pytest.mark.parametrize("name", ["CN=a\u0301", "CN=ª"])
+def test_name_for_which_javas_result_is_not_known_does_not_reach_a_later_rule(name):
+    assert parse_rules(r"RULE:^CN=(\p{IsAlphabetic}+)$/$1/,DEFAULT").in_kafka(ClientName(name, name)) is None
 
 
 def test_certificate_that_is_cut_off_raises_value_error():
@@ -98,6 +105,9 @@ def test_name_that_no_rule_matches_in_either_spelling_has_no_principal():
         (r"RULE:^CN=\p{IsGreek}$/x/", "IsGreek} is not supported"),
         (r"RULE:^CN=\y$/x/", r"\\y is not supported"),
         (r"RULE:^CN=(?P<who>.*)$/$1/", FORMER_SPELLING_KEY),
+        ("RULE:^CN=(.*)$/$1$/", "without a meaning"),
+        ("RULE:^CN=(?!(a)x).*$/$1/", "depends on failed attempts"),
+        ("RULE:^CN=(?=(a))x|.*$/$1/", "depends on failed attempts"),
         ("RULE:a{99999999999}/x/", "too large"),
         pytest.param(f"RULE:{'(' * 2000}/x/", "nested too deeply", id="deep"),
         ("RULE:^CN=.*$/$1/", r"uses \$1"),

@@ -132,6 +132,11 @@ TLS_MAP = {"listener.security.protocol.map": "CONTROLLER:SSL"}
         ),
         (TLS_MAP | TLS | {"ssl.client.auth": "maybe"}, "ssl.client.auth", "one of"),
         (TLS_MAP | TLS | {"ssl.enabled.protocols": "SSLv3"}, "ssl.enabled.protocols", "TLSv1.2, TLSv1.3"),
+        (
+            TLS_MAP | TLS | {"ssl.enabled.protocols": "TLSv1.3", "ssl.protocol": "TLSv1.2"},
+            "ssl.protocol",
+            "this version",
+        ),
         (TLS_MAP | TLS | {"ssl.cipher.suites": "TLS_X"}, "ssl.cipher.suites", "OpenSSL"),
         (TLS_MAP | TLS | {"ssl.principal.mapping.rules": "X"}, "ssl.principal.mapping.rules", "not a rule"),
         (
@@ -304,14 +309,13 @@ ZOOKEEPER = {"zookeeper.connect": "localhost:2181"}
         ({TRUST_INLINE: "x"}, "ssl.truststore.type"),
         ({OWN + TRUST_INLINE: "x"}, "ssl.truststore.password"),
         ({}, "ssl.keystore.password"),
-        ({"ssl.enabled.protocols": "TLSv1.3"}, "ssl.protocol"),
         ({}, OWN + "plain.ssl.client.auth"),
         (ZOOKEEPER, "zookeeper.ssl.truststore.location"),
         (ZOOKEEPER | {"zookeeper.ssl.client.enable": "true"}, "zookeeper.ssl.truststore.password"),
     ],
 )
 def test_key_that_loses_against_another_gets_one_warning(more: dict[str, str], key: str) -> None:
-    value = {"ssl.truststore.type": "PKCS12", "ssl.protocol": "TLSv1.2"}.get(key, "required")
+    value = {"ssl.truststore.type": "PKCS12"}.get(key, "required")
 
     _, warnings = ControllerConfig.from_raw(RawSettings.of(BASE | TLS_MAP | TLS | more | {key: value}))
 
@@ -331,3 +335,8 @@ def test_client_file_warns_of_a_security_key_that_is_dropped(tmp_path, capsys, l
     shown = " ".join(capsys.readouterr().err.split())
     assert words in shown
     assert "hush" not in shown
+
+
+@pytest.mark.parametrize("key", ["zookeeper.ssl.crl.enable", "zookeeper.ssl.ocsp.enable"])
+def test_node_does_not_start_without_the_revocation_check_that_it_is_asked_for(key: str) -> None:
+    assert "revoked" in problems(ZOOKEEPER | {"zookeeper.ssl.client.enable": "true", key: "true"})[key]

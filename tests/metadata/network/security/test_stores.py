@@ -15,6 +15,8 @@ from quorate.metadata.network.security.settings import TlsUse
 from quorate.metadata.network.security.tls import TlsConfigError, make_context, read_stores
 from quorate.metadata.network.security.tls_contexts import TlsContexts
 from quorate.metadata.server.config.settings import InvalidSettings
+from quorate.metadata.zookeeper.interface import ConnectSettings
+from quorate.metadata.zookeeper.tls_settings import tls_settings
 from tests.pkcs12_stores import CIPHERS, certificate_bag, key_bag, truststore
 from tests.pkcs12_stores import store as pkcs12
 from tests.pki import NOW, authority, handshake, issue, p12, presented_by
@@ -167,6 +169,13 @@ def test_truststore_trusts_its_entries_and_nothing_else(tmp_path, monkeypatch, c
     assert trusted(settings(tmp_path, f"ssl.truststore.password={SECRET}", truststore=content)) == names
 
 
+def test_zookeeper_does_not_trust_the_certificate_of_a_key(tmp_path):
+    (tmp_path / "trust.p12").write_bytes(TRUSTSTORES["keystore of Java"][0])
+    given = ConnectSettings(hosts="", tls=True, ca_file=str(tmp_path / "trust.p12"), ca_password=SECRET)
+
+    assert trusted(tls_settings(given)) == {"stranger"}
+
+
 @pytest.mark.parametrize(
     "anchor", [ROOT, ISSUING, NODE], ids=["root", "issuing authority", "the peer itself"]
 )
@@ -205,6 +214,7 @@ UNUSABLE = [  # the store, its content, further settings, words of the error
         "",
         "no certificate, only CERTIFICATE REQUEST, PRIV",
     ),
+    ("truststore", ROOT.pem + STRANGER.pem.replace("\n", "\\n"), "", "only 1 of its 2 certificates"),
     ("keystore", CHAIN, "", "no private key, only CERTIFICATE"),
     ("keystore", NODE.pem[:200] + "\n" + NODE.key(), "", "has no -----END CERTIFICATE-----"),
     ("truststore", ROOT.pem + block("CERTIFICATE", "A?AA"), "", "block 2 (CERTIFICATE) is damaged"),

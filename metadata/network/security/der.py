@@ -1,0 +1,55 @@
+"""Reads the few parts of a certificate that every handshake needs, without the import of an X.509 parser (pure)."""
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+_VERSION_TAG: Final = 0xA0
+
+
+class Element(NamedTuple):
+    """One value in DER."""
+
+    tag: int
+    content: bytes
+    encoded: bytes
+
+
+def certificate_fields(certificate: bytes) -> list[Element]:
+    """The signed fields, from the serial number on.
+
+    Raises:
+        ValueError: the certificate is not in DER.
+    """
+    (whole,) = elements(certificate)
+    signed, *_ = elements(whole.content)
+    return [one for one in elements(signed.content) if one.tag != _VERSION_TAG]
+
+
+def dotted(identifier: bytes) -> str:
+    """X.690, section 8.19: numbers in base 128, of which the first holds two."""
+    numbers, number = [], 0
+    for byte in identifier:
+        number = number << 7 | byte & 0x7F
+        if byte < 0x80:
+            numbers.append(number)
+            number = 0
+    both, *rest = numbers
+    first = min(both // 40, 2)
+    return ".".join(map(str, (first, both - 40 * first, *rest)))
+
+
+def elements(data: bytes) -> Iterator[Element]:
+    at = 0
+    while at < len(data):
+        tag, length = data[at : at + 2]
+        begin = at + 2
+        if length == 0x80:
+            raise ValueError("an element has an indefinite length")
+        if length > 0x80:
+            begin += length - 0x80
+            length = int.from_bytes(data[at + 2 : begin])
+        end = begin + length
+        if end > len(data):
+            raise ValueError("an element is cut off")
+        yield Element(tag, data[begin:end], data[at:end])
+        at = end

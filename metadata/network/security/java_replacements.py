@@ -1,0 +1,55 @@
+"""The replacement of a mapping rule, as Kafka and Java's Matcher read it (pure)."""
+
+import re
+from collections.abc import Iterator
+from typing import Final, TypeAlias
+
+from quorate.metadata.network.security.java_patterns import JavaPattern
+
+Replacement: TypeAlias = tuple[str | int, ...]
+"""Texts, and numbers of groups."""
+
+_NUMBER: Final = re.compile(r"\$([1-9][0-9]*)")
+_PART: Final = re.compile(r"\\(.)|([^\\$]+)|\$([0-9]{1,9})(?![0-9])|\$\{(\w+)\}|.", re.DOTALL)
+
+
+def parse_replacement(text: str, java: JavaPattern, pattern: str) -> Replacement:
+    """`pattern`: the text of `java`, for errors.
+
+    Raises:
+        ValueError: Java would fail on every name that matches, or a group has another value there.
+    """
+    groups = java.compiled.groups
+    parts = tuple(_parts(_escaped(text, groups) if groups else text, java.compiled, pattern))
+    if unsure := java.unsure_groups.intersection(parts):
+        raise ValueError(
+            f"The replacement uses group {min(unsure)} of {pattern!r}, whose value in Java depends on failed "
+            "attempts; move it out of the lookaround or atomic group"
+        )
+    return parts
+
+
+def _escaped(text: str, groups: int) -> str:
+    """Kafka makes text of a reference to no group. It does not shift later positions by what it has inserted."""
+    for found in _NUMBER.finditer(text):
+        if int(found[1][0]) > groups:
+            text = f"{text[: found.start()]}\\{text[found.start() :]}"
+    return text
+
+
+def _parts(text: str, compiled: re.Pattern[str], pattern: str) -> Iterator[str | int]:
+    for found in _PART.finditer(text):
+        escaped, plain, digits, name = found.groups()
+        if escaped or plain:
+            yield escaped or plain
+        elif name in compiled.groupindex:
+            yield compiled.groupindex[name]
+        elif digits and int(digits[0]) <= compiled.groups:  # `$12` is the longest number that is a group
+            length = max(at for at in range(1, len(digits) + 1) if int(digits[:at]) <= compiled.groups)
+            yield from (int(digits[:length]), digits[length:])
+        elif name or digits:
+            raise ValueError(f"The replacement uses {found[0]}, and {pattern!r} has no such group")
+        else:
+            raise ValueError(
+                rf"The replacement has a {found[0]} without a meaning; write \{found[0]} for that sign"
+            )

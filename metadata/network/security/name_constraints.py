@@ -1,0 +1,60 @@
+"""Applies an issuer's name constraints to a common name, as Java does (pure; RFC 5280, section 4.2.1.10).
+
+Java takes the common name for a DNS name or an address unless the certificate has an alternative name of that kind.
+OpenSSL does so only for the peer's own certificate and a name with a dot, so it lets `CN=admin` pass.
+"""
+
+import ipaddress
+import re
+from typing import Final
+
+from quorate.metadata.network.security.der import dotted, elements
+
+_COMMON_NAME: Final = "2.5.4.3"
+_PERMITTED, _EXCLUDED, _DNS, _ADDRESS = 0xA0, 0xA1, 0x82, 0x87
+_HOST: Final = re.compile(rb"[a-z0-9][a-z0-9-]*+(?:\.[a-z0-9][a-z0-9-]*+)*+")
+
+
+def allows_common_name(constraints: bytes, subject: bytes, alternatives: bytes | None) -> bool:
+    """`constraints`, `alternatives`: the values of those extensions. `subject`: the content of that field.
+
+    Raises:
+        ValueError: one is not in DER.
+    """
+    kinds = {one.tag for names in elements(alternatives or b"") for one in elements(names.content)}
+    subtrees = [
+        (listed.tag, base.tag, base.content)
+        for whole in elements(constraints)
+        for listed in elements(whole.content)
+        for subtree in elements(listed.content)
+        for base in list(elements(subtree.content))[:1]
+    ]
+    for kind, name in filter(None, map(_as_alternative, _common_names(subject))):
+        found = [(tag, _contains(kind, base, name)) for tag, of_kind, base in subtrees if of_kind == kind]
+        is_outside = (_PERMITTED, False) in found and (_PERMITTED, True) not in found
+        if kind not in kinds and (is_outside or (_EXCLUDED, True) in found):
+            return False
+    return True
+
+
+def _common_names(subject: bytes) -> list[bytes]:
+    """Those of the most specific part that has one."""
+    for part in reversed(list(elements(subject))):
+        pairs = (list(elements(one.content)) for one in elements(part.content))
+        if found := [value for kind, value in pairs if dotted(kind.content) == _COMMON_NAME]:
+            return [one.content.replace(b"\0", b"").lower() for one in found]  # a BMPString has zeros
+    return []
+
+
+def _as_alternative(name: bytes) -> tuple[int, bytes] | None:
+    try:
+        return _ADDRESS, ipaddress.ip_address(name.decode()).packed
+    except ValueError:
+        return (_DNS, name) if _HOST.fullmatch(name) else None
+
+
+def _contains(kind: int, base: bytes, name: bytes) -> bool:
+    if kind == _DNS:
+        return not base or (b"." + name).endswith(b"." + base.lower().removeprefix(b"."))
+    network, mask = int.from_bytes(base[: len(name)]), int.from_bytes(base[len(name) :])
+    return len(base) == 2 * len(name) and int.from_bytes(name) & mask == network & mask

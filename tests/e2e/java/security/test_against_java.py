@@ -1,0 +1,158 @@
+"""`network/security` beside Kafka's and ZooKeeper's own classes, on drawn stores, settings and subjects.
+
+The law: what Quorate admits, Java admits too, and as the same principal. Quorate may refuse more. Where Java does not
+start because of a store's type, password or layout, Quorate trusts at most what Java trusts once that is corrected.
+`-s` prints the number of cases and of each difference.
+"""
+
+import collections
+import contextlib
+import random
+
+import pytest
+
+from quorate.metadata.network.security.jaas import parse_login
+from quorate.metadata.network.security.principals import ClientName, parse_rules
+from tests.e2e.conftest import needs
+from tests.e2e.java.security import handshakes
+from tests.e2e.java.security.names import drawn_login, drawn_rules
+from tests.e2e.java.security.sides import Java, Peer, Quorate, Refused
+from tests.metadata.network.security.java_cases import CA, HOSTS, RULES, SUBJECTS, server_certificate
+from tests.pkcs12_stores import truststore
+from tests.pki import issue
+from tests.sizes import FULL, size
+
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+
+
+@pytest.fixture(scope="module")
+def java(tmp_path_factory):
+    for program in ("java", "mvn"):
+        needs(program)
+    directory = tmp_path_factory.mktemp("java")
+    system = handshakes.AUTHORITIES["system"]
+    (directory / "system.p12").write_bytes(truststore(system, cipher=None, has_mac=False))
+    (directory / "system.pem").write_text(system.pem)
+    with (
+        pytest.MonkeyPatch.context() as patch,
+        contextlib.closing(Java(directory, directory / "system.p12", handshakes.HOSTS)) as started,
+    ):
+        patch.setenv("SSL_CERT_FILE", str(directory / "system.pem"))
+        patch.setenv("SSL_CERT_DIR", str(directory))
+        yield started
+
+
+class Counters:
+    def __init__(self):
+        self.counts, self.wider, self.narrower = collections.Counter(), [], []
+
+    def add(self, about, ours, javas):
+        """None: refused."""
+        if ours == javas:
+            self.counts["both refuse" if ours is None else "both admit"] += 1
+        else:
+            self.counts["only Java admits" if ours is None else "WIDER"] += 1
+            (self.narrower if ours is None else self.wider).append(f"{about!r}: {ours!r}, Java: {javas!r}")
+
+    def check(self, name, *, admitted):
+        """`admitted`: the least share of what Java admits that Quorate admits too."""
+        print(f"\n{name}: {dict(self.counts)}", *self.narrower[:40], sep="\n  ")  # noqa: T201
+        assert not self.wider, "\n".join(self.wider[:40])
+        assert self.counts["both refuse"] > 0
+        assert self.counts["both admit"] > admitted * (self.counts["both admit"] + len(self.narrower))
+
+
+def _or_none(function, *arguments):
+    try:
+        return function(*arguments)
+    except (Refused, ValueError):
+        return None
+
+
+def compare(java, cases, directory):
+    counters, quorate = Counters(), Quorate(directory)
+    for case in cases:
+        ours, javas = (
+            _or_none(side.admits, case.role, case.settings, case.peers) for side in (quorate, java)
+        )
+        if ours is not None and javas is None and case.tidy is not None:
+            counters.counts["settings with which only Quorate starts"] += 1
+            javas = _or_none(java.admits, case.role, case.tidy, case.peers)
+        nobody = [None] * len(case.peers)
+        for peer, one, other in zip(case.peers, ours or nobody, javas or nobody, strict=True):
+            counters.add(
+                (
+                    case.role,
+                    case.about,
+                    peer.host,
+                    peer.version.name,
+                    java.why[:150] if one and not other else "",
+                ),
+                one,
+                other,
+            )
+    return counters
+
+
+def test_no_oddity_of_a_certificate_is_admitted_that_java_refuses(java, tmp_path):
+    compare(java, handshakes.single_oddities(tmp_path, in_both_roles=FULL), tmp_path).check(
+        "oddities", admitted=0.7
+    )
+
+
+@pytest.mark.parametrize(
+    ("draw", "count", "admitted"),
+    [
+        (handshakes.chains, size(30, full=700), 0.6),
+        (handshakes.hosts, size(25, full=250), 0.5),
+        (handshakes.subjects, size(30, full=400), 0.7),
+        (handshakes.pkcs12_stores, size(10, full=120), 0.7),
+        (handshakes.pem_stores, size(5, full=40), 0.5),
+        (handshakes.settings, size(20, full=150), 0.5),
+    ],
+    ids=["chains", "hosts", "subjects", "pkcs12_stores", "pem_stores", "settings"],
+)
+def test_handshake_admits_no_peer_that_java_refuses(java, tmp_path, draw, count, admitted):
+    cases = (draw(random.Random(seed), tmp_path) for seed in range(count))
+
+    compare(java, cases, tmp_path).check(draw.__name__, admitted=admitted)
+
+
+def test_rules_give_no_principal_but_kafkas(java):
+    counters = Counters()
+    for seed in range(size(80, full=5_000)):
+        text, names = drawn_rules(random.Random(seed))
+        rules = _or_none(parse_rules, text)
+        for name in names:
+            user = _or_none(java.ask, "rules", text, name)
+            ours = rules and rules.principal(ClientName(name, name))
+            counters.add((text, name), ours and str(ours), user and f"User:{user[0]}")
+
+    counters.check("rules", admitted=0.7)
+
+
+def test_login_entry_has_no_options_but_kafkas(java):
+    counters = Counters()
+    for seed in range(size(500, full=20_000)):
+        text, quoted = drawn_login(random.Random(seed))
+        entry, words = _or_none(parse_login, text), _or_none(java.ask, "jaas", text)
+        if entry and not words:
+            counters.counts["settings with which only Quorate starts"] += 1
+            words = _or_none(java.ask, "jaas", quoted)
+        javas = words and (words[0], dict(zip(words[1::2], words[2::2], strict=True)))
+        counters.add(text, entry and (entry.module, entry.options), javas)
+
+    counters.check("logins", admitted=0.7)
+
+
+def test_java_gives_the_principals_and_host_names_of_the_tables(java, tmp_path):
+    """The unit tests compare Quorate with the same tables."""
+    peers = [Peer(server_certificate(*names).keystore(), host) for *names, host, _ in HOSTS]
+
+    connected = java.admits("client", handshakes.trusting("client", tmp_path, CA.pem), peers)
+
+    assert [one for one, got in zip(HOSTS, connected, strict=True) if bool(got) != one[-1]] == []
+    assert [java.ask("subject", issue(one[0], CA).pem)[0] for one in SUBJECTS] == [one[1] for one in SUBJECTS]
+    assert [(_or_none(java.ask, "rules", *one[:2]) or [None])[0] for one in RULES] == [
+        one[2] for one in RULES
+    ]
