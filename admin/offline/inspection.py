@@ -77,8 +77,10 @@ def relevant(settings: Mapping[str, str]) -> dict[str, str]:
 def started_unprepared(broker: Broker) -> list[Blocker]:
     words = "a broker in KRaft mode has run on this directory, and `prepare` has not"
     remedy = (
-        f"stop it. Replicas that it renamed to TOPIC-N.HEX-stray have the data: move each empty TOPIC-N and "
-        f"{log_dirs.METADATA_LOG} out of the log directory, and give the strays their names back"
+        "stop all brokers, and keep a copy of each TOPIC-N.HEX-stray: it may be the last one with the messages. Move "
+        f"each empty TOPIC-N and {log_dirs.METADATA_LOG} out of the log directory, give the strays their names back, "
+        "and run `prepare`. Where this broker led, the others have cut their logs: replace those with copies of "
+        "its own before any broker starts"
     )
     return [
         Blocker(code="started-unprepared", path=one.path, words=words, remedy=remedy)

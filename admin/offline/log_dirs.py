@@ -257,11 +257,15 @@ def fingerprint_of(directory: LogDir, progress: Progress) -> str:
 
 
 def is_unchanged(directory: LogDir, fingerprint: str, progress: Progress) -> bool:
-    digest, colon, epochs = fingerprint.partition(":")
-    if not colon:
+    if is_of_times(fingerprint):
         return fingerprint == _fingerprint_of_times(directory)
+    digest, _, epochs = fingerprint.partition(":")
     now, _, epochs_now = fingerprint_of(directory, progress).partition(":")
-    return now == digest and (len(epochs_now), epochs_now) <= (len(epochs), epochs)
+    return bool(now) and now == digest and (len(epochs_now), epochs_now) <= (len(epochs), epochs)
+
+
+def is_of_times(fingerprint: str) -> bool:
+    return bool(fingerprint) and ":" not in fingerprint
 
 
 def metadata_end(broker: Broker) -> int | None:

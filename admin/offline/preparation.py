@@ -120,7 +120,10 @@ def _work(
     progress: Progress,
 ) -> DirectoryWork | None:
     ran = directory.reverted if directory.reverted and directory.reverted.manifest == digest else None
-    if not log_dirs.is_unchanged(directory, plan.fingerprint if ran is None else ran.fingerprint, progress):
+    fingerprint = plan.fingerprint if ran is None else ran.fingerprint
+    if not log_dirs.is_unchanged(directory, fingerprint, progress) and not _is_complete(
+        directory, fingerprint, manifest
+    ):
         words = f"the logs have changed since {'the inventory' if ran is None else '`revert`'}"
         blockers.append(Blocker(code="changed", path=directory.path, words=words, remedy=_AGAIN))
         return None
@@ -129,7 +132,7 @@ def _work(
     contents, missing = ({}, {}) if ran else _topic_id_files(directory, plan, manifest, blockers, progress)
     journal = directory.journal or Journal(
         manifest=digest,
-        fingerprint=plan.fingerprint if ran is None else ran.fingerprint,
+        fingerprint=fingerprint,
         kraft_config=str(config),
         old_meta=pathlib.Path(directory.path, META).read_bytes().decode("latin-1"),
         topic_id_files=missing,
@@ -145,6 +148,28 @@ def _work(
     return DirectoryWork(
         directory=directory, plan=attrs.evolve(plan, directory_id=own_id), journal=journal, contents=contents
     )
+
+
+def _is_complete(directory: LogDir, fingerprint: str, manifest: Manifest) -> bool:
+    """Release 0.2.0 recorded times, which any start changes. Logs that all end where their leaders did lack nothing."""
+    if not log_dirs.is_of_times(fingerprint) or not directory.clean_shutdown:
+        return False
+    for name in directory.replicas:
+        topic, _, index = name.rpartition("-")
+        plans, path = (
+            manifest.topics[topic].partitions if topic in manifest.topics else (),
+            f"{directory.path}/{name}",
+        )
+        try:
+            if (
+                int(index) < len(plans)
+                and segments.read_log_end(path, os.listdir(path), None).end_offset
+                != plans[int(index)].end_offset
+            ):
+                return False
+        except Unreadable:
+            return False
+    return True
 
 
 def _old_config(

@@ -5,7 +5,7 @@ is first made equal to a backup of the quorum. The claim lasts until the last wr
 of it, and another run continues. Either way the brokers' disks are compared with the metadata first.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 import attrs
@@ -16,6 +16,7 @@ from quorate.admin.offline.broker_rules import parse_release
 from quorate.admin.offline.claims import Claim, check_no_quorum, check_stopped, claim_in
 from quorate.admin.offline.config_rules import converted_configs
 from quorate.admin.offline.coordinator_logs import OFFSETS, TOLERANT, Release
+from quorate.admin.offline.effective import ran_with
 from quorate.admin.offline.formats import Manifest, Target, content_digest
 from quorate.admin.offline.way_back_rules import Disks, check_disks
 from quorate.metadata.ids import uuid_to_text
@@ -114,7 +115,12 @@ def plan_way_back(tree: Tree, asked: Return) -> WayBack:
     if asked.backup is None:
         return WayBack(is_done=True) if claim is None else WayBack(issues=issues.sorted())
     image, present = (
-        _with_old_configs(asked.backup.image, tree, asked.manifest),
+        _with_old_configs(
+            asked.backup.image,
+            tree,
+            asked.manifest,
+            list(_pinned(asked.backup.image, reading, asked.manifest, issues)),
+        ),
         reading.controller_epoch or 0,
     )
     epoch = max(present, reading.highest_controller_epoch) + 1
@@ -170,7 +176,31 @@ async def go_back(
     await zookeeper.multi([fence.check, Delete(paths.CONTROLLER)])
 
 
-def _with_old_configs(image: MetadataImage, tree: Tree, manifest: Manifest) -> MetadataImage:
+def _pinned(
+    image: MetadataImage, reading: Reading, manifest: Manifest, issues: IssueCollector
+) -> Iterator[ConfigRecord]:
+    """Dynamic configs that were deleted in KRaft mode. They stayed in force through the new files, which now go."""
+    if manifest.brokers and manifest.brokers[0].config is None:
+        return  # an earlier release did not write them there
+    in_files = {
+        name: ran_with(None, {}, {"": stored}).dynamic for name, stored in manifest.broker_configs.items()
+    }
+    for one in reading.records():
+        if not isinstance(one, ConfigRecord) or one.resource_type != BROKER:
+            continue
+        is_set = any(one.name in image.configs.of(BROKER, name) for name in ("", one.resource_name))
+        if not is_set and one.name in in_files.get(one.resource_name, ()):
+            words = (
+                f"{one.name} stays: it was deleted in KRaft mode, but the brokers' new files kept its value"
+            )
+            path = paths.broker_config(one.resource_name)
+            issues.warn(Category.BROKER_CONFIGS, path, "config-kept", words, "Delete it with kafka-configs")
+            yield one
+
+
+def _with_old_configs(
+    image: MetadataImage, tree: Tree, manifest: Manifest, pinned: Sequence[ConfigRecord]
+) -> MetadataImage:
     """Undoes what `convert` dropped or changed, unless it was set since. ZooKeeper still has the old values."""
     resources: dict[Resource, str] = {
         (BROKER, name): paths.broker_config(name) for name in ("", *(str(one.id) for one in manifest.brokers))
@@ -178,7 +208,7 @@ def _with_old_configs(image: MetadataImage, tree: Tree, manifest: Manifest) -> M
     for name, plan in manifest.topics.items():
         if (topic := image.topics.by_name(name)) is not None and uuid_to_text(topic.id) == plan.id:
             resources[TOPIC, name] = paths.topic_config(name)
-    records = []
+    records = list(pinned)
     for (kind, name), path in resources.items():
         try:
             old = decode_config(tree[path].data) if path in tree else {}

@@ -456,7 +456,7 @@ def test_revert_without_a_backup_knows_a_reverted_disk_and_a_lost_broker(tmp_pat
             "disk-ahead",
             "broker 2, /data/later-0",
         ),
-        (now(2, metadata_end=2), "backup-outdated", "broker 2"),
+        (now(2, after_start=True, metadata_end=2), "backup-outdated", "broker 2"),
         (now(2, config={"port": "1"}), "old-config", "broker 2, server.properties"),
     ],
 )
@@ -516,6 +516,23 @@ def test_revert_restores_what_convert_dropped_and_keeps_later_changes(tmp_path: 
     assert decode_config(contents(server)[CONFIG]) == of_topic | later
     assert decode_config(contents(server)["/config/brokers/1"]) == of_broker
     assert returning(server, manifest, backup).is_done
+
+
+def test_revert_keeps_a_deleted_dynamic_config_that_the_new_files_kept_in_force(
+    tmp_path: pathlib.Path,
+) -> None:
+    path, stored = (
+        "/config/brokers/<default>",
+        {"log.retention.ms": "-1", "leader.replication.throttled.rate": "1"},
+    )
+    server = FaultyServer(tree({path: config(stored)}))
+    manifest = converting(server, tmp_path)
+    backup = saved(
+        tmp_path, *(ConfigRecord(resource_type=4, resource_name="", name=key, value=None) for key in stored)
+    )
+
+    assert [one.code for one in returning(server, manifest, backup).issues] == ["config-kept"]
+    assert decode_config(contents(server)[path]) == {"log.retention.ms": "-1"}
 
 
 def test_revert_refuses_files_that_are_not_of_this_claim(tmp_path: pathlib.Path) -> None:

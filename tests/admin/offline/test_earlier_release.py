@@ -14,7 +14,7 @@ from quorate.admin.offline.formats import content_digest, read_inventory, read_m
 from quorate.admin.offline.journal import JOURNAL, journal_bytes, read_journal
 from quorate.admin.offline.log_dirs import read_settings
 from quorate.metadata.zookeeper.tree_dump import load_lines
-from tests.admin.offline.hosts import Host
+from tests.admin.offline.hosts import FIRST, Host
 
 ARCHIVE = pathlib.Path(__file__).parents[2] / "artefacts" / "quorate" / "offline-7ec3180.tar.xz"
 
@@ -80,6 +80,17 @@ def test_prepare_is_repeated_on_its_disk_and_adds_the_dynamic_values(site):
     assert {"num.replica.fetchers": "4", "log.retention.ms": "-1"}.items() <= read_settings(
         host.new_config
     ).items()
+
+
+def test_its_fingerprint_of_times_gives_way_to_complete_logs(site):
+    host, manifest = moved_here(site)
+    segment = host.root / "data" / "archive-0" / FIRST
+    whole = segment.read_bytes()
+
+    segment.write_bytes(whole[: len(whole) // 3])
+    assert host.blocked(host.prepare, manifest).code == "changed"
+    segment.write_bytes(whole)
+    host.prepare(manifest)
 
 
 def test_its_prepared_disk_is_reverted(site):

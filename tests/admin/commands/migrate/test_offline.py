@@ -9,20 +9,23 @@ import pytest
 import trio
 
 from benchmarks.zookeeper import server
+from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.entry import main
 from quorate.admin.offline.formats import (
     Acl,
     BrokerPlan,
+    Controller,
     Quota,
     write_inventory,
     write_manifest,
 )
 from quorate.metadata.clock import wall_ms
+from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.tree_dump import dump_lines
 from quorate.metadata.zookeeper.tree_loading import load_tree
-from tests.admin.command import Ran, check_golden
+from tests.admin.command import Ran, check_golden, dev_cluster
 from tests.admin.commands.test_documented_shapes import EXAMPLES, members
 from tests.admin.offline.hosts import FIRST, Host, batch
 from tests.admin.offline.stopped import (
@@ -77,6 +80,19 @@ def convert(zookeeper, controller, tmp_path):
         write_inventory(tmp_path / f"{id}.json", broker(id, taken_at_ms=wall_ms(), directories=(data,)))
     address = f"127.0.0.1:{controller.getsockname()[1]}"
     return f"migrate offline convert --zookeeper {zookeeper} --to 4.4 --controllers 100@{address} --out move"
+
+
+@pytest.fixture(scope="module")
+def unguarded(tmp_path_factory):
+    """The ready line of a cluster whose broker has an authorizer, and whose controller has none."""
+    spec = ClusterSpec(
+        controllers=1,
+        brokers=1,
+        controller_settings={"broker.session.timeout.ms": "120000"},
+        broker_settings={"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:ANONYMOUS"},
+    )
+    with dev_cluster(tmp_path_factory.mktemp("unguarded") / "cluster", spec) as ready:
+        yield ready
 
 
 def golden(name: str, ran: Ran, replaced: dict[str, str] | None = None) -> None:
@@ -216,6 +232,35 @@ def test_revert_without_a_backup_refuses_while_a_controller_listens(run, convert
     ran = run(f"migrate offline revert --zookeeper {zookeeper} --manifest move/manifest.json")
 
     assert (ran.code, ran.err.split(",")[0]) == (1, "Controller 100 is running")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_reachable", [True, False])
+def test_verify_fails_on_a_controller_without_the_brokers_authorizer(
+    run, unguarded, controller, tmp_path, is_reachable
+):
+    """A controller that does not answer is asked through a broker."""
+    host, _, port = unguarded["bootstrap_controllers"].rpartition(":")
+    voter = Controller(id=1, host=host, port=int(port) if is_reachable else controller.getsockname()[1])
+    old = {"authorizer.class.name": "kafka.security.authorizer.AclAuthorizer", "delete.topic.enable": "false"}
+    plan = BrokerPlan(id=101, host="", server_properties="", settings=old, config=old, directories=())
+    manifest = attrs.evolve(
+        converting().manifest,
+        cluster_id=unguarded["cluster_id"],
+        controllers=(voter,),
+        brokers=(plan,),
+        topics={},
+    )
+    write_manifest(tmp_path / "manifest", manifest)
+
+    ran = run(
+        f"migrate offline verify --manifest manifest --bootstrap {unguarded['bootstrap']} --output json"
+    )
+
+    checks = {one["about"]: one for one in json.loads(ran.out)["checks"]}
+    assert [checks[about]["outcome"] for about in ("ACLs", "authorization", "controller configs")] == [
+        "passed", "failed", "failed" if is_reachable else "not checked",
+    ]  # fmt: skip
 
 
 def test_verify_reads_the_settings_of_a_running_cluster(run, cluster, tmp_path):
