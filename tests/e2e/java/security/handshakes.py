@@ -140,12 +140,12 @@ def chain_case(directory, role, length, oddities, anchor, presented, version):
     return Case(about, role, trusting(role, directory, chain[anchor].pem), [peer])
 
 
-def single_oddities(directory, *, in_both_roles):
-    """Each oddity at each place of a chain of three."""
-    for about in ODDITIES:
-        for at in range(3):
-            for role in ("listener", "client")[: 1 + in_both_roles]:
-                yield chain_case(directory, role, 3, [(at, about)], 0, [1], _VERSIONS[at % 2])
+def single_oddities(directory, *, everywhere):
+    """Each oddity in a chain of three: at each place and in both roles, or once."""
+    places = [(at, role) for role in ("listener", "client") for at in range(3)]
+    for number, about in enumerate(ODDITIES):
+        for at, role in places if everywhere else [places[number % len(places)]]:
+            yield chain_case(directory, role, 3, [(at, about)], 0, [1], _VERSIONS[at % 2])
 
 
 def chains(rng, directory):

@@ -95,7 +95,7 @@ def compare(java, cases, directory):
 
 
 def test_no_oddity_of_a_certificate_is_admitted_that_java_refuses(java, tmp_path):
-    compare(java, handshakes.single_oddities(tmp_path, in_both_roles=FULL), tmp_path).check(
+    compare(java, handshakes.single_oddities(tmp_path, everywhere=FULL), tmp_path).check(
         "oddities", admitted=0.7
     )
 
