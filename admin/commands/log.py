@@ -243,7 +243,7 @@ def _verified_document(found: Verified) -> dict[str, Any]:
         ],
         "image_offset": found.offset,
         "image_digest": found.digest,
-        "findings": list(found.info.log.lines()[1:]),
+        "findings": found.findings(),
     }
 
 
@@ -268,7 +268,7 @@ def _verified_lines(found: Verified) -> list[str]:
             if found.info.process is None
             else (f"running    process {found.info.process}; its log is read up to the last complete batch",)
         ),
-        *(f"note       {line}" for line in log.lines()[1:]),
+        *(f"note       {line}" for line in found.findings()),
     ]
 
 

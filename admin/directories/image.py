@@ -27,8 +27,8 @@ class ImageBuilder:
         self._committed = CommittedImage()
         self._committed.load(start, Offset(start.offset + 1))
 
-    def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> int:
-        """Starts again from a snapshot. Returns the number of its data records.
+    def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> SnapshotLoad:
+        """Starts again from a snapshot. Returns the finished load.
 
         Raises:
             InvariantViolated: an unreadable or inconsistent record.
@@ -37,7 +37,7 @@ class ImageBuilder:
         for _ in load.steps(batches):
             pass
         self._committed.load(load.image(), snapshot_id.offset)
-        return load.record_count
+        return load
 
     def add(self, batch: RecordBatch) -> None:
         """Replays one more batch of the log.

@@ -40,6 +40,7 @@ class VerifiedSnapshot:
     agrees: bool | None
     differences: tuple[str, ...] = ()
     """The first few."""
+    has_mended_index: bool = False
 
 
 @attrs.frozen(kw_only=True)
@@ -51,6 +52,19 @@ class Verified:
     snapshots: tuple[VerifiedSnapshot, ...]
     offset: int
     digest: str
+
+    def findings(self) -> list[str]:
+        """What is unusual, and does not keep a node from starting."""
+        return [
+            *self.info.log.lines()[1:],
+            *(
+                f"Snapshot {one.id} has a wrong index of replicas, which release 0.2.0 wrote. Its partitions are "
+                "intact, and this release rebuilds the index when it loads them. A controller of 0.2.0 can leave a "
+                "fenced broker as leader: upgrade all controllers."
+                for one in self.snapshots
+                if one.has_mended_index
+            ),
+        ]
 
 
 def verify_directory(directory: pathlib.Path) -> Verified:
@@ -148,13 +162,19 @@ def _verified_snapshots(files: LogFiles, info: DirectoryInfo) -> Iterator[Verifi
                 at = batch.end_offset
             batch = next(batches, None)
         from_log = builder.image() if at >= id.offset else None
-        records = builder.load_snapshot(id, files.snapshot_batches(id))
+        load = builder.load_snapshot(id, files.snapshot_batches(id))
         own, at = digest(builder.image()), id.offset
         _check_index(files, id, builder.image())
         if kafka is not None:
             from_log = from_log and kafka.expected(from_log, builder.image())
             kafka = KafkaAllowances(builder.image())
-        verified = VerifiedSnapshot(id=id, records=records, digest=own.hex(), agrees=None)
+        verified = VerifiedSnapshot(
+            id=id,
+            records=load.record_count,
+            digest=own.hex(),
+            agrees=None,
+            has_mended_index=load.has_mended_index,
+        )
         yield verified if from_log is None else _compared(verified, from_log, builder.image())
 
 

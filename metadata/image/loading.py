@@ -72,6 +72,8 @@ class SnapshotLoad:
     def __init__(self, snapshot_id: OffsetAndEpoch) -> None:
         self.record_count = 0
         """Of data records. Format 2 counts each topic and partition, as format 1 does."""
+        self.has_mended_index = False
+        """Whether release 0.2.0 stored a wrong index of replicas. The image has the right one."""
         self._id = snapshot_id
         self._image = MetadataImage.EMPTY
         self._append_time_ms = 0
@@ -111,7 +113,8 @@ class SnapshotLoad:
                 self._append_time_ms = header.last_contained_log_timestamp
             return
         if self._packed is None and not self.record_count and begins_packed(batch):
-            self._packed, self._topics = PackedReader(), TopicsBuilder()
+            self._packed = PackedReader()
+            self._topics = TopicsBuilder(self._packed.blocks)
         if self._packed is None:
             self._replay(packed_records(batch), batch)
             self.record_count += batch.record_count
@@ -127,7 +130,7 @@ class SnapshotLoad:
                 self._topics.add(one)
                 self.record_count += one.partition_count + one.is_last
         if reader.blocks.is_complete and self._topics is not None:
-            topics = self._topics.finish(reader.blocks.pages, reader.blocks.next_number)
+            topics, self.has_mended_index = self._topics.finish(), self._topics.has_mended_index
             self._image, self._topics = attrs.evolve(self._image, topics=topics), None
         if records:
             self._replay(records, batch)

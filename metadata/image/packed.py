@@ -9,15 +9,18 @@ all other records are the same. The first byte of a block is its kind, and numbe
     I  pages of the index (`replica_index`), ascending: key i64 · page u32 · 1,024 bits
     N  the next chunk number u64; it ends the topics
 
-The order is F, (T, C…)…, I…, N. This is a stored format: so are the layout of rows and the keys of the index.
+The order is F, I, (T, C…)…, I…, N. This is a stored format: so are the layout of rows and the keys of the index.
+
+The first I has no pages, and says that the index is exact. Release 0.2.0 skips it, and does not write it: its index can
+lack partitions. A reader rebuilds the index of a snapshot without that block, which takes seconds for a million rows.
 """
 
 import struct
 import uuid
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice, pairwise
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from immutables import Map
 
@@ -27,6 +30,7 @@ from quorate.metadata.image.rows import (
     LISTS,
     chunk_number,
     index_keys_of,
+    index_keys_of_new,
     row_offsets,
     split_chunk,
 )
@@ -40,6 +44,7 @@ from quorate.metadata.records.declare import MAX_STRING_BYTES
 RECORDS_FORMAT: Final = 1
 PACKED_FORMAT: Final = 2
 FORMAT_BLOCK: Final = OpaqueRecord(data=b"F" + bytes((PACKED_FORMAT,)))
+EXACT_INDEX_BLOCK: Final = OpaqueRecord(data=b"I")
 BLOCK_BYTES: Final = 120 * 1024
 """Such a block fills a batch of a snapshot. The entry of one topic is never cut, and always fits."""
 
@@ -59,12 +64,16 @@ _SHAPE_BYTES: Final = LISTS + 1
 _WIDE: Final = 255
 _WIDE_SHAPE: Final = struct.Struct(f">x{LISTS}HB")
 
+_Pages: TypeAlias = dict[int, dict[int, int]]
+"""An index: key -> page -> bits of chunk numbers."""
+
 
 # ---- writing -----------------------------------------------------------------------------------------
 
 
 def topic_blocks(topics: TopicsImage, block_bytes: int = BLOCK_BYTES) -> Iterator[OpaqueRecord]:
     """All blocks after `FORMAT_BLOCK`. Each takes less than a millisecond."""
+    yield EXACT_INDEX_BLOCK
     entries: list[bytes] = []
     chunks: list[bytes] = []
     size = 0
@@ -130,9 +139,11 @@ class BlockReader:
     """
 
     def __init__(self) -> None:
-        self.pages: dict[int, dict[int, int]] = {}
+        self.pages: _Pages = {}
         self.next_number = 0
         self.is_complete = False
+        self.has_exact_index = False
+        """Known before the first topic."""
         self._topics: deque[tuple[str, uuid.UUID, Sequence[int]]] = deque()
         """Those that wait for chunks, with the lengths of the chunks."""
         self._place = 0
@@ -155,7 +166,9 @@ class BlockReader:
             if kind == b"T" and not self.pages:
                 self._read_topics(block)
                 return self._read_chunks(b"C")
-            if kind == b"I":
+            if block == EXACT_INDEX_BLOCK.data and self._last_name is None:
+                self.has_exact_index = True
+            elif kind == b"I":
                 self._read_pages(block)
             elif kind == b"N":
                 (self.next_number,), self.is_complete = _NEXT_NUMBER.unpack(block[1:]), True
@@ -268,7 +281,9 @@ _ROW_BYTES: Final = Memo(_row_bytes, small_entry)
 class TopicsBuilder:
     """Makes the image of the topics from what a `BlockReader` returns."""
 
-    def __init__(self) -> None:
+    def __init__(self, blocks: BlockReader) -> None:
+        self._blocks = blocks
+        self._rebuilt: _Pages = {}
         self._topics = Map[int, TopicImage]().mutate()
         self._ids = Map[str, uuid.UUID]().mutate()
         self._owners = Map[int, uuid.UUID]().mutate()
@@ -286,6 +301,8 @@ class TopicsBuilder:
             self._owners[number] = part.id
             page, bit = divmod(number, _PAGE_BITS)
             self._owned[page] = self._owned.get(page, 0) | 1 << bit
+        if not self._blocks.has_exact_index:
+            _index_chunks(self._rebuilt, part.chunks, index_keys_of_new)
         self._chunks += part.chunks
         self._count += part.partition_count
         if part.is_last:
@@ -297,19 +314,25 @@ class TopicsBuilder:
             self._total += self._count
             self._chunks, self._count = [], 0
 
-    def finish(self, pages: dict[int, dict[int, int]], next_number: int) -> TopicsImage:
+    @property
+    def has_mended_index(self) -> bool:
+        """After the last block: whether the index was rebuilt, and differs from the stored one."""
+        return not self._blocks.has_exact_index and self._rebuilt != self._blocks.pages
+
+    def finish(self) -> TopicsImage:
         """Checks that the index names only chunks that exist. `is_index_exact` checks the rest.
 
         Raises:
             MalformedRecord: it names others.
         """
-        owned = self._owned
+        owned, pages, next_number = self._owned, self._blocks.pages, self._blocks.next_number
         if any(bits & ~owned.get(page, 0) for of_key in pages.values() for page, bits in of_key.items()):
             raise MalformedRecord("the index names a chunk that does not exist")
         last_page = max(owned, default=0)
         if not last_page * _PAGE_BITS + owned.get(last_page, 0).bit_length() <= next_number < 2**32:
             raise MalformedRecord(f"the next chunk number {next_number} is in use or too large")
-        by_key = Map({key: Map(of_key) for key, of_key in pages.items()})
+        exact = pages if self._blocks.has_exact_index else self._rebuilt
+        by_key = Map({key: Map(of_key) for key, of_key in exact.items()})
         index = ReplicaIndex(by_key, self._owners.finish(), next_number)
         names = SortedKeys[str]().extended(self._names)
         return TopicsImage(self._topics.finish(), self._ids.finish(), names, index, self._total)
@@ -317,14 +340,15 @@ class TopicsBuilder:
 
 def is_index_exact(topics: TopicsImage) -> bool:
     """Whether the index equals one that is built from all rows. That takes seconds for a million partitions."""
-    pages: dict[int, dict[int, int]] = {}
-    for chunk in _all_chunks(topics.unordered()):
-        page, bit = divmod(chunk_number(chunk), _PAGE_BITS)
-        for key in index_keys_of(split_chunk(chunk)):
-            of_key = pages.setdefault(key, {})
-            of_key[page] = of_key.get(page, 0) | 1 << bit
+    pages: _Pages = {}
+    for topic in topics.unordered():
+        _index_chunks(pages, topic.chunks, index_keys_of)
     return pages == {key: dict(of_key) for key, of_key in topics.index.pages.items()}
 
 
-def _all_chunks(topics: Iterable[TopicImage]) -> Iterator[bytes]:
-    return (chunk for topic in topics for chunk in topic.chunks if chunk)
+def _index_chunks(pages: _Pages, chunks: Iterable[bytes], keys_of: Callable[[list[bytes]], set[int]]) -> None:
+    for chunk in filter(None, chunks):
+        page, bit = divmod(chunk_number(chunk), _PAGE_BITS)
+        for key in keys_of(split_chunk(chunk)):
+            of_key = pages.setdefault(key, {})
+            of_key[page] = of_key.get(page, 0) | 1 << bit

@@ -13,7 +13,13 @@ from immutables import Map
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.loading import SnapshotLoad
-from quorate.metadata.image.packed import BLOCK_BYTES, FORMAT_BLOCK, is_index_exact, topic_blocks
+from quorate.metadata.image.packed import (
+    BLOCK_BYTES,
+    EXACT_INDEX_BLOCK,
+    FORMAT_BLOCK,
+    is_index_exact,
+    topic_blocks,
+)
 from quorate.metadata.image.rows import IN_SYNC
 from quorate.metadata.image.writer import digest, image_records, packed_snapshot_records, snapshot_records
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
@@ -58,6 +64,10 @@ def in_kafkas_form(batches):
     ]
 
 
+def as_of_0_2_0(records):
+    return [one for one in records if one != EXACT_INDEX_BLOCK]
+
+
 def check_round_trip(image, block_bytes):
     packed, plain = snapshot(packed_snapshot_records(image, block_bytes)), snapshot(snapshot_records(image))
     load = loaded(packed)
@@ -67,6 +77,9 @@ def check_round_trip(image, block_bytes):
     assert attrs.astuple(load.image().topics.index) == attrs.astuple(image.topics.index)
     assert is_index_exact(load.image().topics)
     assert load.record_count == loaded(plain).record_count
+    rebuilt = loaded(snapshot(as_of_0_2_0(packed_snapshot_records(image, block_bytes))))
+    assert attrs.astuple(rebuilt.image().topics.index) == attrs.astuple(image.topics.index)
+    assert not rebuilt.has_mended_index
     assert (is_packed(packed), is_packed(plain)) == (True, False)
     assert [*in_format_1(packed)] == plain == [*in_format_1(plain)]
     assert in_kafkas_form(packed) == in_kafkas_form(plain)
@@ -121,7 +134,7 @@ def test_a_loaded_image_takes_further_records():
 
 
 SMALL = image_of([LEVEL, *topic(1, {0: 1, 1: 1}), *topic(2, {0: 1})])
-T, C, I, N = (block.data for block in topic_blocks(SMALL.topics))  # noqa: E741
+_, T, C, I, N = (block.data for block in topic_blocks(SMALL.topics))  # noqa: E741
 FIRST_ROW = 1 + 6 + 3 * 4
 SECOND_CHUNK = 1 + len(SMALL.topics.by_name("t1").chunks[0])
 
@@ -129,8 +142,9 @@ SECOND_CHUNK = 1 + len(SMALL.topics.by_name("t1").chunks[0])
 def test_the_bytes_of_format_2_do_not_change():
     """Rows, chunks and the keys of the index are stored. A change of one of them needs a new format."""
     image = image_of([LEVEL, *topic(1, {0: 3, 1: 255, 70: 1})])
-    stored = b"".join(block.data for block in (FORMAT_BLOCK, *topic_blocks(image.topics)))
-    assert hashlib.sha256(stored).hexdigest()[:16] == "d7c1332f62b590e3"
+    first, *blocks = (block.data for block in topic_blocks(image.topics))
+    assert first == b"I"
+    assert hashlib.sha256(b"".join([FORMAT_BLOCK.data, *blocks])).hexdigest()[:16] == "d7c1332f62b590e3"
 
 
 def put(block, at, data):
@@ -195,3 +209,9 @@ def with_wrong_index(image):
 def test_the_full_check_finds_an_index_that_lacks_a_chunk():
     topics = loaded(snapshot(packed_snapshot_records(with_wrong_index(SMALL)))).image().topics
     assert not is_index_exact(topics)
+
+
+def test_loading_rebuilds_the_index_of_release_0_2_0():
+    load = loaded(snapshot(as_of_0_2_0(packed_snapshot_records(with_wrong_index(SMALL)))))
+    assert attrs.astuple(load.image().topics.index) == attrs.astuple(SMALL.topics.index)
+    assert load.has_mended_index
