@@ -620,6 +620,7 @@ class ActiveController:
             policies=self._policies,
             counters=self.counters,
             now_ms=now_ms,
+            partitions_per_slice=self._limits.partitions_per_slice,
         )
         return ControllerEffects(
             notes=(f"active controller of epoch {event.epoch}, next offset {event.next_offset}",)

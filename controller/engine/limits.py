@@ -2,6 +2,7 @@
 
 import attrs
 
+from quorate.controller.handlers.context import PARTITIONS_PER_SLICE
 from quorate.controller.handlers.cost import LONG
 from quorate.metadata.records.batch import MAX_BATCH_RECORDS
 from quorate.metadata.records.batching import LOG_BATCH, BatchLimit
@@ -12,6 +13,8 @@ class EngineLimits:
     operations_per_turn: int = 128
     records_per_turn: int = 2_500
     """Beyond either limit the rest of the queue waits for the next turn, so that Raft's requests are not delayed."""
+    partitions_per_slice: int = PARTITIONS_PER_SLICE
+    """How many partitions an operation or a task checks; requests are served between the slices."""
     long_cost: int = LONG
     """A request that costs more runs in a worker thread."""
     record_group: BatchLimit = LOG_BATCH

@@ -21,7 +21,7 @@ from quorate.controller.engine.requests import OutboundResponse, PendingRequest,
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.engine.tasks import Task, Tasks
 from quorate.controller.handlers import isr
-from quorate.controller.handlers.context import NEWEST_API_VERSION, Context
+from quorate.controller.handlers.context import NEWEST_API_VERSION, PARTITIONS_PER_SLICE, Context
 from quorate.controller.handlers.cost import LONG, cost_of
 from quorate.controller.handlers.mutation_quota import MutationQuotas, PartitionBudget
 from quorate.controller.handlers.policy_checks import Policies
@@ -98,12 +98,13 @@ class Operations(abc.ABC, Generic[U]):
         policies: Policies,
         counters: Counters,
         now_ms: int,
+        partitions_per_slice: int = PARTITIONS_PER_SLICE,
     ) -> None:
         self.epoch = epoch
         self.uncommitted = uncommitted
         self.sessions = sessions
         sessions.restart(uncommitted.image.cluster.brokers.values(), now_ms)
-        self.tasks = Tasks(config, sessions, lambda: uncommitted.image, now_ms)
+        self.tasks = Tasks(config, sessions, lambda: uncommitted.image, now_ms, partitions_per_slice)
         self.queue = RequestQueue()
         self.voters = NO_VOTERS
         self.counters = counters
@@ -216,6 +217,7 @@ class Operations(abc.ABC, Generic[U]):
             voters=self.voters,
             observers=pending.observers,
             policies=self._policies,
+            partitions_per_slice=self.tasks.partitions_per_slice,
             budget=budget,
         )
 

@@ -53,16 +53,16 @@ class _Scan:
     name: str
     interval_ms: int
     due_ms: int
-    find: Callable[[MetadataImage], Iterator[Slice]]
+    find: Callable[[MetadataImage, int], Iterator[Slice]]
     elect: Callable[[Context, Slice], ControllerResult[None]]
     _slices: Iterator[Slice] | None = None
 
-    def next_task(self, image: MetadataImage, now_ms: int) -> Task | None:
+    def next_task(self, image: MetadataImage, size: int, now_ms: int) -> Task | None:
         """The elections for the next slice."""
         if now_ms < self.due_ms:
             return None
         if self._slices is None:
-            self._slices = self.find(image)
+            self._slices = self.find(image, size)
         found = next(self._slices, None)
         if found is None:
             self._slices = None
@@ -110,7 +110,9 @@ class Tasks:
         sessions: BrokerSessions,
         newest: Callable[[], MetadataImage],
         now_ms: int,
+        partitions_per_slice: int,
     ) -> None:
+        self.partitions_per_slice = partitions_per_slice
         self._newest = newest
         self._sessions = sessions
         self._no_op_interval_ms = config.max_idle_interval_ms
@@ -166,7 +168,7 @@ class Tasks:
             if image.tokens.by_id:
                 yield Task("remove expired delegation tokens", self._remove_expired_tokens)
         for scan in self._scans if urgent is None else ():
-            task = scan.next_task(image, now_ms)
+            task = scan.next_task(image, self.partitions_per_slice, now_ms)
             if task is not None:
                 yield task
 
@@ -175,7 +177,7 @@ class Tasks:
         broker = image.cluster.broker(broker_id)
         for jobs in (self._leaders, self._failures, self._stopping, self._elections):
             jobs.pop(broker_id, None)
-        led, others = isr.find_partitions(self._newest, broker_id)
+        led, others = isr.find_partitions(self._newest, broker_id, self.partitions_per_slice)
         name, change = f"change partitions of broker {broker_id}", partial(_change_partitions, broker_id)
         if broker is None or broker.fenced:
             self._leaders[broker_id] = _Job(
@@ -227,7 +229,7 @@ class Tasks:
             self._scanned_for[broker_id] = broker.epoch, failed
             self._failures["directories", broker_id] = _Job(
                 f"check the replicas of broker {broker_id} for failed directories",
-                isr.find_replicas(image, broker_id),
+                isr.find_replicas(image, broker_id, self.partitions_per_slice),
                 partial(_remove_offline_replicas, broker_id),
             )
 
@@ -260,9 +262,8 @@ class Tasks:
             if type_ != ResourceType.TOPIC:
                 self._leaderless.restart(now_ms)
             elif image.topics.has_key(LEADERLESS) and (topic := image.topics.by_name(name)) is not None:
-                self._elections[name] = _Job(
-                    f"elect leaders for {name}", isr.slices_of(topic), elections.elect_leaderless
-                )
+                slices = isr.slices_of(topic, self.partitions_per_slice)
+                self._elections[name] = _Job(f"elect leaders for {name}", slices, elections.elect_leaderless)
 
     def next_deadline_ms(self, now_ms: int) -> int:
         """When the next task is due."""

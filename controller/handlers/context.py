@@ -30,6 +30,7 @@ from quorate.metadata.values import value_class
 NEWEST_API_VERSION: Final = 32767
 MIN_ISR: Final = "min.insync.replicas"
 UNCLEAN_ELECTION: Final = "unclean.leader.election.enable"
+PARTITIONS_PER_SLICE: Final = 2_000
 
 
 class SessionView(Protocol):
@@ -85,6 +86,8 @@ class Context:
     """The voter sets in the log, and the kraft.version."""
     observers: Callable[[], Collection[ReplicaKey]] = tuple
     """The current observers: spare controllers and lightweight brokers, but not Apache Kafka's brokers."""
+    partitions_per_slice: int = PARTITIONS_PER_SLICE
+    """How many partitions of a broker one operation checks."""
     budget: PartitionBudget = attrs.field(factory=PartitionBudget)
     """How many partitions the request may create and delete. Handlers change it, as they change the state of `rng`."""
 

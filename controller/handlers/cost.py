@@ -7,8 +7,7 @@ which requests run in a worker thread. It counts the request's bytes, and what i
 from typing import Any, Final
 
 from quorate.controller.config import ControllerConfig
-from quorate.controller.handlers import isr
-from quorate.controller.handlers.context import MIN_ISR
+from quorate.controller.handlers.context import MIN_ISR, PARTITIONS_PER_SLICE
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import key_for
 from quorate.metadata.image.image import MetadataImage
@@ -40,7 +39,7 @@ def cost_of(request: Any, size_bytes: int, image: MetadataImage, config: Control
     """The estimate; making it takes little time for any request."""
     cost = size_bytes // _BYTES_PER_UNIT
     if isinstance(request, _OF_SESSIONS):
-        visits = min(image.topics.partition_count, isr.PARTITIONS_AT_ONCE)
+        visits = min(image.topics.partition_count, PARTITIONS_PER_SLICE)
         return min(LONG, cost + visits // _VISITS_PER_UNIT)
     if cost > LONG:
         return cost

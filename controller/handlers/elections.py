@@ -148,14 +148,14 @@ def _if_leaderless(partition: PartitionRegistration) -> Target | None:
 # --- the periodic tasks -------------------------------------------------------------------------------------
 
 
-def find_not_preferred(image: MetadataImage) -> Iterator[Slice]:
+def find_not_preferred(image: MetadataImage, size: int) -> Iterator[Slice]:
     """The partitions whose leader is not the preferred replica although that one is in the ISR, a slice at a time."""
-    return isr.in_slices(image.topics.rows_with_key(NOT_PREFERRED))
+    return isr.in_slices(image.topics.rows_with_key(NOT_PREFERRED), size)
 
 
-def find_leaderless(image: MetadataImage) -> Iterator[Slice]:
+def find_leaderless(image: MetadataImage, size: int) -> Iterator[Slice]:
     """The leaderless partitions, a slice at a time."""
-    return isr.in_slices(image.topics.rows_with_key(LEADERLESS))
+    return isr.in_slices(image.topics.rows_with_key(LEADERLESS), size)
 
 
 def elect_preferred(context: Context, candidates: Slice) -> ControllerResult[None]:

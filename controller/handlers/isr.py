@@ -57,11 +57,8 @@ from quorate.metadata.records import (
 _K = TypeVar("_K")
 _V = TypeVar("_V")
 
-PARTITIONS_AT_ONCE: Final = 2_000
-"""How many partitions of a broker one operation checks."""
-PARTITIONS_PER_SLICE: Final = 2_000
 CHUNKS_PER_SLICE: Final = 400
-"""How much a task of the controller checks in one turn; requests are served between the turns."""
+"""A slice ends after this many chunks, however few of their partitions it has."""
 
 Slice: TypeAlias = list[tuple[UUID, list[int]]]
 """Partitions to check: topic ids, each with partition numbers."""
@@ -76,7 +73,7 @@ def default_directory(broker: BrokerRegistration | None) -> UUID:
 
 @attrs.frozen
 class BrokerChange:
-    """Records that change a broker and its first `PARTITIONS_AT_ONCE` partitions."""
+    """Records that change a broker and the first slice of its partitions."""
 
     records: Sequence[AnyDataRecord]
     more_partitions_of: int | None = None
@@ -97,7 +94,7 @@ def fence(context: Context, broker: BrokerRegistration) -> BrokerChange:
 
 def unfence(context: Context, broker: BrokerRegistration) -> BrokerChange:
     """Unfences a broker, which may then become the leader of leaderless partitions."""
-    first, has_more = _first(context.image.topics.rows_with_replica(broker.id))
+    first, has_more = _first(context, context.image.topics.rows_with_replica(broker.id))
     change = _registration_change(context, broker, fenced=False)
     return BrokerChange(Records([change], _given_to(context, broker, first)), broker.id if has_more else None)
 
@@ -127,7 +124,7 @@ def remove_unclean_incarnation(context: Context, broker_id: int) -> BrokerChange
 
     The registration erases the evidence of the unclean shutdown, so it has to wait while `more_partitions_of` is set.
     """
-    first, has_more = _first(_in_sync_or_eligible(context, broker_id))
+    first, has_more = _first(context, _in_sync_or_eligible(context, broker_id))
     return BrokerChange(_data_lost(context, broker_id, first), broker_id if has_more else None)
 
 
@@ -140,7 +137,7 @@ def continue_change(context: Context, broker_id: int, candidates: Slice) -> Cont
 
 
 def find_partitions(
-    current: Callable[[], MetadataImage], broker_id: int
+    current: Callable[[], MetadataImage], broker_id: int, size: int
 ) -> tuple[Iterator[Slice], Iterator[Slice]]:
     """The partitions that may have to change for the broker's state, a slice at a time, in two stages.
 
@@ -149,7 +146,7 @@ def find_partitions(
     image = current()
     if image.cluster.is_active(broker_id):
         return iter(()), in_slices(
-            image.topics.rows_with_replica(broker_id, *_pending_keys(image, broker_id))
+            image.topics.rows_with_replica(broker_id, *_pending_keys(image, broker_id)), size
         )
     followed: Slice = []
     numbers = image.topics.index.chunks_of((IN_SYNC + broker_id,))
@@ -161,22 +158,18 @@ def find_partitions(
                 followed.append((topic.id, follows))
             yield topic.id, leads
 
-    return _limited(led(), _slice_size()), _limited(followed, _slice_size())
+    return _limited(led(), size), _limited(followed, size)
 
 
-def in_slices(partitions: Iterable[Rows]) -> Iterator[Slice]:
-    return _limited(((topic.id, [index for index, _ in rows]) for topic, rows in partitions), _slice_size())
+def in_slices(partitions: Iterable[Rows], size: int) -> Iterator[Slice]:
+    return _limited(((topic.id, [index for index, _ in rows]) for topic, rows in partitions), size)
 
 
-def slices_of(topic: TopicImage) -> Iterator[Slice]:
+def slices_of(topic: TopicImage, size: int) -> Iterator[Slice]:
     """All partitions of one topic."""
     indexes = topic.indexes()
-    while part := [*itertools.islice(indexes, _slice_size())]:
+    while part := [*itertools.islice(indexes, size)]:
         yield [(topic.id, part)]
-
-
-def _slice_size() -> int:
-    return min(PARTITIONS_PER_SLICE, PARTITIONS_AT_ONCE)
 
 
 def _limited(groups: Iterable[tuple[_K, list[_V]]], limit: int) -> Iterator[list[tuple[_K, list[_V]]]]:
@@ -242,21 +235,21 @@ def newly_offline(broker: BrokerRegistration, offline: Iterable[UUID]) -> frozen
 def lose_directories(context: Context, broker: BrokerRegistration, offline: Iterable[UUID]) -> BrokerChange:
     """Removes failed directories from a registration, and their replicas from the ISRs; the others stay.
 
-    `remove_offline_replicas` follows for the partitions beyond `PARTITIONS_AT_ONCE`.
+    `remove_offline_replicas` follows for the partitions beyond the first slice.
     """
     lost = newly_offline(broker, offline)
     if not lost:
         return NO_CHANGE
-    first, _ = _first(_in_sync_or_eligible(context, broker.id))
+    first, _ = _first(context, _in_sync_or_eligible(context, broker.id))
     records = _data_lost(context, broker.id, _where(first, lambda one: one.directory(broker.id) in lost))
     remaining = tuple([d for d in broker.log_dirs if d not in lost])
     records.append(_registration_change(context, broker, log_dirs=remaining))
     return BrokerChange(records)
 
 
-def find_replicas(image: MetadataImage, broker_id: int) -> Iterator[Slice]:
+def find_replicas(image: MetadataImage, broker_id: int, size: int) -> Iterator[Slice]:
     """All partitions with a replica on the broker, a slice at a time."""
-    return in_slices(image.topics.rows_with_replica(broker_id))
+    return in_slices(image.topics.rows_with_replica(broker_id), size)
 
 
 def remove_offline_replicas(broker_id: int, candidates: Slice, context: Context) -> ControllerResult[None]:
@@ -294,8 +287,8 @@ def cordon(context: Context, broker: BrokerRegistration, directories: Iterable[U
 
 
 def leads_something(context: Context, broker_id: int) -> bool:
-    """Whether the broker leads any partition; also True if it has more than `PARTITIONS_AT_ONCE` partitions."""
-    first, has_more = _first(context.image.topics.rows_with_replica(broker_id))
+    """Whether the broker leads any partition; also True if it has more than a slice of partitions."""
+    first, has_more = _first(context, context.image.topics.rows_with_replica(broker_id))
     return has_more or any(row_leaders(row)[0] == broker_id for _, rows in first for _, row in rows)
 
 
@@ -305,10 +298,10 @@ def _in_sync_or_eligible(context: Context, broker_id: int) -> Iterator[Rows]:
     return (one for one in found if one[1])
 
 
-def _first(partitions: Iterator[Rows]) -> tuple[list[Rows], bool]:
-    """The first `PARTITIONS_AT_ONCE` partitions, and whether there are more."""
+def _first(context: Context, partitions: Iterator[Rows]) -> tuple[list[Rows], bool]:
+    """The first slice of the partitions, and whether there are more."""
     first: list[Rows] = []
-    room = PARTITIONS_AT_ONCE
+    room = context.partitions_per_slice
     for topic, rows in partitions:
         first.append((topic, rows[:room]))
         room -= len(rows)
@@ -319,7 +312,7 @@ def _first(partitions: Iterator[Rows]) -> tuple[list[Rows], bool]:
 
 def _first_taken_from(context: Context, broker_id: int) -> tuple[Records, int | None]:
     """The changes of a leaving broker's first partitions, and the broker if it has more; then only leaders change."""
-    first, has_more = _first(context.image.topics.rows_with_replica(broker_id))
+    first, has_more = _first(context, context.image.topics.rows_with_replica(broker_id))
     if has_more:
         first = [
             (topic, [one for one in rows if row_leaders(one[1])[0] == broker_id]) for topic, rows in first

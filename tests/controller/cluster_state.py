@@ -10,7 +10,7 @@ import pytest
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.sessions import BrokerSessions
-from quorate.controller.handlers.context import NEWEST_API_VERSION, Context
+from quorate.controller.handlers.context import NEWEST_API_VERSION, PARTITIONS_PER_SLICE, Context
 from quorate.controller.handlers.policy_checks import NO_POLICIES, Policies
 from quorate.controller.handlers.result import ControllerResult
 from quorate.metadata.acls.permissions import Operation, Permits, Resource, permit_everything
@@ -68,6 +68,7 @@ class ClusterState:
     api_version: int = NEWEST_API_VERSION
     permits: Permits = permit_everything
     direct: bool = False
+    partitions_per_slice: int = PARTITIONS_PER_SLICE
     policies: Policies = NO_POLICIES
     rng: random.Random = attrs.Factory(lambda: random.Random(1))
     voters: VoterHistory = NO_VOTERS
@@ -103,6 +104,7 @@ class ClusterState:
             "api_version": self.api_version,
             "permits": self.permits,
             "direct": self.direct,
+            "partitions_per_slice": self.partitions_per_slice,
             "policies": self.policies,
             "voters": self.voters,
             "observers": lambda: self.observers,

@@ -17,6 +17,7 @@ from quorate.controller.engine.events import (
     Submitted,
     Turn,
 )
+from quorate.controller.engine.limits import DEFAULT_LIMITS, EngineLimits
 from quorate.controller.engine.requests import PendingRequest
 from quorate.controller.handlers.policy_checks import NO_POLICIES, Policies
 from quorate.metadata.acls.permissions import Permits, permit_everything
@@ -61,6 +62,7 @@ class SteppedController:
 
     config: ControllerConfig = attrs.Factory(config)
     policies: Policies = NO_POLICIES
+    limits: EngineLimits = DEFAULT_LIMITS
     now_ms: int = 1_000
     log: list[RecordBatch] = attrs.Factory(list)
     committed: int = 0
@@ -73,8 +75,18 @@ class SteppedController:
 
     def __attrs_post_init__(self) -> None:
         self.controller = ActiveController(
-            config=self.config, cluster_id=CLUSTER_ID, rng=random.Random(1), policies=self.policies
+            config=self.config,
+            cluster_id=CLUSTER_ID,
+            rng=random.Random(1),
+            policies=self.policies,
+            limits=self.limits,
         )
+
+    def use_slices_of(self, partitions: int) -> None:
+        """For the present leadership and all later ones."""
+        self.controller._limits = attrs.evolve(self.controller._limits, partitions_per_slice=partitions)
+        if self.controller._leadership is not None:
+            self.controller._leadership.tasks.partitions_per_slice = partitions
 
     # --- the quorum
 

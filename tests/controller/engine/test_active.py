@@ -3,7 +3,6 @@
 import pytest
 
 from quorate.controller.engine.limits import EngineLimits
-from quorate.controller.handlers import isr
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.brokers import BrokerHeartbeatResponse, UnregisterBrokerRequest
 from quorate.metadata.protocol.topics import DeleteTopicsRequest, DeleteTopicState
@@ -187,10 +186,8 @@ def test_atomic_operation_is_never_split_across_batches(node: SteppedController)
     assert [batch.record_count for batch in effects.append] == [2, MAX_BATCH_RECORDS]
 
 
-def test_non_atomic_operation_is_split_across_batches(
-    node: SteppedController, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 100_000)
+def test_non_atomic_operation_is_split_across_batches(node: SteppedController) -> None:
+    node.use_slices_of(100_000)
     node.call(create("a", partitions=6_000))
     node.call(create("b", partitions=6_000))
     token = node.submit(UnregisterBrokerRequest(broker_id=1))
@@ -209,10 +206,8 @@ def test_non_atomic_operation_is_split_across_batches(
     assert {partition.leader for topic in image.topics for _, partition in topic.partitions()} == {-1}
 
 
-def test_changes_to_many_partitions_of_a_broker_are_spread_over_turns(
-    node: SteppedController, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 100)
+def test_changes_to_many_partitions_of_a_broker_are_spread_over_turns(node: SteppedController) -> None:
+    node.use_slices_of(100)
     node.call(create("a", partitions=350))
     token = node.submit(UnregisterBrokerRequest(broker_id=1))
 
@@ -229,10 +224,8 @@ def test_changes_to_many_partitions_of_a_broker_are_spread_over_turns(
     assert {partition.leader for _, partition in topic.partitions()} == {-1}
 
 
-def test_fenced_broker_is_unfenced_only_after_all_its_partitions_are_changed(
-    node: SteppedController, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 100)
+def test_fenced_broker_is_unfenced_only_after_all_its_partitions_are_changed(node: SteppedController) -> None:
+    node.use_slices_of(100)
     node.call(create("a", partitions=250))
     assert node.call(node.heartbeat(1, want_fence=True)).is_fenced
 
@@ -241,10 +234,8 @@ def test_fenced_broker_is_unfenced_only_after_all_its_partitions_are_changed(
     assert responses == [True, True, True, True, False]
 
 
-def test_controlled_shutdown_waits_until_all_partitions_are_moved(
-    node: SteppedController, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 100)
+def test_controlled_shutdown_waits_until_all_partitions_are_moved(node: SteppedController) -> None:
+    node.use_slices_of(100)
     node.call(create("a", partitions=250))
 
     responses = [node.call(node.heartbeat(1, want_shut_down=True)).should_shut_down for _ in range(6)]
@@ -255,10 +246,8 @@ def test_controlled_shutdown_waits_until_all_partitions_are_moved(
     assert {partition.leader for _, partition in topic.partitions()} == {-1}
 
 
-def test_new_controller_continues_moving_partitions(
-    node: SteppedController, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 100)
+def test_new_controller_continues_moving_partitions(node: SteppedController) -> None:
+    node.use_slices_of(100)
     node.call(create("a", partitions=250))
     assert not node.call(node.heartbeat(1, want_shut_down=True)).should_shut_down
     node.lose_leadership(2)

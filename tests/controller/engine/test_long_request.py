@@ -10,7 +10,6 @@ from quorate.controller.engine import requests
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import Submitted
 from quorate.controller.engine.requests import PendingRequest
-from quorate.controller.handlers import isr
 from quorate.controller.handlers.cost import LONG, cost_of
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.delta import MetadataDelta
@@ -88,10 +87,8 @@ def test_heartbeats_queued_behind_a_long_request_keep_their_broker_unfenced(node
     assert not node.is_fenced(1)
 
 
-def test_silent_broker_is_fenced_during_a_long_request_which_then_runs_again(
-    node: SteppedController, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 1)
+def test_silent_broker_is_fenced_during_a_long_request_which_then_runs_again(node: SteppedController) -> None:
+    node.use_slices_of(1)
     node.call(create("old", partitions=20))
     node.broker(2)
     token = node.submit(create("t", partitions=LONG), timeout_ms=10**6)
@@ -146,10 +143,8 @@ def test_rejected_long_request_does_not_block_the_queue(node: SteppedController)
     assert node.call(create("u")).topics[0].error_code is ErrorCode.none
 
 
-def test_failover_gets_as_much_time_as_the_last_long_request(
-    node: SteppedController, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 1)
+def test_failover_gets_as_much_time_as_the_last_long_request(node: SteppedController) -> None:
+    node.use_slices_of(1)
     node.call(create("t", partitions=20))
     node.call(node.heartbeat(1, want_fence=True))
     for name in "uv":
@@ -163,11 +158,9 @@ def test_failover_gets_as_much_time_as_the_last_long_request(
     assert node.turn().run is not None
 
 
-def test_long_election_waits_until_a_fenced_broker_leads_nothing(
-    node: SteppedController, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_long_election_waits_until_a_fenced_broker_leads_nothing(node: SteppedController) -> None:
     ask_long(node, create("t", partitions=LONG + 1))
-    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 100)
+    node.use_slices_of(100)
     node.call(node.heartbeat(1, want_fence=True))
     node.submit(ElectLeadersRequest(election_type=0, topic_partitions=None))
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from quorate.controller.handlers import isr
+from quorate.controller.engine.limits import EngineLimits
 from quorate.metadata.image.writer import image_records
 from quorate.metadata.protocol.brokers import (
     AlterPartitionRequest,
@@ -165,9 +165,9 @@ def test_new_controller_completes_the_elections_of_the_former_one(
     assert set(leaders(node)) == {2}
 
 
-def test_partition_scans_run_in_slices_with_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(isr, "PARTITIONS_PER_SLICE", 1)
+def test_partition_scans_run_in_slices_with_pauses() -> None:
     node = leaderless()
+    node.use_slices_of(1)
     change = IncrementalAlterableConfig(name=UNCLEAN, config_operation=0, value="true")
     resource = IncrementalAlterConfigsResource(resource_type=4, resource_name="", configs=(change,))
     node.call(IncrementalAlterConfigsRequest(resources=(resource,)))
@@ -201,16 +201,14 @@ def test_expired_delegation_tokens_are_removed() -> None:
 
 
 @pytest.mark.parametrize("failover", [False, True])
-def test_replicas_of_a_failed_directory_leave_their_isrs_in_slices(
-    monkeypatch: pytest.MonkeyPatch, failover: bool
-) -> None:
-    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 4)
+def test_replicas_of_a_failed_directory_leave_their_isrs_in_slices(failover: bool) -> None:
     cluster, failed = ClusterState(), directory(1, 1)
     cluster.add_broker(1, directories=2)
     cluster.add_broker(2)
     cluster.add_topic("t", *[(1, 2)] * 11, directories=(failed, directory(2)))
     cluster.add_topic("u", (1, 2), directories=(directory(1), directory(2)))
     node = SteppedController(log=[data_batch(0, 1, [*image_records(cluster.image)])]).lead()
+    node.use_slices_of(4)
 
     node.call(node.heartbeat(1, offline_log_dirs=(failed,)))
     assert leaders(node) == [2] * 4 + [1] * 7
@@ -226,21 +224,20 @@ def test_replicas_of_a_failed_directory_leave_their_isrs_in_slices(
     assert node.turn().notes == ()
 
 
-def one_partition_per_slice(monkeypatch: pytest.MonkeyPatch) -> SteppedController:
+def one_partition_per_slice() -> SteppedController:
     """Brokers 1 to 3 each lead the 20 partitions of a topic; broker 4 has the other replicas."""
-    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 1)
     cluster = ClusterState()
     for broker_id in (1, 2, 3, 4):
         cluster.add_broker(broker_id)
     for broker_id in (1, 2, 3):
         cluster.add_topic(f"t{broker_id}", *[(broker_id, 4)] * 20)
-    return SteppedController(log=[data_batch(0, 1, [*image_records(cluster.image)])]).lead()
+    return SteppedController(
+        limits=EngineLimits(partitions_per_slice=1), log=[data_batch(0, 1, [*image_records(cluster.image)])]
+    ).lead()
 
 
-def test_failover_takes_a_slice_in_every_turn_while_other_brokers_shut_down(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    node = one_partition_per_slice(monkeypatch)
+def test_failover_takes_a_slice_in_every_turn_while_other_brokers_shut_down() -> None:
+    node = one_partition_per_slice()
     node.call(node.heartbeat(1, want_shut_down=True))
     node.call(node.heartbeat(2, want_shut_down=True))
     node.call(node.heartbeat(3, want_fence=True))
@@ -253,8 +250,8 @@ def test_failover_takes_a_slice_in_every_turn_while_other_brokers_shut_down(
     assert 0 < leaders(node, "t2").count(2) < 15
 
 
-def test_failover_does_not_wait_for_a_returning_broker(monkeypatch: pytest.MonkeyPatch) -> None:
-    node = one_partition_per_slice(monkeypatch)
+def test_failover_does_not_wait_for_a_returning_broker() -> None:
+    node = one_partition_per_slice()
     for broker_id in (4, 1, 2, 3):
         node.call(node.heartbeat(broker_id, want_fence=True))
         node.pass_time(10)
@@ -272,13 +269,13 @@ def test_failover_does_not_wait_for_a_returning_broker(monkeypatch: pytest.Monke
 
 
 @pytest.mark.parametrize("how", ["want_fence", "want_shut_down"])
-def test_leaders_move_before_isrs_shrink(monkeypatch: pytest.MonkeyPatch, how: str) -> None:
-    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 4)
+def test_leaders_move_before_isrs_shrink(how: str) -> None:
     cluster = ClusterState()
     for broker_id in (1, 2):
         cluster.add_broker(broker_id)
     cluster.add_topic("t", *[(2, 1), (2, 1), (1, 2)] * 30)
     node = SteppedController(log=[data_batch(0, 1, [*image_records(cluster.image)])]).lead()
+    node.use_slices_of(4)
 
     node.call(node.heartbeat(1, **{how: True}))
     node.pass_time(100)
@@ -287,8 +284,8 @@ def test_leaders_move_before_isrs_shrink(monkeypatch: pytest.MonkeyPatch, how: s
     assert [one.leader == 2 for one in changes] == [True] * 30 + [False] * 60
 
 
-def test_leaders_of_a_second_dead_broker_move_before_other_work(monkeypatch: pytest.MonkeyPatch) -> None:
-    node = one_partition_per_slice(monkeypatch)
+def test_leaders_of_a_second_dead_broker_move_before_other_work() -> None:
+    node = one_partition_per_slice()
     node.call(node.heartbeat(1, want_fence=True))
     node.pass_time(10)
     node.call(node.heartbeat(4, want_fence=True))  # it leads t1 now, and follows in t2 and t3
@@ -306,8 +303,8 @@ def test_leaders_of_a_second_dead_broker_move_before_other_work(monkeypatch: pyt
     assert 15 < moves.count(True) < len(moves)
 
 
-def test_failover_skips_a_topic_that_is_deleted_meanwhile(monkeypatch: pytest.MonkeyPatch) -> None:
-    node = one_partition_per_slice(monkeypatch)
+def test_failover_skips_a_topic_that_is_deleted_meanwhile() -> None:
+    node = one_partition_per_slice()
     node.call(node.heartbeat(4, want_fence=True))
     node.call(DeleteTopicsRequest(topics=(DeleteTopicState(name="t3"),), timeout_ms=1_000))
 
@@ -318,8 +315,8 @@ def test_failover_skips_a_topic_that_is_deleted_meanwhile(monkeypatch: pytest.Mo
     assert node.controller.counters.faults == 0
 
 
-def test_failovers_of_two_brokers_alternate(monkeypatch: pytest.MonkeyPatch) -> None:
-    node = one_partition_per_slice(monkeypatch)
+def test_failovers_of_two_brokers_alternate() -> None:
+    node = one_partition_per_slice()
     node.submit(node.heartbeat(1, want_fence=True))
     node.call(node.heartbeat(2, want_fence=True))
 
@@ -329,9 +326,9 @@ def test_failovers_of_two_brokers_alternate(monkeypatch: pytest.MonkeyPatch) -> 
     assert (leaders(node, "t1").count(4), leaders(node, "t2").count(4)) == (6, 6)
 
 
-def test_unclean_elections_of_a_topic_run_in_slices(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unclean_elections_of_a_topic_run_in_slices() -> None:
     node = leaderless()
-    monkeypatch.setattr(isr, "PARTITIONS_PER_SLICE", 1)
+    node.use_slices_of(1)
     node.call(set_config("t", UNCLEAN, "true"))
 
     node.turn()

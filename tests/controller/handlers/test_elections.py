@@ -160,7 +160,7 @@ def test_imbalanced_partitions_are_found_and_balanced(cluster: ClusterState) -> 
     cluster.add_topic("out of sync", (1, 2), leader=2, isr=(2,))
     cluster.add_topic("leaderless", (1, 2), leader=NO_LEADER)
 
-    found = [*find_not_preferred(cluster.image)]
+    found = [*find_not_preferred(cluster.image, 100)]
     cluster.run(elect_preferred, [partition for part in found for partition in part])
 
     assert found == [[(moved.id, [0])]]
@@ -193,7 +193,7 @@ def test_leaderless_partitions_are_elected_uncleanly_only_if_the_topic_allows_it
         )
     ])  # fmt: skip
 
-    found = [*find_leaderless(cluster.image)]
+    found = [*find_leaderless(cluster.image, 100)]
     cluster.run(elect_leaderless, [partition for part in found for partition in part])
 
     assert [cluster.partition(name).leader for name in ("clean", "unclean", "stuck")] == [2, 2, NO_LEADER]
@@ -211,21 +211,18 @@ def test_unclean_elections_can_be_enabled_at_each_config_level(where: str) -> No
     if type_:
         cluster.replay([ConfigRecord(resource_type=type_, resource_name=name, name=key, value=" TRUE ")])
 
-    (candidates,) = isr.slices_of(cluster.image.topics.by_name("t"))
+    (candidates,) = isr.slices_of(cluster.image.topics.by_name("t"), 100)
     cluster.run(elect_leaderless, candidates)
 
     assert cluster.partition("t").leader == 2
-    assert list(find_leaderless(cluster.image)) == []
+    assert list(find_leaderless(cluster.image, 100)) == []
     assert topic.partition_count == 1
 
 
-def test_imbalanced_partitions_are_returned_in_slices(
-    cluster: ClusterState, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(isr, "PARTITIONS_PER_SLICE", 3)
+def test_imbalanced_partitions_are_returned_in_slices(cluster: ClusterState) -> None:
     cluster.add_topic("a", *[(1, 2)] * 4)
     cluster.add_topic("b", *[(1, 2)] * 4, leader=2)
 
-    slices = [*find_not_preferred(cluster.image)]
+    slices = [*find_not_preferred(cluster.image, 3)]
 
     assert [[indexes for _, indexes in part] for part in slices] == [[[0, 1, 2]], [[3]]]

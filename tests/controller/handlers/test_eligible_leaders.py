@@ -390,23 +390,6 @@ def test_restarted_lightweight_broker_stays_eligible() -> None:
     assert state(cluster) == (2, (2,), (1,), ())
 
 
-def test_uncleanly_stopped_broker_registers_only_after_leaving_every_isr_and_elr(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """The registration erases the evidence of the unclean shutdown."""
-    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 2)
-    cluster = cluster_with(2, (1, 2), (2, 1), (2, 3), (3, 2), (2,))
-    fence(cluster, 2)
-    former = cluster.broker(2).incarnation_id
-
-    responses = []
-    while cluster.broker(2).incarnation_id == former:
-        responses.append(restart(cluster, 2, cleanly=False))
-
-    assert responses == [ErrorCode.request_timed_out] * 2 + [ErrorCode.none]
-    assert not any(2 in {*state(cluster, i)[1], *state(cluster, i)[2]} for i in range(5))
-
-
 def test_broker_that_returns_without_a_directory_leaves_the_elr() -> None:
     cluster = cluster_with(2)
     cluster.add_broker(2, directories=2)

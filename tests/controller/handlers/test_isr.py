@@ -137,13 +137,14 @@ def test_controlled_shutdown_is_recorded_before_leaderships_move(cluster: Cluste
 
 
 @pytest.fixture
-def small_slices(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 2)
+def small_slices(cluster: ClusterState) -> None:
+    cluster.partitions_per_slice = 2
 
 
 def continue_change(cluster: ClusterState, broker_id: int) -> int:
     """Changes the remaining partitions; returns the number of slices."""
-    slices = [part for stage in isr.find_partitions(lambda: cluster.image, broker_id) for part in stage]
+    stages = isr.find_partitions(lambda: cluster.image, broker_id, cluster.partitions_per_slice)
+    slices = [part for stage in stages for part in stage]
     for part in slices:
         cluster.replay(isr.continue_change(cluster.context(), broker_id, part).records)
     return len(slices)
@@ -173,9 +174,8 @@ def test_exactly_one_slice_of_partitions_needs_no_continuation(cluster: ClusterS
     assert isr.fence(cluster.context(), cluster.broker(4)).more_partitions_of is None
 
 
-@pytest.mark.usefixtures("small_slices")
 def test_continue_change_returns_a_lightweight_broker_to_all_its_isrs() -> None:
-    cluster = ClusterState()
+    cluster = ClusterState(partitions_per_slice=2)
     cluster.add_broker(1, lightweight=True)
     cluster.add_broker(2)
     cluster.add_topic("t", *[(1, 2)] * 5, isr=(2,), leader=2)

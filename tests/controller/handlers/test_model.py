@@ -6,12 +6,10 @@ image, and every image must keep the invariants of the metadata.
 
 from typing import Any
 
-import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from quorate.controller.handlers import isr
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
@@ -231,12 +229,7 @@ class SlicedController(Controller):
 
     def __init__(self) -> None:
         super().__init__()
-        self.patch = pytest.MonkeyPatch()
-        self.patch.setattr(isr, "PARTITIONS_AT_ONCE", self.slices)
-
-    def teardown(self) -> None:
-        super().teardown()
-        self.patch.undo()
+        self.node.use_slices_of(self.slices)
 
 
 class ElrController(SlicedController):
