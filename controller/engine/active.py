@@ -39,6 +39,7 @@ from quorate.controller.engine.events import (
     Turn,
 )
 from quorate.controller.engine.faults import Situation, rejection
+from quorate.controller.engine.held_registrations import HeldRegistrations
 from quorate.controller.engine.limits import DEFAULT_LIMITS, EngineLimits
 from quorate.controller.engine.long_request import LongRequest, Prepared
 from quorate.controller.engine.operations import Handled, Operations, Outcome
@@ -103,6 +104,10 @@ class _Leadership(Operations[UncommittedState]):
     @cached_property
     def refused(self) -> RejectedBrokers:
         return RejectedBrokers()
+
+    @cached_property
+    def held(self) -> HeldRegistrations:
+        return HeldRegistrations()
 
     def activate(
         self, bootstrap: tuple[AnyDataRecord, ...], transaction_open: bool, outcome: Outcome
@@ -459,6 +464,8 @@ class ActiveController:
         image = leadership.uncommitted.image
         if not migration_guard.is_handed_back(image):
             leadership.run_tasks(leadership.tasks.due(image, outcome.now_ms), outcome)
+        for pending in leadership.held.release(leadership.sessions.are_partitions_done, outcome.now_ms):
+            leadership.queue.append(pending)
         if leadership.running is None:
             self._run_requests(leadership, outcome)
         if outcome.records == 0 and leadership.running is None:
@@ -496,7 +503,9 @@ class ActiveController:
                     leadership.start_long_request(outcome)
                 return
             outcome.cost += cost
-            self._send_or_park(leadership, pending, leadership.run_request(queue.popleft(), outcome), outcome)
+            outbound = leadership.run_request(queue.popleft(), outcome)
+            if not leadership.held.takes(pending, outbound.response, outcome.responses):
+                self._send_or_park(leadership, pending, outbound, outcome)
 
     def _send_or_park(
         self, leadership: _Leadership, pending: PendingRequest, outbound: OutboundResponse, outcome: Outcome
@@ -591,7 +600,7 @@ class ActiveController:
             return ()
         self._purgatory.leadership_lost()
         why = rejection(Situation.NOT_ACTIVE, self._leader_hint())
-        return tuple([pending.reject(why) for pending in leadership.queue])
+        return tuple([pending.reject(why) for pending in (*leadership.queue, *leadership.held)])
 
     def _on_became_active(self, event: BecameActive, now_ms: int) -> ControllerEffects:
         check(self._leadership is None, "became active twice without losing the leadership in between")

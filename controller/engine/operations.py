@@ -237,6 +237,8 @@ class Operations(abc.ABC, Generic[U]):
                 self.tasks.configs_changed(changed_configs, self.uncommitted.image, outcome.now_ms)
         if result.more_partitions_of is not None:
             self.tasks.add_remaining_partitions(result.more_partitions_of, self.uncommitted.image)
+        if result.unclean_broker is not None:
+            self.tasks.add_unclean_broker(result.unclean_broker)
 
     def _check_partitions(self, image: MetadataImage) -> None:
         """Schedules the partitions that do not match the state of their brokers."""

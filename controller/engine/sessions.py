@@ -10,6 +10,7 @@ The exception: a second process tried to register the id, and the first one cont
 connection breaks only the address shows which of them sends a registration.
 """
 
+import itertools
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
@@ -67,6 +68,9 @@ class BrokerSessions:
         self._active: set[int] = set()
         """Unfenced and not in controlled shutdown."""
         self._pending: set[int] = set()
+        self._departures: dict[int, int] = {}
+        """Of registered brokers."""
+        self._departed = itertools.count(1)
 
     def restart(self, brokers: Iterable[BrokerRegistration], now_ms: int) -> None:
         """Starts a new session for every registered broker."""
@@ -79,6 +83,7 @@ class BrokerSessions:
         self._unfenced.clear()
         self._active.clear()
         self._pending.clear()
+        self._departures.clear()
 
     def follow(self, broker_id: int, broker: BrokerRegistration | None, now_ms: int) -> None:
         """Applies a changed registration; None: the broker was unregistered."""
@@ -87,8 +92,11 @@ class BrokerSessions:
             self._sessions.pop(broker_id, None)
             self._unfenced.pop(broker_id, None)
             session = None
-        self._active.discard(broker_id)
+        if broker_id in self._active:
+            self._active.remove(broker_id)
+            self._departures[broker_id] = next(self._departed)
         if broker is None:
+            self._departures.pop(broker_id, None)
             return
         if session is None:
             session = self._sessions[broker_id] = _Session(broker.epoch, now_ms)
@@ -190,6 +198,10 @@ class BrokerSessions:
     def are_partitions_done(self, broker_id: int) -> bool:
         """Whether all of a broker's partitions are changed for its state."""
         return broker_id not in self._pending
+
+    def departure(self, broker_id: int) -> int:
+        """Numbers the brokers in the order in which they stopped being active; 0: before this controller was."""
+        return self._departures.get(broker_id, 0)
 
     def may_shut_down(self, broker_id: int, now_ms: int) -> bool:
         """Whether the active brokers have the records that moved the partitions of a broker in controlled shutdown.

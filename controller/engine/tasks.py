@@ -175,8 +175,7 @@ class Tasks:
     def add_remaining_partitions(self, broker_id: int, image: MetadataImage) -> None:
         """Changes all partitions of a broker for its current state, a slice per turn."""
         broker = image.cluster.broker(broker_id)
-        for jobs in (self._leaders, self._failures, self._stopping, self._elections):
-            jobs.pop(broker_id, None)
+        self._replace_job(broker_id)
         led, others = isr.find_partitions(self._newest, broker_id, self.partitions_per_slice)
         name, change = f"change partitions of broker {broker_id}", partial(_change_partitions, broker_id)
         if broker is None or broker.fenced:
@@ -189,6 +188,22 @@ class Tasks:
         else:
             jobs = self._stopping if broker.in_controlled_shutdown else self._elections
             jobs[broker_id] = _Job(name, chain(led, others), change, settles=broker_id)
+
+    def add_unclean_broker(self, broker_id: int) -> None:
+        """Removes a fenced broker from every ISR and every list of eligible leader replicas, a slice per turn."""
+        self._replace_job(broker_id)
+        led, _ = isr.find_partitions(self._newest, broker_id, self.partitions_per_slice)
+        others = isr.find_in_sync_or_eligible(self._newest, broker_id, self.partitions_per_slice)
+        name, change = (
+            f"remove the replicas of broker {broker_id}, which stopped uncleanly",
+            partial(_remove_unclean_replicas, broker_id),
+        )
+        then = _Job(name, others, change, settles=broker_id)
+        self._leaders[broker_id] = _Job(f"move the leaders of broker {broker_id}", led, change, then=then)
+
+    def _replace_job(self, broker_id: int) -> None:
+        for jobs in (self._leaders, self._failures, self._stopping, self._elections):
+            jobs.pop(broker_id, None)
         self._sessions.partitions_pending(broker_id)
 
     @property
@@ -289,6 +304,10 @@ def _fence(broker_id: int, context: Context) -> ControllerResult[None]:
 
 def _change_partitions(broker_id: int, context: Context, found: Slice) -> ControllerResult[None]:
     return isr.continue_change(context, broker_id, found)
+
+
+def _remove_unclean_replicas(broker_id: int, context: Context, found: Slice) -> ControllerResult[None]:
+    return isr.remove_unclean_replicas(context, broker_id, found)
 
 
 def _remove_offline_replicas(broker_id: int, context: Context, found: Slice) -> ControllerResult[None]:

@@ -52,6 +52,10 @@ class SessionView(Protocol):
         """Whether all of a broker's partitions are changed for its state."""
         ...
 
+    def departure(self, broker_id: int) -> int:
+        """Numbers the brokers in the order in which they stopped being active; 0: before this controller was."""
+        ...
+
     def may_shut_down(self, broker_id: int, now_ms: int) -> bool:
         """Whether the active brokers have the records that moved the partitions of a broker in controlled shutdown."""
         ...

@@ -16,10 +16,17 @@ from uuid import UUID
 import attrs
 
 from quorate.controller.handlers.context import MIN_ISR, UNCLEAN_ELECTION, Context
-from quorate.controller.handlers.partition_change import UNCHANGED_TARGET, Election, Target, change_partition
+from quorate.controller.handlers.partition_change import (
+    NEVER,
+    UNCHANGED_TARGET,
+    Election,
+    Target,
+    change_partition,
+    with_directories,
+)
 from quorate.controller.handlers.result import Records
 from quorate.metadata.configs.codes import ResourceType
-from quorate.metadata.ids import uuid_from_bytes
+from quorate.metadata.ids import LOST_DIRECTORY, uuid_from_bytes
 from quorate.metadata.image.rows import (
     LISTS,
     IsrChange,
@@ -42,6 +49,8 @@ Decision: TypeAlias = IsrChange | PartitionChangeRecord | None
 _MAX_REPLICAS: Final = 32
 """Of a row with a pattern."""
 _NO_OTHER_LISTS: Final = bytes(4)
+_NOW: Final = 2**40
+"""Above the number of any departure."""
 
 
 @attrs.frozen
@@ -70,6 +79,17 @@ class Electorate:
             return False
         return broker.has_online_directory(directory)
 
+    def served_until(self, replica: int, partition: PartitionRegistration) -> int:
+        """Higher for a replica that left service later, and so has seen more."""
+        return self.served_until_in(replica, partition.directory(replica) or LOST_DIRECTORY)
+
+    def served_until_in(self, replica: int, directory: UUID) -> int:
+        """As `served_until`, for a replica in this log directory."""
+        broker = self.context.broker(replica)
+        if broker is not None and not broker.has_online_directory(directory):
+            return NEVER
+        return _NOW if self.context.is_active(replica) else self.context.sessions.departure(replica)
+
 
 class _Roles(dict[tuple[int, bytes], int]):
     """(broker, directory) -> a number that is equal for replicas which the electorate treats alike."""
@@ -79,12 +99,13 @@ class _Roles(dict[tuple[int, bytes], int]):
         self._stopped_uncleanly = stopped_uncleanly
 
     def __missing__(self, key: tuple[int, bytes]) -> int:
-        (replica, directory), electorate = key, self._electorate
+        replica, directory, electorate = key[0], uuid_from_bytes(key[1]), self._electorate
         role = self[key] = (
-            electorate.admits_in(replica, uuid_from_bytes(directory))
+            electorate.admits_in(replica, directory)
             | (replica == electorate.joining) << 1
             | (replica == electorate.leaving) << 2
             | (replica in self._stopped_uncleanly) << 3
+            | electorate.served_until_in(replica, directory) << 4
         )
         return role
 
@@ -206,16 +227,18 @@ class Decisions:
     def _change(
         self, mode: _Mode, topic: TopicImage, partition: PartitionRegistration, target: Target
     ) -> Decision:
+        placed = with_directories(partition, target)
         record = change_partition(
             partition,
             topic_id=topic.id,
             partition_id=0,
             version=self._version,
-            may_lead=partial(self._electorate.admits, partition=partition),
+            may_lead=partial(self._electorate.admits, partition=placed),
             election=mode.election,
             target=target,
             min_isr=mode.min_isr,
             stopped_uncleanly=self._stopped_uncleanly,
+            served_until=partial(self._electorate.served_until, partition=placed),
         )
         return None if record is None else as_isr_change(record) or record
 

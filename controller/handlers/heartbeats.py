@@ -36,7 +36,8 @@ class Heartbeat:
     want_fence: bool
     want_shut_down: bool
     caught_up: bool
-    """The broker has loaded its own registration, and its partitions are changed for its previous state."""
+    """The broker has loaded its own registration, which has no failed directory, and its partitions are changed for its
+    previous state."""
     leads_something: Callable[[], bool]
     may_shut_down: Callable[[], bool]
     """It leads no partitions, and the active brokers have the records that moved them."""
@@ -113,7 +114,9 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
             # Without an online directory it cannot serve clients.
             want_fence=request.want_fence or _lost_every_directory(broker, request),
             want_shut_down=request.want_shut_down,
-            caught_up=caught_up and partitions_done,
+            caught_up=caught_up
+            and partitions_done
+            and not isr.newly_offline(broker, request.offline_log_dirs),
             leads_something=lambda: isr.leads_something(context, broker.id),
             may_shut_down=lambda: context.sessions.may_shut_down(broker.id, context.now_ms),
         ),

@@ -119,13 +119,34 @@ def remove_previous_incarnation(context: Context, broker: BrokerRegistration) ->
     return BrokerChange(*_first_taken_from(context, broker.id))
 
 
-def remove_unclean_incarnation(context: Context, broker_id: int) -> BrokerChange:
+def remove_unclean_incarnation(context: Context, broker_id: int) -> BrokerChange | None:
     """Removes a broker from every ISR and every list of eligible leader replicas, after an unclean shutdown.
 
-    The registration erases the evidence of the unclean shutdown, so it has to wait while `more_partitions_of` is set.
+    None: that takes more than one operation; see `remove_unclean_replicas`.
     """
-    first, has_more = _first(context, _in_sync_or_eligible(context, broker_id))
-    return BrokerChange(_data_lost(context, broker_id, first), broker_id if has_more else None)
+    if not context.keeps_eligible_leaders:
+        return (
+            None  # the lists are left over. The last members of ISRs stay, so they cannot be counted as work
+        )
+    first, has_more = _first(context, _in_sync_or_eligible(context.image, broker_id))
+    return None if has_more else BrokerChange(_data_lost(context, broker_id, first))
+
+
+def only_fence(context: Context, broker: BrokerRegistration | None) -> list[AnyDataRecord]:
+    """Fences a broker without changing its partitions."""
+    return [] if broker is None or broker.fenced else [_registration_change(context, broker, fenced=True)]
+
+
+def find_in_sync_or_eligible(
+    current: Callable[[], MetadataImage], broker_id: int, size: int
+) -> Iterator[Slice]:
+    """The partitions for `remove_unclean_replicas`, in the image that is current at the first slice."""
+    yield from in_slices(_in_sync_or_eligible(current(), broker_id), size)
+
+
+def remove_unclean_replicas(context: Context, broker_id: int, candidates: Slice) -> ControllerResult[None]:
+    """As `remove_unclean_incarnation`, for one slice."""
+    return ControllerResult(_data_lost(context, broker_id, newest(context, candidates)), None, atomic=False)
 
 
 def continue_change(context: Context, broker_id: int, candidates: Slice) -> ControllerResult[None]:
@@ -240,7 +261,7 @@ def lose_directories(context: Context, broker: BrokerRegistration, offline: Iter
     lost = newly_offline(broker, offline)
     if not lost:
         return NO_CHANGE
-    first, _ = _first(context, _in_sync_or_eligible(context, broker.id))
+    first, _ = _first(context, _in_sync_or_eligible(context.image, broker.id))
     records = _data_lost(context, broker.id, _where(first, lambda one: one.directory(broker.id) in lost))
     remaining = tuple([d for d in broker.log_dirs if d not in lost])
     records.append(_registration_change(context, broker, log_dirs=remaining))
@@ -273,11 +294,13 @@ def _where(partitions: Iterable[Rows], wanted: Callable[[PartitionRegistration],
 
 def _data_lost(context: Context, broker_id: int, partitions: Iterable[Rows]) -> Records:
     """The broker leaves the ISRs and is not eligible: it stopped uncleanly, or an empty disk may replace its own."""
-    return Decisions(
-        Electorate(context, leaving=broker_id),
-        lambda partition: Target(isr=without(partition.isr, broker_id)),
-        stopped_uncleanly=(broker_id,),
-    ).for_all(partitions)
+
+    def target(partition: PartitionRegistration) -> Target | None:
+        is_candidate = broker_id in (*partition.isr, *partition.eligible_leader_replicas)
+        return Target(isr=without(partition.isr, broker_id)) if is_candidate else None
+
+    electorate = Electorate(context, leaving=broker_id)
+    return Decisions(electorate, target, stopped_uncleanly=(broker_id,)).for_all(partitions)
 
 
 def cordon(context: Context, broker: BrokerRegistration, directories: Iterable[UUID]) -> BrokerChange:
@@ -292,9 +315,9 @@ def leads_something(context: Context, broker_id: int) -> bool:
     return has_more or any(row_leaders(row)[0] == broker_id for _, rows in first for _, row in rows)
 
 
-def _in_sync_or_eligible(context: Context, broker_id: int) -> Iterator[Rows]:
+def _in_sync_or_eligible(image: MetadataImage, broker_id: int) -> Iterator[Rows]:
     """The partitions that have the broker in their ISR or as an eligible leader."""
-    found = context.image.topics.rows_with_replica(broker_id, IN_SYNC + broker_id, ELIGIBLE + broker_id)
+    found = image.topics.rows_with_replica(broker_id, IN_SYNC + broker_id, ELIGIBLE + broker_id)
     return (one for one in found if one[1])
 
 

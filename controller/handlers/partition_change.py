@@ -18,6 +18,9 @@ may lead when the ISR is empty. After an unclean shutdown a replica is neither i
 lost the end of its log. Without eligible replicas the last leader is elected as soon as it may lead: an unclean
 election, but the one that loses least.
 
+The partitions of a broker that has left are changed in slices, so an ISR may still have such a member. Every change
+removes it first. Otherwise it would count as in sync, and could become the last member in place of a complete replica.
+
 Every record raises the partition epoch; one with a leader raises the leader epoch too, even if the leader stays.
 
 Kafka's controller differs. A replica stays eligible when a reassignment removes it, when its directory fails, or when a
@@ -29,7 +32,7 @@ eligible.
 
 import enum
 from collections.abc import Callable, Collection, Iterable
-from typing import TypeVar
+from typing import Final, TypeVar
 from uuid import UUID
 
 import attrs
@@ -40,6 +43,9 @@ from quorate.metadata.records import NO_LEADER, RECOVERING, UNCHANGED, Partition
 from quorate.metadata.values import value_class
 
 _T = TypeVar("_T")
+
+NEVER: Final = -1
+"""In place of the time until which a replica has served, if its directory has failed."""
 
 
 class Election(enum.Enum):
@@ -92,15 +98,21 @@ def change_partition(
     directory_of: Callable[[int], UUID] = lambda _: UNASSIGNED_DIRECTORY,
     min_isr: int | None = None,
     stopped_uncleanly: Collection[int] = (),
+    served_until: Callable[[int], int] = lambda _: 0,
 ) -> PartitionChangeRecord | None:
     """The record that changes the partition to `target` and elects a leader; None if nothing changes.
 
     `may_lead`: whether a broker is active and its directory for this partition online. `directory_of`: the directory of
     a new replica on a broker. `version`: that of the record. `min_isr`: the effective min.insync.replicas; None if
     eligible leader replicas are disabled. `stopped_uncleanly`: replicas that may have lost the end of their logs.
+    `served_until`: orders the replicas by the time at which they left; `NEVER` for a failed directory.
     """
-    goal = _completed(_goal(partition, target, may_be_empty=min_isr is not None))
-    if eligible := _eligible(partition, goal, min_isr, stopped_uncleanly):
+    isr = _still_in_sync(partition, target, may_lead)
+    if not isr and partition.isr and min_isr is None:
+        isr = (max(partition.isr, key=served_until),)
+    goal = _completed(_goal(partition, target, isr))
+    candidates = _eligible(partition, goal, min_isr, stopped_uncleanly)
+    if eligible := tuple([replica for replica in candidates if served_until(replica) != NEVER]):
         goal = attrs.evolve(goal, eligible=eligible)
     last_leader = partition.last_known_elr if min_isr is not None else ()
     elected = _elect(partition.leader, goal, may_lead, election, last_leader)
@@ -117,8 +129,8 @@ def change_partition(
         # A removed replica must not continue to fetch: its leader epoch has to become stale.
         leader = partition.leader
     directories = target.directories
-    if directories is None and goal.replicas != partition.replicas:
-        directories = directories_for(goal.replicas, partition, directory_of)
+    if goal.replicas != partition.replicas:
+        directories = directories_for(goal.replicas, with_directories(partition, target), directory_of)
     record = PartitionChangeRecord(
         version=version,
         partition_id=partition_id,
@@ -165,11 +177,25 @@ def directories_for(
     return tuple([known[r] if r in known else directory_of(r) for r in replicas])
 
 
-def _goal(partition: PartitionRegistration, target: Target, *, may_be_empty: bool) -> _Assignment:
-    isr = partition.isr if target.isr is None else target.isr
+def with_directories(partition: PartitionRegistration, target: Target) -> PartitionRegistration:
+    """The partition with the directories that the target gives its present replicas."""
+    return (
+        partition if target.directories is None else attrs.evolve(partition, directories=target.directories)
+    )
+
+
+def _still_in_sync(
+    partition: PartitionRegistration, target: Target, may_lead: Callable[[int], bool]
+) -> tuple[int, ...]:
+    """The target's ISR without the present members that have left."""
+    wanted = partition.isr if target.isr is None else target.isr
+    return tuple([replica for replica in wanted if replica not in partition.isr or may_lead(replica)])
+
+
+def _goal(partition: PartitionRegistration, target: Target, isr: tuple[int, ...]) -> _Assignment:
     return _Assignment(
         partition.replicas if target.replicas is None else target.replicas,
-        isr if isr or may_be_empty else partition.isr,  # the last members stay candidates
+        isr,
         partition.removing_replicas if target.removing is None else target.removing,
         partition.adding_replicas if target.adding is None else target.adding,
     )
@@ -200,11 +226,12 @@ def _eligible(
     """The replicas outside the ISR that have every committed write, in the order of ids as Kafka writes them."""
     if min_isr is None:
         # The feature is disabled. While the ISR is empty, only these replicas have every committed write.
-        return () if goal.isr else without(partition.eligible_leader_replicas, *stopped_uncleanly)
+        held = () if goal.isr else without(partition.eligible_leader_replicas, *stopped_uncleanly)
+        return tuple([replica for replica in held if replica in goal.replicas])
     if len(goal.isr) >= min_isr:
         return ()
-    held = {*partition.eligible_leader_replicas, *partition.isr}.intersection(goal.replicas)
-    return tuple(sorted(held.difference(goal.isr, stopped_uncleanly)))
+    complete = {*partition.eligible_leader_replicas, *partition.isr}.intersection(goal.replicas)
+    return tuple(sorted(complete.difference(goal.isr, stopped_uncleanly)))
 
 
 def _last_known(

@@ -13,16 +13,20 @@ leaders' AlterPartition reports brokers with data, as in Kafka.
 
 Kafka's controller differs. A reassignment that replaces another one may lose replicas of its target. One back to the
 original replicas never ends (4.3). A duplicate partition gets two records, both made from the state before the request.
+A cancellation that leaves no complete replica puts the first replica into the ISR, dead or alive, and does not mark its
+election as unclean.
 """
 
 import functools
 from typing import Final
 
+import attrs
+
 from quorate.controller.handlers.assignments import check_manual_assignment
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Electorate
 from quorate.controller.handlers.isr import default_directory
-from quorate.controller.handlers.partition_change import Election, Target, change_partition, without
+from quorate.controller.handlers.partition_change import Target, change_partition, without
 from quorate.controller.handlers.result import ControllerResult, TooLarge, reject
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.rows import PartitionRegistration
@@ -34,7 +38,7 @@ from quorate.metadata.protocol.topics import (
     ReassignablePartitionResponse,
     ReassignableTopicResponse,
 )
-from quorate.metadata.records import AnyDataRecord, PartitionChangeRecord
+from quorate.metadata.records import RECOVERING, AnyDataRecord, PartitionChangeRecord
 
 _ANY_NUMBER: Final = None
 """Of replicas: the assignments of one request may have different numbers."""
@@ -100,13 +104,13 @@ def _alter(
             ErrorCode.unknown_topic_or_partition, f"Unable to find partition {name}:{wanted.partition_index}."
         )
     if wanted.replicas is None:
-        election, target = _cancelled(context, name, wanted.partition_index, partition)
+        target = _cancelled(context, name, wanted.partition_index, partition)
     else:
         check_manual_assignment(context, wanted.replicas, _ANY_NUMBER)
         if not may_resize:
             _require_same_size(partition, wanted.replicas)
-        election, target = Election.ONLINE, _reassigned(context, partition, wanted.replicas)
-    return _change(context, topic, wanted.partition_index, partition, election, target)
+        target = _reassigned(context, partition, wanted.replicas)
+    return _change(context, topic, wanted.partition_index, partition, target)
 
 
 def _reassigned(context: Context, partition: PartitionRegistration, replicas: tuple[int, ...]) -> Target:
@@ -135,24 +139,28 @@ def _in_sync_at_once(
     ])  # fmt: skip
 
 
-def _cancelled(
-    context: Context, name: str, index: int, partition: PartitionRegistration
-) -> tuple[Election, Target]:
+def _cancelled(context: Context, name: str, index: int, partition: PartitionRegistration) -> Target:
     if not partition.is_reassigning:
         reject(ErrorCode.no_reassignment_in_progress, "No partition reassignment is in progress.")
     replicas = without(partition.replicas, *partition.adding_replicas)
     isr = without(partition.isr, *partition.adding_replicas)
-    election = Election.ONLINE
-    if not without(partition.isr or partition.eligible_leader_replicas, *partition.adding_replicas):
-        if not context.unclean_election_allowed(name):
-            reject(
-                ErrorCode.invalid_replica_assignment,
-                f"Unable to revert partition assignment for {name}:{index} because it would require an unclean "
-                f"leader election: only replicas being added are in sync. Wait for one of {list(replicas)}, or "
-                "set unclean.leader.election.enable for the topic.",
-            )
-        isr, election = replicas[:1], Election.UNCLEAN
-    return election, Target(isr=isr, replicas=replicas, removing=(), adding=())
+    reverted = Target(isr=isr, replicas=replicas, removing=(), adding=())
+    may_lead = functools.partial(Electorate(context).admits, partition=partition)
+    if context.keeps_eligible_leaders or not partition.isr:
+        complete = (*isr, *without(partition.eligible_leader_replicas, *partition.adding_replicas))
+    else:  # a member that has left stays only if it is the last one
+        complete = isr if isr == partition.isr else tuple(filter(may_lead, isr))
+    if complete:
+        return reverted
+    if not context.unclean_election_allowed(name):
+        reject(
+            ErrorCode.invalid_replica_assignment,
+            f"Unable to revert partition assignment for {name}:{index} because it would require an unclean "
+            f"leader election: only replicas being added are in sync. Wait for one of {list(replicas)}, or "
+            "set unclean.leader.election.enable for the topic.",
+        )
+    chosen = next(filter(may_lead, replicas), replicas[0])
+    return attrs.evolve(reverted, isr=(chosen,), leader_recovery_state=RECOVERING)
 
 
 def _require_same_size(partition: PartitionRegistration, replicas: tuple[int, ...]) -> None:
@@ -171,7 +179,6 @@ def _change(
     topic: TopicImage,
     index: int,
     partition: PartitionRegistration,
-    election: Election,
     target: Target,
 ) -> PartitionChangeRecord | None:
     return change_partition(
@@ -180,10 +187,10 @@ def _change(
         partition_id=index,
         version=context.version_of(PartitionChangeRecord),
         may_lead=functools.partial(_admits, context, partition, target),
-        election=election,
         target=target,
         directory_of=lambda broker_id: default_directory(context.broker(broker_id)),
         min_isr=context.effective_min_isr(topic),
+        served_until=functools.partial(Electorate(context).served_until, partition=partition),
     )
 
 

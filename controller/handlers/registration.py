@@ -26,6 +26,7 @@ from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import FIRST_FREE_UUID, ZERO_UUID, NodeId, uuid_to_text
 from quorate.metadata.image.cluster import BrokerRegistration
+from quorate.metadata.image.rows import ELIGIBLE
 from quorate.metadata.protocol.brokers import (
     BrokerRegistrationRequest,
     BrokerRegistrationResponse,
@@ -86,19 +87,9 @@ def register_broker(
     _check_directories(context, request)
     _check_features(context, request)
     same_process = known is not None and known.incarnation_id == request.incarnation_id
-    former = isr.NO_CHANGE
-    if context.keeps_eligible_leaders and not same_process and not _kept_its_data(request, known):
-        former = isr.remove_unclean_incarnation(context, request.broker_id)
-        if former.more_partitions_of is not None:
-            # The broker retries, and each retry changes further partitions.
-            response = BrokerRegistrationResponse(error_code=ErrorCode.request_timed_out)
-            return ControllerResult(former.records, response, atomic=False)
-    elif (
-        not same_process
-        and known is not None
-        and (not known.fenced or _stopped_uncleanly(context, request, known))
-    ):
-        former = isr.remove_previous_incarnation(context, known)
+    former = isr.NO_CHANGE if same_process else _former_process_removed(context, request, known)
+    if former is None:
+        return _not_yet(context, request.broker_id)
     # After the partition changes: the epoch is the offset of the registration record.
     epoch = known.epoch if same_process and known is not None else context.next_offset + len(former.records)
     record = RegisterBrokerRecord(
@@ -123,6 +114,29 @@ def register_broker(
         more_partitions_of=former.more_partitions_of,
         warning=warning,
     )
+
+
+def _former_process_removed(
+    context: Context, request: BrokerRegistrationRequest, known: BrokerRegistration | None
+) -> isr.BrokerChange | None:
+    """None: the broker stopped uncleanly, and has more partitions than one operation changes."""
+    may_be_eligible = context.keeps_eligible_leaders or context.image.topics.has_key(
+        ELIGIBLE + request.broker_id
+    )
+    if may_be_eligible and not _kept_its_data(request, known):
+        return isr.remove_unclean_incarnation(context, request.broker_id)
+    if known is not None and (not known.fenced or _stopped_uncleanly(context, request, known)):
+        return isr.remove_previous_incarnation(context, known)
+    return isr.NO_CHANGE
+
+
+def _not_yet(context: Context, broker_id: int) -> ControllerResult[BrokerRegistrationResponse]:
+    """The controller changes the partitions in slices, and then runs the request again (`held_registrations`)."""
+    fencing = isr.only_fence(context, context.broker(broker_id))
+    # A repeated request must not restart the work, or enough of them would keep it from ending.
+    is_under_way = not fencing and not context.sessions.are_partitions_done(broker_id)
+    response = BrokerRegistrationResponse(error_code=ErrorCode.request_timed_out)
+    return ControllerResult(fencing, response, unclean_broker=None if is_under_way else broker_id)
 
 
 def unregister_broker(

@@ -2,7 +2,8 @@
 
 A broker with several directories chooses one for each new replica and reports it here, also when it moves a replica to
 another disk. If the directory is not one of the broker's online ones, the replica has failed: it is removed from the
-ISR and loses its leadership.
+ISR and loses its leadership. A replica that comes from such a directory is new and empty, so it is neither in sync nor
+eligible.
 """
 
 from uuid import UUID
@@ -60,9 +61,8 @@ class _Assignment:
     def __init__(self, context: Context, broker: BrokerRegistration) -> None:
         self.records = Records()
         self._context = context
-        self._online = Decisions(Electorate(context))
-        # An empty disk may replace the failed one.
-        self._offline = Decisions(Electorate(context, leaving=broker.id), stopped_uncleanly=(broker.id,))
+        self._with_data = Decisions(Electorate(context))
+        self._without_data = Decisions(Electorate(context), stopped_uncleanly=(broker.id,))
         self._broker = broker
         self._seen: set[tuple[UUID, int]] = set()
 
@@ -99,12 +99,13 @@ class _Assignment:
             # The second one would not see the record of the first.
             return ErrorCode.invalid_request
         self._seen.add((topic.id, index))
-        online = self._broker.has_online_directory(directory)
+        places = (partition.directory(self._broker.id) or directory, directory)
+        keeps_data = all(map(self._broker.has_online_directory, places))
         target = Target(
             directories=_with(partition, self._broker.id, directory),
-            isr=None if online else without(partition.isr, self._broker.id),
+            isr=None if keeps_data else without(partition.isr, self._broker.id),
         )
-        decisions = self._online if online else self._offline
+        decisions = self._with_data if keeps_data else self._without_data
         decisions.add(self.records, topic, {index: decisions.decide_alone(topic, partition, target)})
         return ErrorCode.none
 

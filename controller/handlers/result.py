@@ -79,6 +79,8 @@ class ControllerResult(Generic[Response]):
     atomic: bool = True
     more_partitions_of: int | None = None
     """A broker with more partitions than one operation checks; `isr.continue_change` changes the others."""
+    unclean_broker: int | None = None
+    """A broker that may register only after `isr.remove_unclean_replicas` has changed all of its partitions."""
     warning: str | None = None
     """A warning for the log about a successful operation."""
     lowers_min_isr: bool = False

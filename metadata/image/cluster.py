@@ -62,8 +62,9 @@ class BrokerRegistration:
 
     def has_online_directory(self, directory: uuid.UUID) -> bool:
         """Whether a replica in that directory is usable. As in Kafka, an unassigned directory counts as online, and so
-        does every directory of a broker that reported none."""
-        if directory in (MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY):
+        does every directory of a broker that reported none. A lightweight broker keeps no replica in its directory, so
+        it may come back with another one."""
+        if directory in (MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY) or self.is_lightweight:
             return True
         if directory == LOST_DIRECTORY:
             return False

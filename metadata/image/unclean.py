@@ -21,7 +21,7 @@ class UncleanElection(NamedTuple):
 
 def uncleanly_elected(before: PartitionRegistration, change: PartitionChangeRecord) -> int | None:
     """The replica that this record elects uncleanly. Such a record changes more than the ISR and the leader."""
-    if change.leader_recovery_state == RECOVERING and change.leader is not UNCHANGED:
+    if change.leader_recovery_state == RECOVERING and isinstance(change.leader, int) and change.leader >= 0:
         return change.leader
     if not before.adding_replicas or change.isr is UNCHANGED or change.replicas is UNCHANGED:
         return None

@@ -5,7 +5,6 @@ from typing import Any
 import pytest
 
 from quorate.controller.engine.counters import Counters
-from quorate.controller.handlers import isr
 from quorate.controller.handlers.elections import UNCLEAN
 from quorate.controller.unclean_elections import (
     LINES_PER_WINDOW,
@@ -235,10 +234,9 @@ def test_a_start_does_not_report_old_elections() -> None:
     check_reported(restarted)
 
 
-def test_elections_in_slices_are_all_counted_and_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(isr, "PARTITIONS_AT_ONCE", 7)
-    monkeypatch.setattr(isr, "PARTITIONS_PER_SLICE", 7)
+def test_elections_in_slices_are_all_counted_and_named() -> None:
     node = with_stale_replica(unclean=True, partitions=300)
+    node.use_slices_of(7)
     fence(node, 1)
     assert node.controller.counters.unclean_elections == 300
     text = " ".join(node.warnings)

@@ -59,6 +59,8 @@ def drawn_cluster(rng):
         cluster.replay([FeatureLevelRecord(name=ELR_VERSION, feature_level=1)])
     for broker_id in BROKERS[:-1]:
         cluster.add_broker(broker_id, fenced=rng.random() < 0.25, shutting_down=rng.random() < 0.1)
+    for broker_id in rng.sample(BROKERS[:-1], 2):  # these leave in a known order
+        cluster.set_broker(broker_id, fenced=True)
     templates = [template(rng) for _ in range(4)]
     for number in range(5):
         topic = TopicRecord(name=f"t{number}", topic_id=uuid.UUID(int=1000 + number))
@@ -91,6 +93,7 @@ def decided_alone(electorate, topic, index, target, election=None, stopped_uncle
         target=target,
         min_isr=context.effective_min_isr(topic),
         stopped_uncleanly=stopped_uncleanly,
+        served_until=partial(electorate.served_until, partition=partition),
     )
     return [] if record is None else [record]
 

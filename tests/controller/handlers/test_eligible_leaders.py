@@ -11,8 +11,10 @@ from quorate.controller.handlers.configs import alter_configs, incremental_alter
 from quorate.controller.handlers.decisions import Decisions, Electorate
 from quorate.controller.handlers.elections import PREFERRED, UNCLEAN, elect_leaders
 from quorate.controller.handlers.feature_levels import SAFE_DOWNGRADE, UPGRADE, update_features
+from quorate.controller.handlers.partition_change import Election
 from quorate.controller.handlers.reassignments import alter_partition_reassignments
 from quorate.controller.handlers.registration import register_broker
+from quorate.controller.handlers.replica_dirs import assign_replicas_to_dirs
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
@@ -20,6 +22,10 @@ from quorate.metadata.protocol.brokers import (
     AlterPartitionRequest,
     AlterPartitionRequestPartitionData,
     AlterPartitionRequestTopicData,
+    AssignReplicasToDirsRequest,
+    AssignReplicasToDirsRequestDirectoryData,
+    AssignReplicasToDirsRequestPartitionData,
+    AssignReplicasToDirsRequestTopicData,
     BrokerRegistrationRequest,
     BrokerState,
     Feature,
@@ -44,7 +50,6 @@ from quorate.metadata.records import (
     NO_LEADER,
     RECOVERED,
     RECOVERING,
-    UNCHANGED,
     AnyDataRecord,
     ClearElrRecord,
     ConfigRecord,
@@ -188,16 +193,13 @@ def test_the_order_of_the_assignment_decides_between_eligible_replicas() -> None
 
 def test_while_the_isr_has_members_an_eligible_replica_does_not_lead() -> None:
     """The only member of the ISR may have newer records."""
-    cluster = cluster_with(2, (1, 2))
+    cluster = cluster_with(2, (2, 1))
     fence(cluster, 2)
     cluster.set_broker(2, fenced=False)
-    cluster.set_broker(1, fenced=True)
     rows = [(cluster.topic("t"), [(0, cluster.topic("t").row(0))])]
 
-    (record,) = Decisions(Electorate(cluster.context())).for_all(rows)
-
-    assert record.leader == NO_LEADER
-    assert record.isr is UNCHANGED
+    assert state(cluster) == (1, (1,), (2,), ())
+    assert not Decisions(Electorate(cluster.context()), election=Election.PREFERRED).for_all(rows)
 
 
 def test_elr_is_cleared_when_the_isr_reaches_min_isr() -> None:
@@ -558,3 +560,37 @@ def test_cluster_formatted_with_elr_gets_a_min_isr_in_its_first_records() -> Non
     assert not any(
         isinstance(r, ConfigRecord) for r in activate(empty, first[:1], transaction_open=False).records
     )
+
+
+def disable(cluster: ClusterState) -> None:
+    cluster.replay([FeatureLevelRecord(name=ELR_VERSION, feature_level=0)])
+
+
+def test_a_broker_that_stopped_uncleanly_leaves_the_elr_that_outlasts_the_feature() -> None:
+    cluster = cluster_with(2, (1, 2))
+    fence(cluster, 2, 1)
+    disable(cluster)
+
+    assert restart(cluster, 2, cleanly=False) is ErrorCode.request_timed_out
+    for part in isr.find_in_sync_or_eligible(lambda: cluster.image, 2, 10):
+        cluster.replay(isr.remove_unclean_replicas(cluster.context(), 2, part).records)
+
+    assert restart(cluster, 2, cleanly=False) is ErrorCode.none
+    assert state(cluster)[:3] == (NO_LEADER, (), (1,))
+
+
+def test_a_replica_that_moves_from_a_failed_directory_is_not_eligible() -> None:
+    """A failover and a restart have come between the directory's failure and the slice with this partition."""
+    cluster = cluster_with(2, (1, 2))
+    fence(cluster, 2, 1)
+    cluster.set_broker(2, fenced=False, log_dirs=(directory(2, 1),))
+    partitions = (AssignReplicasToDirsRequestPartitionData(partition_index=0),)
+    topics = (AssignReplicasToDirsRequestTopicData(topic_id=cluster.topic("t").id, partitions=partitions),)
+    moved = (AssignReplicasToDirsRequestDirectoryData(id=directory(2, 1), topics=topics),)
+
+    cluster.run(
+        assign_replicas_to_dirs,
+        AssignReplicasToDirsRequest(broker_id=2, broker_epoch=cluster.broker(2).epoch, directories=moved),
+    )
+
+    assert state(cluster)[:3] == (NO_LEADER, (), (1,))

@@ -92,7 +92,7 @@ def test_unfenced_lightweight_broker_leads_a_leaderless_partition() -> None:
 
     unfence(cluster, 1)
 
-    assert (leaders(cluster), isrs(cluster)) == ([1], [(1, 2)])
+    assert (leaders(cluster), isrs(cluster)) == ([1], [(1,)])
 
 
 def test_leaderless_partition_waits_for_its_last_isr_member(cluster: ClusterState) -> None:
@@ -203,9 +203,9 @@ def test_brokers_with_unfinished_partition_changes_are_found_after_a_failover() 
     for broker_id in range(1, 6):
         cluster.add_broker(broker_id, lightweight=broker_id == 5)
     cluster.add_topic("t", (1, 2, 3, 4, 5))
+    cluster.replay(isr.unregister(cluster.context(), cluster.broker(3)).records)
     cluster.set_broker(1, fenced=True)
     cluster.set_broker(2, in_controlled_shutdown=True)
-    cluster.replay(isr.unregister(cluster.context(), cluster.broker(3)).records)
     cluster.add_broker(9, fenced=True)
 
     assert isr.brokers_with_pending_changes(cluster.image) == [1, 2]  # 3 has left its ISR, and 5 is in it
@@ -286,3 +286,33 @@ def test_only_a_partition_leader_counts_as_leading(cluster: ClusterState) -> Non
     assert isr.leads_something(cluster.context(), 1)
     assert not isr.leads_something(cluster.context(), 3)
     assert not isr.leads_something(cluster.context(), 99)
+
+
+@pytest.mark.parametrize("slices_of_first", [False, True])
+def test_the_broker_that_left_last_stays_in_the_isr_whichever_slice_comes_first(
+    slices_of_first: bool,
+) -> None:
+    """Broker 2 crashed, and its partitions are not changed yet. Only broker 1 is sure to have every message."""
+    cluster = ClusterState()
+    for broker_id in (1, 2):
+        cluster.add_broker(broker_id)
+    cluster.add_topic("t", (1, 2), (2, 1))
+    cluster.set_broker(2, fenced=True)
+    cluster.set_broker(1, fenced=True)
+
+    for broker_id in (2, 1) if slices_of_first else (1, 2):
+        continue_change(cluster, broker_id)
+
+    assert (leaders(cluster), isrs(cluster)) == ([NO_LEADER] * 2, [(1,)] * 2)
+
+
+def test_a_lightweight_broker_leads_again_with_a_new_directory() -> None:
+    cluster = ClusterState()
+    cluster.add_broker(1, lightweight=True)
+    cluster.add_topic("t", (1,))
+    fence(cluster, 1)
+    cluster.set_broker(1, log_dirs=(directory(1, 1),))
+
+    unfence(cluster, 1)
+
+    assert leaders(cluster) == [1]

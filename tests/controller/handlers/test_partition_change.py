@@ -90,7 +90,7 @@ def test_leader_that_leaves_the_isr_is_replaced_by_the_first_in_sync_replica() -
 
 
 def test_election_skips_inactive_replicas() -> None:
-    assert said(change(partition(), active=(3,))) == {"leader": 3}
+    assert said(change(partition(), active=(3,))) == {"isr": (3,), "leader": 3}
 
 
 def test_partition_without_an_active_isr_member_becomes_leaderless() -> None:
@@ -113,7 +113,7 @@ def test_returning_replica_is_elected_only_if_it_is_in_the_isr() -> None:
 def test_preferred_election_requires_an_active_in_sync_first_replica() -> None:
     assert said(change(partition(leader=2), election=Election.PREFERRED)) == {"leader": 1}
     assert change(partition(leader=2, isr=(2, 3)), election=Election.PREFERRED) is None
-    assert change(partition(leader=2), election=Election.PREFERRED, active=(2, 3)) is None
+    assert said(change(partition(leader=2), election=Election.PREFERRED, active=(2, 3))) == {"isr": (2, 3)}
 
 
 def test_unclean_election_makes_the_leader_the_only_isr_member_and_recovering() -> None:
@@ -123,11 +123,14 @@ def test_unclean_election_makes_the_leader_the_only_isr_member_and_recovering() 
 
 
 def test_unclean_election_prefers_an_in_sync_replica() -> None:
-    assert said(change(partition(), election=Election.UNCLEAN, active=(3,))) == {"leader": 3}
+    assert said(change(partition(), election=Election.UNCLEAN, active=(3,))) == {"isr": (3,), "leader": 3}
 
 
 def test_unclean_election_without_an_active_replica_leaves_no_leader() -> None:
-    assert said(change(partition(), election=Election.UNCLEAN, active=())) == {"leader": NO_LEADER}
+    assert said(change(partition(), election=Election.UNCLEAN, active=())) == {
+        "isr": (1,),
+        "leader": NO_LEADER,
+    }
 
 
 def test_recovery_changes_only_the_leader_recovery_state() -> None:

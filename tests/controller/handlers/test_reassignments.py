@@ -210,6 +210,7 @@ def test_cancellation_that_empties_the_isr_requires_unclean_elections(
     assert reassign(cluster, ("t", 0, None)) == [expected]
     assert lists(cluster) == (((1,), (1,), (), ()) if unclean else ((1, 3), (3,), (3,), ()))
     assert cluster.partition("t").leader == (1 if unclean else 3)
+    assert cluster.partition("t").leader_recovery_state == unclean
 
 
 # --- rejections

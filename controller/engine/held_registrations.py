@@ -1,0 +1,39 @@
+"""Registrations that wait while the controller removes their brokers from ISRs and eligible leader replicas.
+
+A registration erases the evidence of an unclean shutdown, so it is written last. The request is held meanwhile, and
+runs again when the partitions are changed. The broker gets one response, as from Kafka's controller.
+"""
+
+from collections.abc import Callable, Iterator
+
+from quorate.controller.engine.faults import Situation
+from quorate.controller.engine.requests import OutboundResponse, PendingRequest
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.brokers import BrokerRegistrationResponse
+
+
+class HeldRegistrations:
+    """At most one request for each broker."""
+
+    def __init__(self) -> None:
+        self._held: dict[int, PendingRequest] = {}
+
+    def __iter__(self) -> Iterator[PendingRequest]:
+        return iter(self._held.values())
+
+    def takes(self, pending: PendingRequest, response: object, responses: list[OutboundResponse]) -> bool:
+        """Holds the request if its handler has said "not yet". A request that it replaces goes to `responses`."""
+        if not (
+            isinstance(response, BrokerRegistrationResponse)
+            and response.error_code is ErrorCode.request_timed_out
+        ):
+            return False
+        if (replaced := self._held.get(pending.request.broker_id)) is not None:
+            responses.append(replaced.reject_for(Situation.EXPIRED))
+        self._held[pending.request.broker_id] = pending
+        return True
+
+    def release(self, are_partitions_done: Callable[[int], bool], now_ms: int) -> list[PendingRequest]:
+        """The requests that can run again, or whose deadline has passed."""
+        ready = [id for id, one in self._held.items() if are_partitions_done(id) or one.deadline_ms <= now_ms]
+        return [self._held.pop(id) for id in ready]
