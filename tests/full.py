@@ -2,6 +2,7 @@
 
     pytest       with TESTS_FULL=1 (slow tests, full sizes); a missing program is a failure
     simulator    thousands of fresh seeds; --first-seed repeats a run
+    model        half as many fresh histories, on the controller and on its plain model
     fuzzer       every parser under atheris (the extra `fuzz`)
     ensemble     a ZooKeeper ensemble of real processes under faults
 
@@ -53,6 +54,17 @@ def matrix(
         Run((sys.executable, "-m", "pytest", *pytest_options), everything),
         Run((*simulator, "--count", str(seeds))),
         Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "ensemble")),
+        Run(
+            (
+                sys.executable,
+                "-m",
+                "tests.controller.model",
+                "--seed",
+                str(first_seed),
+                "--count",
+                str(max(1, seeds // 2)),
+            )
+        ),
         *([fuzzer] if fuzz_seconds else []),
         *([Run((sys.executable, "-m", *faults))] if fault_minutes else []),
     )

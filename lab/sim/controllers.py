@@ -65,6 +65,7 @@ class _Notes:
     node: SimNode
 
     def info(self, event: str) -> None:
+        self.node.marks["a broker's partitions are changed in slices"] += event.startswith("move the leaders")
         self.node.note(event)
 
     warning = info
@@ -196,6 +197,7 @@ def _engine_limits(options: WorldOptions) -> EngineLimits:
     return EngineLimits(
         operations_per_turn=2,
         records_per_turn=3,
+        partitions_per_slice=options.partitions_per_slice,
         long_cost=options.long_request_cost,
         record_group=BatchLimit(2, 2_000),
         batch_records=2,

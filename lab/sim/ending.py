@@ -1,7 +1,8 @@
 """The liveness checks of a whole cluster, after the last fault.
 
 Clients must be served and live brokers unfenced. A dead broker must be fenced, even if the leader crashes
-with it. Finally all images must be equal and contain every acknowledged write.
+with it, and must lose every partition that it leads. Finally all images must be equal and
+contain every acknowledged write.
 """
 
 from typing import TYPE_CHECKING, Final
@@ -13,6 +14,7 @@ from quorate.lab.sim.sessions import Sessions
 from quorate.metadata.errors import check
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.writer import digest
+from quorate.metadata.records import NO_LEADER
 
 if TYPE_CHECKING:
     from quorate.lab.sim.node import SimNode
@@ -40,6 +42,21 @@ class LivenessPhase:
         if world.options.broker_dies:
             self._lose_a_broker()
         world.run_while(lambda: not sessions.idle, LAST_RESPONSES_WITHIN_MS, "end of the last requests")
+        world.run_while(
+            self._has_wrong_leader, SERVED_WITHIN_MS, "active leader for each partition that can have one"
+        )
+
+    def _has_wrong_leader(self) -> bool:
+        """Whether a broker leads that is not active, or nobody although an in-sync or eligible replica is active."""
+        image = self._world.images.image
+        is_active = image.cluster.is_active
+        return any(
+            any(map(is_active, one.isr or one.eligible_leader_replicas))
+            if one.leader == NO_LEADER
+            else not is_active(one.leader)
+            for topic in image.topics
+            for _, one in topic.partitions()
+        )
 
     def _fencing_is_correct(self) -> bool:
         """Whether the committed image shows exactly the live brokers as unfenced."""

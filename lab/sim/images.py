@@ -2,7 +2,7 @@
 
 Every image that a controller commits or a broker publishes must equal the reference at its offset. A broker
 must publish in order, without gaps or repeats. A watcher per broker applies only the deltas and must arrive
-at the same topics.
+at the same topics. The index of replicas must equal one that is rebuilt from the partitions.
 """
 
 import uuid
@@ -16,8 +16,9 @@ from quorate.metadata.errors import check
 from quorate.metadata.ids import FIRST_OFFSET, Offset
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
+from quorate.metadata.image.packed import is_index_exact
 from quorate.metadata.image.rows import PartitionRegistration
-from quorate.metadata.image.topics import TopicImage
+from quorate.metadata.image.topics import TopicImage, TopicsImage
 from quorate.metadata.protocol import configs, topics
 from quorate.metadata.records import (
     NO_LEADER,
@@ -86,6 +87,8 @@ class ImageLaws:
         self.by_consequences_only = False
         self._at: dict[Offset, MetadataImage] = {FIRST_OFFSET: MetadataImage.EMPTY}
         self._watchers: dict[tuple[str, int], _Watcher] = {}
+        self._indexed: dict[str, TopicsImage] = {}
+        """The last topics of each node whose index was checked. The index takes no part in comparing images."""
         self._marks = marks
 
     def on_extended(self, batch: RecordBatch) -> None:
@@ -113,6 +116,9 @@ class ImageLaws:
         """Checks the image of a node that has applied all records below `end`."""
         expected = self._at.get(end)  # None: no committed batch ends there
         check(image == expected, f"{who}: the image at offset {end} is not what the log says")
+        if self._indexed.get(who) is not image.topics:
+            self._indexed[who] = image.topics
+            check(is_index_exact(image.topics), f"{who}: the index at offset {end} differs from a rebuild")
 
     def on_published(self, who: str, incarnation: int, publication: Publication) -> None:
         """Checks an image that a broker publishes."""

@@ -77,6 +77,8 @@ class WorldOptions:
     """A controller's turn runs two operations at most, and its batches have two records unless they are atomic."""
     long_request_cost: int = _NEVER
     """With `small_batches`: a request that costs more runs in a worker."""
+    partitions_per_slice: int = 2_000
+    """With `small_batches`: how many of a broker's partitions one operation changes."""
 
     # ---- whole clusters: real controllers and brokers, with clients --------------------------------------
     brokers: int = 0
@@ -395,6 +397,7 @@ def with_small_limits(options: WorldOptions, seed: int) -> WorldOptions:
         flushes_inline=rng.random() < 0.5,
         small_batches=rng.random() < 0.5,
         long_request_cost=rng.choice([0, 3, _NEVER]),
+        partitions_per_slice=rng.choice([1, 2, 5]),
     )
 
 

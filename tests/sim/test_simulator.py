@@ -42,6 +42,7 @@ EXPECTED_MARKS = (
 
 CHANGES = (Kind.CREATE, Kind.DELETE, Kind.GROW, Kind.SET)
 EXPECTED_OF_WHOLE_CLUSTERS = (
+    "a broker's partitions are changed in slices",
     "response comes too late",
     "broker dies for good",
     "client gives up",

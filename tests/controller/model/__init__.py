@@ -1,0 +1,13 @@
+"""A plain model judges the controller: both get the same drawn histories.
+
+    cluster.py            the metadata as dicts and lists, and what each record does to it
+    plain_controller.py   a controller that looks at every partition each time
+    laws.py               which replicas hold all committed messages, and what must hold for them
+    quorum.py             the real engine, with commits and failovers
+    deployment.py         brokers that send what Apache Kafka's would, and the comparison
+    histories.py          the events, and how a seed draws them
+
+Only `quorum.py` knows the engine. The others use requests and records alone, so they outlive its data structures.
+
+`python -m tests.controller.model --count 5000` runs fresh histories; `--seed N --trace` narrates one.
+"""

@@ -1,0 +1,285 @@
+"""A controller that looks at every partition each time, and finishes each request at once.
+
+It shares no code with the real one, and has no index, runs, memos or slices. It follows KIP-631, KIP-858 and KIP-966,
+with the differences that docs/differences.md lists. It knows only the requests that a history sends.
+"""
+
+import attrs
+
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.ids import UNASSIGNED_DIRECTORY
+from quorate.metadata.protocol import brokers, configs, features, topics
+from quorate.metadata.records import NO_LEADER, RECOVERING
+from quorate.metadata.records.features import ELR_VERSION, LIGHTWEIGHT
+from tests.controller.model.cluster import ALL_TOPICS, MIN_ISR, UNCLEAN, Broker, Cluster, Partition
+
+
+def without(members, *gone):
+    return [one for one in members if one not in gone]
+
+
+@attrs.define
+class PlainController:
+    cluster: Cluster
+
+    def handle(self, request, response) -> None:
+        """The real controller's `response` gives ids and epochs, and what depends on the sessions."""
+        match request:
+            case brokers.BrokerRegistrationRequest():
+                if response.error_code is not ErrorCode.duplicate_broker_registration:
+                    self._register(request, response.broker_epoch)
+            case brokers.BrokerHeartbeatRequest():
+                self._heartbeat(request, response.should_shut_down)
+            case brokers.UnregisterBrokerRequest():
+                self.fence(request.broker_id)
+                self.cluster.brokers.pop(request.broker_id, None)
+            case brokers.AlterPartitionRequest():
+                self._alter_partition(request)
+            case brokers.AssignReplicasToDirsRequest():
+                self._assign_to_directories(request)
+            case topics.CreateTopicsRequest():
+                self._create(request.topics[0], response.topics[0].topic_id)
+            case topics.DeleteTopicsRequest():
+                self.cluster.remove_topic(request.topics[0].name)
+            case topics.AlterPartitionReassignmentsRequest(topics=(topic,)):
+                for wanted in topic.partitions:
+                    self._reassign(
+                        self.cluster.partitions[topic.name, wanted.partition_index], wanted.replicas
+                    )
+            case topics.ElectLeadersRequest(election_type=0):
+                self.elect_preferred()
+            case topics.ElectLeadersRequest():
+                self.elect_leaderless(unclean=True)
+            case configs.IncrementalAlterConfigsRequest(resources=(resource,)):
+                self._set_config(resource.resource_name, resource.configs[0].name, resource.configs[0].value)
+            case features.UpdateFeaturesRequest(feature_updates=(update,)):
+                if update.feature == ELR_VERSION:
+                    self._set_elr(update.max_version_level > 0)
+            case _:
+                raise AssertionError(f"the model does not know {request}")
+
+    def fail_over(self) -> None:
+        """The last member of an ISR becomes eligible if the feature was enabled after it left."""
+        for one in self.cluster.partitions.values():
+            if not all(map(self.cluster.is_active, one.isr)):
+                self._change(one)
+        self.elect_leaderless()
+
+    def run_periodic_elections(self) -> None:
+        self.elect_leaderless()
+        self.elect_preferred()
+
+    # ---- brokers
+
+    def _replicas_on(self, broker_id: int) -> list[Partition]:
+        return [one for one in self.cluster.partitions.values() if broker_id in one.replicas]
+
+    def fence(self, broker_id: int) -> None:
+        if broker_id in self.cluster.brokers:
+            self.cluster.brokers[broker_id].fenced = True
+        self._remove_from_isrs(broker_id)
+
+    def _remove_from_isrs(self, broker_id: int) -> None:
+        for one in self._replicas_on(broker_id):
+            if broker_id in one.isr:
+                self._change(one, isr=without(one.isr, broker_id))
+
+    def _lose_data(self, one: Partition, broker_id: int, **more) -> None:
+        self._change(one, isr=without(one.isr, broker_id), incomplete=broker_id, **more)
+
+    def _register(self, request, epoch: int) -> None:
+        id, directories = request.broker_id, set(request.log_dirs)
+        known = self.cluster.brokers.get(id)
+        is_lightweight = any(one.name == LIGHTWEIGHT for one in request.features)
+        kept_its_data = is_lightweight or (
+            known is not None
+            and request.previous_broker_epoch == known.epoch
+            and known.directories <= directories
+        )
+        self.cluster.brokers[id] = Broker(epoch, request.incarnation_id, directories, is_lightweight)
+        if not kept_its_data:
+            for one in self._replicas_on(id):
+                if id in one.isr + one.eligible:
+                    self._lose_data(one, id)
+        elif known is not None and not known.fenced:
+            self._remove_from_isrs(id)
+
+    def _heartbeat(self, request, may_stop: bool) -> None:
+        id, offline = request.broker_id, set(request.offline_log_dirs)
+        broker = self.cluster.brokers.get(id)
+        if broker is None or broker.epoch != request.broker_epoch:
+            return
+        if request.want_shut_down:
+            if not broker.fenced:
+                broker.stopping, broker.fenced = True, may_stop
+                self._remove_from_isrs(id)
+        elif broker.directories & offline:
+            broker.directories = broker.directories - offline
+            for one in self._replicas_on(id):
+                if one.directories[id] in offline and id in one.isr + one.eligible:
+                    self._lose_data(one, id)
+        elif broker.fenced:
+            broker.fenced = False
+            for one in self._replicas_on(id):
+                if broker.is_lightweight and id not in one.isr:
+                    self._change(one, isr=[r for r in one.replicas if r == id or r in one.isr])
+                elif one.leader == NO_LEADER:
+                    self._change(one)
+
+    def _alter_partition(self, request) -> None:
+        cluster = self.cluster
+        for topic in request.topics:
+            for wanted in topic.partitions:
+                one = cluster.partitions[cluster.topics[topic.topic_id], wanted.partition_index]
+                members = {member.broker_id: member.broker_epoch for member in wanted.new_isr_with_epochs}
+                is_current = (wanted.leader_epoch, wanted.partition_epoch) == (
+                    one.leader_epoch,
+                    one.partition_epoch,
+                )
+                if is_current and all(
+                    cluster.is_active(id) and cluster.brokers[id].epoch == members[id] for id in members
+                ):
+                    self._change(
+                        one, isr=[*members], is_recovering=wanted.leader_recovery_state == RECOVERING
+                    )
+
+    def _assign_to_directories(self, request) -> None:
+        cluster, id = self.cluster, request.broker_id
+        for directory in request.directories:
+            for topic in directory.topics:
+                for wanted in topic.partitions:
+                    one = cluster.partitions[cluster.topics[topic.topic_id], wanted.partition_index]
+                    directories = one.directories | {id: directory.id}
+                    if cluster.is_online(one, id) and directory.id in cluster.brokers[id].directories:
+                        self._change(one, directories=directories)
+                    else:
+                        self._lose_data(one, id, directories=directories)
+
+    # ---- operators
+
+    def _directory_on(self, broker_id: int):
+        directories = self.cluster.brokers[broker_id].directories
+        return next(iter(directories)) if len(directories) == 1 else UNASSIGNED_DIRECTORY
+
+    def _create(self, topic, topic_id) -> None:
+        cluster, created = self.cluster, {}
+        for assignment in topic.assignments:
+            replicas, index = [*assignment.broker_ids], assignment.partition_index
+            isr = [id for id in replicas if cluster.is_active(id)]
+            if not isr or not set(replicas) <= cluster.brokers.keys():
+                return
+            directories = {id: self._directory_on(id) for id in replicas}
+            created[topic.name, index] = Partition(topic.name, index, replicas, directories, isr, isr[0])
+        cluster.topics[topic_id] = topic.name
+        cluster.partitions |= created
+
+    def _reassign(self, one: Partition, target) -> None:
+        cluster = self.cluster
+        if target is None:
+            self._cancel_reassignment(one)
+        elif set(target) <= cluster.brokers.keys():
+            removing = sorted(without(one.replicas, *target))
+            adding = sorted(without(target, *one.replicas))
+            at_once = [id for id in target if cluster.is_active(id) and cluster.brokers[id].is_lightweight]
+            self._change(
+                one,
+                unclean=False,
+                replicas=[*target, *removing],
+                removing=removing,
+                adding=adding or one.adding,
+                isr=one.isr + without(at_once, *one.isr),
+                directories=one.directories | {id: self._directory_on(id) for id in adding},
+            )
+
+    def _cancel_reassignment(self, one: Partition) -> None:
+        if not one.adding and not one.removing:
+            return
+        replicas = without(one.replicas, *one.adding)
+        before = {"replicas": replicas, "removing": [], "adding": []}
+        if without(one.isr + one.eligible if self.cluster.has_elr else one.candidates, *one.adding):
+            self._change(one, unclean=False, isr=without(one.isr, *one.adding), **before)
+        elif self.cluster.allows_unclean(one.topic):
+            chosen = [id for id in replicas if self.cluster.may_lead(one, id)] or replicas
+            self._change(one, isr=chosen[:1], is_recovering=True, **before)
+
+    def elect_preferred(self) -> None:
+        for one in self.cluster.partitions.values():
+            first = one.replicas[0]
+            if one.leader != first and first in one.candidates and self.cluster.may_lead(one, first):
+                self._change(one, leader=first)
+
+    def elect_leaderless(self, topic: str = ALL_TOPICS, unclean: bool | None = None) -> None:
+        for one in self.cluster.partitions.values():
+            if one.leader == NO_LEADER and topic in (one.topic, ALL_TOPICS):
+                self._change(one, unclean=unclean)
+
+    def _set_config(self, topic: str, key: str, value: str) -> None:
+        cluster = self.cluster
+        if topic != ALL_TOPICS and cluster.configs.get((topic, key)) == value:
+            return
+        cluster.set_config(topic, key, value)
+        if key == MIN_ISR:
+            cluster.clear_eligible(topic)
+        if key == UNCLEAN:
+            self.elect_leaderless(topic)
+
+    def _set_elr(self, enabled: bool) -> None:
+        if enabled and not self.cluster.has_elr:
+            self.cluster.configs.setdefault((ALL_TOPICS, MIN_ISR), "1")
+        self.cluster.has_elr = enabled
+
+    # ---- one partition
+
+    def _change(self, one: Partition, *, unclean: bool | None = None, incomplete=None, **wanted) -> None:
+        """Gives the partition the `wanted` values and a leader. `incomplete`: a replica that may have lost messages."""
+        cluster, new = self.cluster, attrs.evolve(one, **wanted)
+        new.isr = [id for id in new.isr if id not in one.isr or cluster.may_lead(new, id)]
+        if not new.isr and not cluster.has_elr:
+            new.isr = one.isr  # nobody else is known to have every message
+        _end_reassignment_if_in_sync(new)
+        new.eligible = [
+            id for id in self._eligible(one, new) if id != incomplete and cluster.is_online(new, id)
+        ]
+        self._elect(new, cluster.allows_unclean(one.topic) if unclean is None else unclean)
+        if new.leader != one.leader and new.leader != NO_LEADER:
+            new.last_leader = []
+        elif new.leader != one.leader and cluster.has_elr:
+            new.last_leader = one.last_leader or [one.leader]
+        new.directories = {id: new.directories[id] for id in new.replicas}
+        if new != one:
+            new.leader_epoch += new.leader != one.leader or bool(without(one.replicas, *new.replicas))
+            new.partition_epoch += 1
+            cluster.partitions[one.topic, one.index] = new
+
+    def _eligible(self, old: Partition, new: Partition) -> list[int]:
+        """No message is committed while the ISR is too small, so whoever leaves it then has them all."""
+        cluster = self.cluster
+        if not cluster.has_elr:
+            return [] if new.isr else [id for id in old.eligible if id in new.replicas]
+        factor = len(cluster.partitions[old.topic, 0].replicas)
+        if len(new.isr) >= min(cluster.min_isr(old.topic), factor):
+            return []
+        return sorted(id for id in without(new.replicas, *new.isr) if id in old.isr + old.eligible)
+
+    def _elect(self, one: Partition, unclean: bool) -> None:
+        able = [id for id in one.replicas if self.cluster.may_lead(one, id)]
+        complete = [id for id in able if id in one.candidates]
+        last = [id for id in one.last_leader if id in able and self.cluster.has_elr and not one.candidates]
+        if complete:
+            one.leader = one.leader if one.leader in complete else complete[0]
+            if not one.isr:
+                one.isr = [one.leader]
+                one.eligible = without(one.eligible, one.leader) if self.cluster.has_elr else []
+        elif last or (unclean and able):
+            one.leader = (last or able)[0]
+            one.isr, one.eligible, one.is_recovering = [one.leader], [], True
+        else:
+            one.leader = NO_LEADER
+
+
+def _end_reassignment_if_in_sync(one: Partition) -> None:
+    staying, isr = without(one.replicas, *one.removing), without(one.isr, *one.removing)
+    added = without(one.adding, *one.removing)
+    awaited = staying if len(added) < len(one.removing) else added
+    if (one.adding or one.removing) and isr and set(awaited) <= set(isr):
+        one.replicas, one.isr, one.removing, one.adding = staying, isr, [], []

@@ -1,0 +1,49 @@
+"""The controller keeps the laws and equals its plain model, and the histories notice when it does not."""
+
+from collections import Counter
+
+import pytest
+
+from tests.controller.model import histories
+from tests.controller.model.planted_bugs import BUGS
+from tests.sizes import size
+
+SEEDS = range(size(300, full=1_000))
+_PER_TEST = 25
+_MET_IN_THE_FIRST_TEST = (
+    "a failover loses batches",
+    "an eligible replica is elected",
+    "an unclean election",
+    "the last leader is elected",
+)
+
+
+@pytest.mark.parametrize(
+    "first", [pytest.param(one, marks=[pytest.mark.slow] * (one > 0)) for one in SEEDS[::_PER_TEST]]
+)
+def test_the_controller_keeps_the_laws_and_equals_the_plain_one(first):
+    marks = Counter()
+    for seed in range(first, first + _PER_TEST):
+        try:
+            histories.run(seed, marks)
+        except AssertionError as error:
+            error.add_note(f"python -m tests.controller.model --seed {seed} --trace")
+            raise
+    assert first > 0 or all(marks[one] for one in _MET_IN_THE_FIRST_TEST), marks
+
+
+def fails(seed):
+    try:
+        histories.run(seed)
+    except AssertionError:
+        return True
+    return False
+
+
+@pytest.mark.parametrize("name", BUGS)
+def test_a_planted_bug_fails_a_history(name):
+    with BUGS[name].planted():
+        caught = next(filter(fails, [BUGS[name].seed, *SEEDS]), None)
+
+    assert caught is not None
+    assert not fails(caught)
