@@ -1,4 +1,4 @@
-"""Command lines that release 2c718cc ran print the same JSON today; new members are allowed."""
+"""Command lines that earlier releases ran print the same JSON today; new members are allowed."""
 
 import json
 import pathlib
@@ -18,23 +18,36 @@ from tests.admin.command import dev_cluster
 from tests.admin.commands.zookeeper.test_commands import server
 from tests.compatibility.record_directories import SETTINGS, documents
 
-_ARCHIVE: Final = ROOT / "tests/artefacts/quorate/release-2c718cc.tar.xz"
-with tarfile.open(_ARCHIVE) as _opened:
-    RECORDED: Final = json.load(_opened.extractfile("command-lines.json"))
-_CLUSTER: Final = ClusterSpec(
-    controllers=1,
-    brokers=1,
-    controller_settings=SETTINGS,
-    broker_settings=SETTINGS,
-    cluster_id=RECORDED["offline"]["storage info controller-1"][0]["cluster_id"],
-)
-
 Run = Callable[[str], list[Any]]
 
 
+def _archive(release: str) -> pathlib.Path:
+    return ROOT / f"tests/artefacts/quorate/release-{release}.tar.xz"
+
+
+def _recorded(release: str) -> dict[str, Any]:
+    with tarfile.open(_archive(release)) as opened:
+        return json.load(opened.extractfile("command-lines.json"))
+
+
+RECORDED: Final = {release: _recorded(release) for release in ("2c718cc", "7ec3180")}
+pytestmark = pytest.mark.parametrize("release", RECORDED)
+
+
+def _cluster(release: str) -> ClusterSpec:
+    (info,) = RECORDED[release]["offline"]["storage info controller-1"]
+    return ClusterSpec(
+        controllers=1,
+        brokers=1,
+        controller_settings=SETTINGS,
+        broker_settings=SETTINGS,
+        cluster_id=info["cluster_id"],
+    )
+
+
 @pytest.fixture
-def stored(tmp_path: pathlib.Path) -> pathlib.Path:
-    unpack(_ARCHIVE, tmp_path / "stored")
+def stored(release: str, tmp_path: pathlib.Path) -> pathlib.Path:
+    unpack(_archive(release), tmp_path / "stored")
     return tmp_path / "stored"
 
 
@@ -62,8 +75,8 @@ def _without_topic_ids(printed: list[Any]) -> list[Any]:
     return [document | {"topics": [topic | {"id": None} for topic in document.get("topics", ())]}]
 
 
-def test_the_recorded_log_has_the_records_of_metadata_versions_31_to_33() -> None:
-    records = RECORDED["offline"]["log dump controller-1"]
+def test_the_recorded_log_has_the_records_of_metadata_versions_31_to_33(release: str) -> None:
+    records = RECORDED[release]["offline"]["log dump controller-1"]
     data = [record["data"] for record in records]
 
     assert {31, 32, 33} <= {one["featureLevel"] for one in data if one.get("name") == "metadata.version"}
@@ -71,46 +84,52 @@ def test_the_recorded_log_has_the_records_of_metadata_versions_31_to_33() -> Non
     assert "UNREGISTER_CONTROLLER_RECORD" in {record["type"] for record in records}
 
 
-@pytest.mark.parametrize("line", RECORDED["offline"])
+@pytest.mark.parametrize("line", RECORDED["2c718cc"]["offline"])
 def test_offline_commands_print_the_same_for_released_files(
-    line: str, stored: pathlib.Path, run: Run, monkeypatch: pytest.MonkeyPatch
+    release: str, line: str, stored: pathlib.Path, run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(stored)
-    recorded = RECORDED["offline"][line]
+    recorded = RECORDED[release]["offline"][line]
 
     assert _without_new_members(run(line), recorded) == recorded
 
 
 @pytest.mark.e2e
 def test_reads_print_the_same_on_released_directories(
-    stored: pathlib.Path, tmp_path: pathlib.Path, run: Run
+    release: str, stored: pathlib.Path, tmp_path: pathlib.Path, run: Run
 ) -> None:
     with HeldPorts() as ports:
-        files = lay_out(tmp_path / "cluster", ports, random.Random(), _CLUSTER)
+        files = lay_out(tmp_path / "cluster", ports, random.Random(), _cluster(release))
     for node in files.nodes:
         shutil.rmtree(node.data)
         (stored / node.name).rename(node.data)
 
-    with dev_cluster(files.directory, _CLUSTER) as ready:
+    with dev_cluster(files.directory, _cluster(release)) as ready:
         found = {
-            line: run(f"{line} --bootstrap {ready['bootstrap']} --timeout 60") for line in RECORDED["reads"]
+            line: run(f"{line} --bootstrap {ready['bootstrap']} --timeout 60")
+            for line in RECORDED[release]["reads"]
         }
 
-    assert _without_new_members(found, RECORDED["reads"]) == RECORDED["reads"]
+    assert _without_new_members(found, RECORDED[release]["reads"]) == RECORDED[release]["reads"]
 
 
 @pytest.mark.e2e
-def test_writes_print_the_same_on_a_new_cluster(tmp_path: pathlib.Path, run: Run) -> None:
-    with dev_cluster(tmp_path / "cluster", _CLUSTER) as ready:
-        for line, printed in RECORDED["writes"].items():
+def test_writes_print_the_same_on_a_new_cluster(release: str, tmp_path: pathlib.Path, run: Run) -> None:
+    with dev_cluster(tmp_path / "cluster", _cluster(release)) as ready:
+        for line, printed in RECORDED[release]["writes"].items():
             found = _without_topic_ids(run(f"{line} --bootstrap {ready['bootstrap']} --timeout 60"))
             recorded = _without_topic_ids(printed)
             assert _without_new_members(found, recorded) == recorded, line
 
 
 @pytest.mark.e2e
-def test_zookeeper_get_prints_the_same_on_a_released_journal(stored: pathlib.Path, run: Run) -> None:
+def test_zookeeper_get_prints_the_same_on_a_released_journal(
+    release: str, stored: pathlib.Path, run: Run
+) -> None:
     with server(stored / "zookeeper-mode" / "zookeeper") as ready:
-        found = {line: run(f"{line} --zookeeper {ready['address']}/kafka") for line in RECORDED["zookeeper"]}
+        found = {
+            line: run(f"{line} --zookeeper {ready['address']}/kafka")
+            for line in RECORDED[release]["zookeeper"]
+        }
 
-    assert _without_new_members(found, RECORDED["zookeeper"]) == RECORDED["zookeeper"]
+    assert _without_new_members(found, RECORDED[release]["zookeeper"]) == RECORDED[release]["zookeeper"]

@@ -1,4 +1,4 @@
-"""The commands, JSON, keys, metrics and stored files of the releases 0491d6f and 2c718cc work with today's code.
+"""The commands, JSON, keys, metrics and stored files of the earlier releases work with today's code.
 
 `record.py` and `record_directories.py` say how a release is recorded.
 """
@@ -24,7 +24,7 @@ from tests.admin.commands.test_documented_shapes import EXAMPLES
 from tests.admin.commands.zookeeper.test_commands import json_of, server
 from tests.compatibility.record import keys, members, metrics
 
-RELEASES: Final = ("0491d6f", "2c718cc")
+RELEASES: Final = ("0491d6f", "2c718cc", "7ec3180")
 PROMISED: Final = {
     release: json.loads(pathlib.Path(__file__).with_name(f"{release}.json").read_text())
     for release in RELEASES
@@ -67,8 +67,9 @@ def test_released_metrics_keep_their_names_and_labels(release: str) -> None:
     assert set(PROMISED[release]["metrics"]) <= set(metrics((ROOT / "docs/metrics.md").read_text()))
 
 
-def test_released_configuration_keys_keep_their_defaults() -> None:
-    promised = PROMISED["2c718cc"]["keys"]
+@pytest.mark.parametrize("release", RELEASES[1:])
+def test_released_configuration_keys_keep_their_defaults(release: str) -> None:
+    promised = PROMISED[release]["keys"]
     today = keys((ROOT / "docs/configuration.md").read_text())
 
     assert promised.keys() - today.keys() == set()

@@ -1,0 +1,50 @@
+"""A directory in which release 7ec3180 left a wrong index and a fenced leader opens, and heals."""
+
+import json
+
+import pytest
+import trio
+
+from quorate.admin.directories.offline_log import LogFiles
+from quorate.metadata.image.packed import is_index_exact
+from tests import ROOT, unpack
+from tests.admin.command import quorate
+from tests.compatibility.record_wrong_index import controller
+
+
+@pytest.fixture
+def data(tmp_path):
+    unpack(ROOT / "tests/artefacts/quorate/wrong-index-7ec3180.tar.xz", tmp_path / "node")
+    return tmp_path / "node" / "data"
+
+
+def test_the_directory_has_a_fenced_leader_and_loads_with_an_exact_index(data):
+    image = LogFiles.at(data).image()
+    harmed = image.topics.by_name("orders").partition(1)
+
+    assert (harmed.leader, harmed.isr, image.cluster.broker(2).fenced) == (2, (2, 3), True)
+    assert is_index_exact(image.topics)
+
+
+def test_log_verify_accepts_the_wrong_index_and_says_why(data):
+    ran = quorate("log", "verify", str(data), "-o", "json")
+
+    assert ran.code == 0, ran.err
+    assert "wrong index of replicas, which release 0.2.0 wrote" in json.loads(ran.out)["findings"][-1]
+
+
+@pytest.mark.e2e
+async def test_the_fenced_broker_loses_its_partition_after_the_start(data):
+    def leader_and_isr(address):
+        ran = quorate(
+            "topics", "describe", "--topic", "orders", "--bootstrap", address, "--timeout", "60", "-o", "json"
+        )
+        partition = json.loads(ran.out)["topics"][0]["partitions"][1]
+        return partition["leader"], partition["isr"]
+
+    with controller(data.parent) as address, trio.fail_after(120):
+        while (found := await trio.to_thread.run_sync(leader_and_isr, address))[0] == 2:
+            pass
+
+    assert found == (3, [3])
+    assert quorate("log", "verify", str(data)).code == 0
