@@ -194,10 +194,8 @@ class Tasks:
         self._replace_job(broker_id)
         led, _ = isr.find_partitions(self._newest, broker_id, self.partitions_per_slice)
         others = isr.find_in_sync_or_eligible(self._newest, broker_id, self.partitions_per_slice)
-        name, change = (
-            f"remove the replicas of broker {broker_id}, which stopped uncleanly",
-            partial(_remove_unclean_replicas, broker_id),
-        )
+        name = f"remove broker {broker_id} from ISRs and eligible leader replicas after an unclean shutdown"
+        change = partial(_remove_unclean_replicas, broker_id)
         then = _Job(name, others, change, settles=broker_id)
         self._leaders[broker_id] = _Job(f"move the leaders of broker {broker_id}", led, change, then=then)
 

@@ -125,9 +125,9 @@ def remove_unclean_incarnation(context: Context, broker_id: int) -> BrokerChange
     None: that takes more than one operation; see `remove_unclean_replicas`.
     """
     if not context.keeps_eligible_leaders:
-        return (
-            None  # the lists are left over. The last members of ISRs stay, so they cannot be counted as work
-        )
+        # It is in a list that has outlasted the feature. As the last member of an ISR it stays, so the partitions that
+        # have it are no measure of the work that is left.
+        return None
     first, has_more = _first(context, _in_sync_or_eligible(context.image, broker_id))
     return None if has_more else BrokerChange(_data_lost(context, broker_id, first))
 

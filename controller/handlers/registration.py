@@ -120,9 +120,8 @@ def _former_process_removed(
     context: Context, request: BrokerRegistrationRequest, known: BrokerRegistration | None
 ) -> isr.BrokerChange | None:
     """None: the broker stopped uncleanly, and has more partitions than one operation changes."""
-    may_be_eligible = context.keeps_eligible_leaders or context.image.topics.has_key(
-        ELIGIBLE + request.broker_id
-    )
+    topics = context.image.topics
+    may_be_eligible = context.keeps_eligible_leaders or topics.has_key(ELIGIBLE + request.broker_id)
     if may_be_eligible and not _kept_its_data(request, known):
         return isr.remove_unclean_incarnation(context, request.broker_id)
     if known is not None and (not known.fenced or _stopped_uncleanly(context, request, known)):
