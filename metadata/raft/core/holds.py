@@ -1,7 +1,7 @@
 """The snapshots that a leader keeps for their readers, in spite of the limits of retention (pure).
 
 A reader whose snapshot is deleted starts again, and on a slow link it might never finish. So it holds that snapshot and
-the log after it: from the offer, until it has caught up, or has passed the newest one. It holds no other snapshot.
+the log after it, from the offer until it has caught up. If it passes the newest snapshot, it holds that instead.
 Readers without a replica id cannot be told apart; those of one snapshot share a hold.
 """
 
@@ -86,9 +86,10 @@ class SnapshotHolds:
         hold = None if key is None else self._holds.get(key)
         if hold is None:
             return
-        newest = snapshots[-1]
-        is_done = offset >= high_watermark or (offset >= newest.offset and hold.snapshot_id != newest)
-        if not is_done and now_ms < hold.until_ms:
+        if offset < high_watermark and now_ms < hold.until_ms:
+            if offset >= (newest := snapshots[-1]).offset:
+                self.on_snapshot_read(reader, newest, snapshots, now_ms)
+                hold = self._holds[reader or newest]
             hold.until_ms = now_ms + LOG_READER_TIMEOUT_MS
         elif reader is not None:
             self.forget(reader)

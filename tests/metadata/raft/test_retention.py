@@ -236,6 +236,21 @@ def test_a_hold_lasts_while_its_reader_fetches_the_log_after_the_snapshot(reader
     assert kept_after_retention(rig) == [14]
 
 
+@READERS
+def test_a_reader_that_has_passed_the_newest_snapshot_and_still_lags_holds_that_one(
+    reader: ReplicaKey,
+) -> None:
+    rig, made = leading()
+    read_part(rig, made[0], reader=reader)
+    read_log(rig, reader, 13)
+    rig.step(SnapshotCreated(rig.core.log.end))
+
+    wait(rig, LOG_READER_TIMEOUT_MS - 1_000)
+    assert kept_after_retention(rig) == [13, 14]
+    wait(rig, 1_000)
+    assert kept_after_retention(rig) == [14]
+
+
 def test_a_replica_that_has_caught_up_holds_nothing() -> None:
     rig, made = leading()
     read_part(rig, made[0])
