@@ -54,6 +54,8 @@ def all_fenced(
     """An outage only if this controller saw a session expire: the log does not say why a broker is fenced."""
     if not cluster.brokers or not all(broker.fenced for broker in cluster.brokers.values()):
         return
+    if sessions.next_expiry_ms() is not None:  # a broker is unfenced, and the record is not committed yet
+        return
     fenced = f"All brokers are fenced ({listed(sorted(cluster.brokers))}), so no partition is served."
     if lost := sessions.lost():
         yield Finding(

@@ -83,6 +83,15 @@ def test_the_first_broker_is_not_logged_while_it_starts() -> None:
     assert [(one.is_outage, one.is_logged) for one in findings(node)] == [(False, False)]
 
 
+def test_a_broker_whose_unfencing_is_not_committed_yet_is_not_reported() -> None:
+    node = leading()
+    node.call(registration(1))
+    node.submit(node.heartbeat(1))
+    node.turn()
+    assert not node.is_fenced(1)
+    assert findings(node) == []
+
+
 def test_only_the_active_controller_judges_brokers_and_a_new_one_only_warns() -> None:
     node, successor = leading(1), HostedController()
     node.pass_time(SESSION_MS + 10)
