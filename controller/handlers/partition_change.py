@@ -109,7 +109,7 @@ def change_partition(
     """
     isr = _still_in_sync(partition, target, may_lead)
     if not isr and partition.isr and min_isr is None:
-        isr = (max(partition.isr, key=served_until),)
+        isr = (_last_member(partition, target, served_until),)
     goal = _completed(_goal(partition, target, isr))
     candidates = _eligible(partition, goal, min_isr, stopped_uncleanly)
     if eligible := tuple([replica for replica in candidates if served_until(replica) != NEVER]):
@@ -190,6 +190,12 @@ def _still_in_sync(
     """The target's ISR without the present members that have left."""
     wanted = partition.isr if target.isr is None else target.isr
     return tuple([replica for replica in wanted if replica not in partition.isr or may_lead(replica)])
+
+
+def _last_member(partition: PartitionRegistration, target: Target, served_until: Callable[[int], int]) -> int:
+    """The member that left last, of those that the target keeps as replicas."""
+    staying = [one for one in partition.isr if one in (target.replicas or partition.replicas)]
+    return max(staying or partition.isr, key=served_until)
 
 
 def _goal(partition: PartitionRegistration, target: Target, isr: tuple[int, ...]) -> _Assignment:

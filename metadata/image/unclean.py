@@ -23,6 +23,8 @@ def uncleanly_elected(before: PartitionRegistration, change: PartitionChangeReco
     """The replica that this record elects uncleanly. Such a record changes more than the ISR and the leader."""
     if change.leader_recovery_state == RECOVERING and isinstance(change.leader, int) and change.leader >= 0:
         return change.leader
+    if change.leader_recovery_state == RECOVERING and change.isr is not UNCHANGED:
+        return next(iter(change.isr), None)  # a cancelled reassignment; it leads when its broker returns
     if not before.adding_replicas or change.isr is UNCHANGED or change.replicas is UNCHANGED:
         return None
     # A cancelled reassignment that removes all complete replicas. Its new ISR leads now, or when its broker returns.

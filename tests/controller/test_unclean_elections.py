@@ -6,6 +6,7 @@ import pytest
 
 from quorate.controller.engine.counters import Counters
 from quorate.controller.handlers.elections import UNCLEAN
+from quorate.controller.handlers.reassignments import alter_partition_reassignments
 from quorate.controller.unclean_elections import (
     LINES_PER_WINDOW,
     PARTITIONS_PER_LINE,
@@ -14,12 +15,12 @@ from quorate.controller.unclean_elections import (
 )
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.rows import PartitionRegistration
-from quorate.metadata.image.unclean import UncleanElection
+from quorate.metadata.image.unclean import UncleanElection, uncleanly_elected
 from quorate.metadata.protocol import brokers, topics
 from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesRequest
-from quorate.metadata.records import NO_LEADER
+from quorate.metadata.records import NO_LEADER, ConfigRecord
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
-from tests.controller.cluster_state import config
+from tests.controller.cluster_state import ClusterState, config
 from tests.controller.hosted_controller import HostedController
 from tests.controller.stepped_controller import control_batch, registration, set_config
 
@@ -186,6 +187,24 @@ def test_a_cancellation_that_removes_all_in_sync_replicas_is_reported(returns_la
     unfence(node, 1)
     assert partition(node).leader == 1
     check_reported(node, 1)
+
+
+def test_a_cancellation_that_passes_over_a_fenced_member_of_the_isr_is_reported() -> None:
+    """Between the slices of its fence, broker 2 is still in the ISR."""
+    state = ClusterState()
+    for broker_id in range(1, 5):
+        state.add_broker(broker_id, fenced=broker_id < 3)
+    topic = state.add_topic("t", (1, 2, 3, 4), isr=(2, 3), leader=3, adding_replicas=(3, 4))
+    state.replay([ConfigRecord(resource_type=2, resource_name="t", name=ALLOW, value="true")])
+    wanted = topics.ReassignablePartition(partition_index=0, replicas=None)
+    request = topics.AlterPartitionReassignmentsRequest(
+        topics=(topics.ReassignableTopic(name="t", partitions=(wanted,)),)
+    )
+
+    (record,) = state.decide(alter_partition_reassignments, request).records
+
+    assert (record.isr, record.leader) == ((1,), NO_LEADER)
+    assert uncleanly_elected(topic.partition(0), record) == 1
 
 
 def test_clean_changes_are_not_reported() -> None:

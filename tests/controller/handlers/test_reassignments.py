@@ -213,6 +213,22 @@ def test_cancellation_that_empties_the_isr_requires_unclean_elections(
     assert cluster.partition("t").leader_recovery_state == unclean
 
 
+def test_cancellation_between_the_slices_of_a_fence_keeps_no_removed_replica_in_the_isr(
+    cluster: ClusterState,
+) -> None:
+    cluster.add_topic("t", (1, 3, 4), isr=(1, 3), leader=3, adding_replicas=(3, 4))
+    cluster.replay([
+        ConfigRecord(resource_type=2, resource_name="t", name="unclean.leader.election.enable", value="true")
+    ])  # fmt: skip
+    cluster.set_broker(1, fenced=True)
+
+    assert reassign(cluster, ("t", 0, None)) == [ErrorCode.none]
+    assert lists(cluster) == ((1,), (1,), (), ())
+
+    cluster.replay(isr.unfence(cluster.context(), cluster.broker(1)).records)
+    assert cluster.partition("t").leader == 1
+
+
 # --- rejections
 
 

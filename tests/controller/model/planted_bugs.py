@@ -71,7 +71,7 @@ BUGS = {
         isr.remove_unclean_incarnation, "None if has_more else ", "", 2
     ),
     "the wrong broker is the last member of an ISR": Bug(
-        partition_change.change_partition, "max(partition.isr", "min(partition.isr", 105
+        partition_change._last_member, "max(staying", "min(staying", 105
     ),
     "a crash is forgotten while the feature is disabled": Bug(
         registration._former_process_removed, "may_be_eligible and", "context.keeps_eligible_leaders and", 19
