@@ -27,6 +27,7 @@ from quorate.controller.handlers.decisions import Decisions, Electorate
 from quorate.controller.handlers.partition_change import (
     UNCHANGED_TARGET,
     Target,
+    awaits_any_member,
     without,
 )
 from quorate.controller.handlers.result import ControllerResult, Records
@@ -344,9 +345,12 @@ def _first_taken_from(context: Context, broker_id: int) -> tuple[Records, int | 
 
 
 def _taken_from(context: Context, broker_id: int, partitions: Iterable[Rows]) -> Records:
-    """A change for each partition that has the broker in its ISR."""
+    """A change for each partition that has the broker in its ISR. An imported ISR waits for brokers to register."""
+    is_unknown = context.broker(broker_id) is None
 
     def target(partition: PartitionRegistration) -> Target | None:
+        if is_unknown and awaits_any_member(partition):
+            return None
         return Target(isr=without(partition.isr, broker_id)) if broker_id in partition.isr else None
 
     return Decisions(Electorate(context, leaving=broker_id), target).for_all(partitions)

@@ -20,6 +20,7 @@ election, but the one that loses least.
 
 The partitions of a broker that has left are changed in slices, so an ISR may still have such a member. Every change
 removes it first. Otherwise it would count as in sync, and could become the last member in place of a complete replica.
+An imported partition without a leader keeps its members until one of them may lead.
 
 Every record raises the partition epoch; one with a leader raises the leader epoch too, even if the leader stays.
 
@@ -184,12 +185,18 @@ def with_directories(partition: PartitionRegistration, target: Target) -> Partit
     )
 
 
+def awaits_any_member(partition: PartitionRegistration) -> bool:
+    """Whether it is leaderless with several replicas in sync, as after an offline migration."""
+    return partition.leader == NO_LEADER and len(partition.isr) > 1
+
+
 def _still_in_sync(
     partition: PartitionRegistration, target: Target, may_lead: Callable[[int], bool]
 ) -> tuple[int, ...]:
     """The target's ISR without the present members that have left."""
     wanted = partition.isr if target.isr is None else target.isr
-    return tuple([replica for replica in wanted if replica not in partition.isr or may_lead(replica)])
+    isr = tuple([replica for replica in wanted if replica not in partition.isr or may_lead(replica)])
+    return partition.isr if not isr and target.isr is None and awaits_any_member(partition) else isr
 
 
 def _last_member(partition: PartitionRegistration, target: Target, served_until: Callable[[int], int]) -> int:

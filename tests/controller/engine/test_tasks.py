@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from quorate.controller.engine.limits import EngineLimits
+from quorate.metadata.ids import MIGRATING_DIRECTORY
 from quorate.metadata.image.writer import image_records
 from quorate.metadata.protocol.brokers import (
     AlterPartitionRequest,
@@ -163,6 +164,20 @@ def test_new_controller_completes_the_elections_of_the_former_one(
     node.pass_time(100)
 
     assert set(leaders(node)) == {2}
+
+
+@pytest.mark.parametrize("first", [1, 2, 3])
+def test_any_member_of_an_imported_isr_leads_if_its_broker_starts_first(first: int) -> None:
+    """As `migrate offline convert` writes it: no leader, members with equal logs, and no registered broker."""
+    state = ClusterState()
+    state.add_topic("t", (1, 2, 3), (2, 3, 1), leader=NO_LEADER, directories=(MIGRATING_DIRECTORY,) * 3)
+    node = SteppedController(log=[data_batch(0, 1, [*image_records(state.image)])]).lead()
+    node.pass_time(1_000)
+
+    node.broker(first)
+
+    partitions = node.controller.committed_image.topics.by_name("t").partitions()
+    assert [(one.leader, one.isr) for _, one in partitions] == [(first, (first,))] * 2
 
 
 def test_partition_scans_run_in_slices_with_pauses() -> None:
