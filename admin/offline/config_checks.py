@@ -27,6 +27,8 @@ class Running:
     values: Configs
     given: frozenset[str] = frozenset()
     """The keys whose value is not Kafka's default."""
+    hidden: frozenset[str] = frozenset()
+    """The keys whose value is not shown. Another key without a value is not in force."""
 
 
 class BrokerCheck:
@@ -123,7 +125,7 @@ class BrokerCheck:
         assert key is not None
         default = key.default if key.name == name else None
         wanted, found = self._wanted.get(name, default), self._running.values.get(name, default)
-        if found is None and name in self._running.given:  # this release hides it
+        if name in self._running.hidden:
             return
         if self._canonical(name, wanted) != self._canonical(name, found):
             yield f"broker {self._id}: {name} is {found or 'not set'} instead of {wanted or 'not set'}"

@@ -269,6 +269,7 @@ def _running(result: Any) -> Running:
     return Running(
         {one.name: one.value for one in result.configs},
         frozenset(one.name for one in result.configs if one.config_source != ConfigSource.DEFAULT),
+        frozenset(one.name for one in result.configs if one.is_sensitive),
     )
 
 

@@ -158,6 +158,16 @@ def test_a_value_in_force_that_differs_fails_unless_it_was_chosen(key: str, valu
     assert unpassed(settings=first_runs_with({key: value, f"quorate.chosen.{key}": None})) == {}
 
 
+def test_a_rejected_dynamic_value_without_a_default_fails_unless_it_is_hidden() -> None:
+    stored = {"log.roll.ms": "5", "log.cleaner.min.cleanable.ratio": "0.5"}
+    manifest = attrs.evolve(MANIFEST, broker_configs={"1": stored})
+    rejected = attrs.evolve(first_runs_with({"log.roll.ms": None}), broker_configs={"1": stored})
+    hiding = {**rejected.brokers, 1: attrs.evolve(rejected.brokers[1], hidden=frozenset({"log.roll.ms"}))}
+
+    assert unpassed(settings=rejected, manifest=manifest) == {"broker configs": "failed"}
+    assert unpassed(settings=attrs.evolve(rejected, brokers=hiding), manifest=manifest) == {}
+
+
 def test_a_dynamic_password_is_listed_as_not_checked_and_fails_if_it_is_missing() -> None:
     stored = {"ssl.key.password": None, "log.cleaner.min.cleanable.ratio": "0.5"}
     manifest = attrs.evolve(MANIFEST, broker_configs={"1": stored})
