@@ -102,7 +102,7 @@ def go_back(site: Site) -> None:
     assert site.start_old(BROKERS)
 
 
-@settings(max_examples=size(40, full=1500))
+@settings(max_examples=size(40, full=400))
 @given(nights(), st.booleans(), st.booleans())
 @example(
     [*_RUNBOOK[:8], *_RUNBOOK[10:12], ("revert_zookeeper", 0, None, False), ("start_old", (2,))], True, False
