@@ -4,6 +4,8 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 _VERSION_TAG: Final = 0xA0
+_MAX_IDENTIFIER_BYTES: Final = 4096
+"""Java's limit. The time to decode a number grows with the square of its length."""
 
 
 class Element(NamedTuple):
@@ -27,6 +29,8 @@ def certificate_fields(certificate: bytes) -> list[Element]:
 
 def dotted(identifier: bytes) -> str:
     """X.690, section 8.19: numbers in base 128, of which the first holds two."""
+    if len(identifier) > _MAX_IDENTIFIER_BYTES:
+        raise ValueError(f"an object identifier has more than {_MAX_IDENTIFIER_BYTES} bytes")
     numbers, number = [], 0
     for byte in identifier:
         number = number << 7 | byte & 0x7F

@@ -48,17 +48,23 @@ class VerifyingContext(ssl.SSLContext):
                 None if digest in self._accepted else "it resumes a session that is not known; connect again"
             )
         else:
-            inner = tls._sslobj  # the chains are public from Python 3.13
-            chains = inner.get_unverified_chain(), inner.get_verified_chain()
-            why = chain_refusal(
-                *([ssl.PEM_cert_to_DER_cert(one.public_bytes()) for one in chain] for chain in chains)
-            )
+            try:
+                chains = _chains(tls)
+            except (AttributeError, TypeError):
+                return "this build of Python does not show the chain, so it cannot be checked; use CPython"
+            why = chain_refusal(*chains)
         if why is None and tls.server_side:
             self._accepted.pop(digest, None)
             self._accepted[digest] = None
             if len(self._accepted) > MAX_REMEMBERED:
                 del self._accepted[next(iter(self._accepted))]
         return why
+
+
+def _chains(tls: Any) -> list[list[bytes]]:
+    """The presented and the verified one, in DER. The methods are public only from Python 3.13."""
+    chains = tls._sslobj.get_unverified_chain(), tls._sslobj.get_verified_chain()
+    return [[ssl.PEM_cert_to_DER_cert(one.public_bytes()) for one in chain] for chain in chains]
 
 
 def _refuse(why: str | None, code: int) -> None:

@@ -2,6 +2,7 @@
 
 import socket
 import ssl
+import types
 
 import pytest
 import trio
@@ -11,6 +12,7 @@ from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.network.security import peer_verification
 from quorate.metadata.network.security.callers import check_caller
 from quorate.metadata.network.security.host_names import host_mismatch
+from quorate.metadata.network.security.peer_chains import chain_refusal
 from quorate.metadata.network.security.settings import StoreSource, TlsSettings
 from quorate.metadata.network.security.tls import make_context, read_stores
 from tests.odd_certificates import AUTHORITY, Plan, extension, key_usage, name
@@ -82,6 +84,26 @@ def test_chain_within_javas_limits_is_accepted(plans):
     )
 
     assert server.version() == "TLSv1.3"
+
+
+def test_peer_is_refused_if_python_does_not_show_its_chain():
+    server = context(GOOD.keystore(), GOOD.pem, serves=True)
+    tls = types.SimpleNamespace(
+        getpeercert=lambda binary_form: GOOD.certificate, session_reused=False, _sslobj=object()
+    )
+
+    with pytest.raises(ssl.SSLCertVerificationError, match="does not show the chain"):
+        server.verify(tls)
+
+
+def test_identifier_beyond_javas_limit_is_not_decoded():
+    def refusal(size):
+        unknown = {"1.2" + ".1" * (size - 1): (False, b"\5\0")}
+        return chain_refusal(
+            [GOOD.certificate, Plan(name("x"), unknown).signed().certificate], [GOOD.certificate]
+        )
+
+    assert [refusal(4096), refusal(4097)] == [None, "a certificate of its chain is not in DER"]
 
 
 def connect(client, server, session=None):
