@@ -24,10 +24,17 @@ _ENCRYPTION: Final = re.compile(r"\s*Proc-Type:\s*4,ENCRYPTED\s*DEK-Info:\s*([\w
 """The headers of an encrypted key in OpenSSL's traditional format (RFC 1421)."""
 _CERTIFICATES: Final = ("CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE")
 _KEYS: Final = tuple(f"{kind}PRIVATE KEY" for kind in ("", "ENCRYPTED ", "RSA ", "EC ", "DSA "))
+_LABEL: Final = rb"[\sA-Z0-9]{1,40}CERTIFICATE"
 _READ_BY_KAFKA, _READ_BY_ZOOKEEPER = (
-    re.compile(rb"CERTIFICATE-++\s++[A-Za-z0-9+/=%b]++-++END[\sA-Z0-9]{1,40}CERTIFICATE" % blanks)
-    for blanks in (rb"\s", rb"\r\n")
+    re.compile(
+        rb"CERTIFICATE[^-]{0,40}+-++\s++([A-Za-z0-9+/=%b]++)-++(?=END%b[^-]{0,40}+-++%b)"
+        % (blanks, _LABEL, after)
+    )
+    for blanks, after in ((rb"\s", rb"(?!\S)"), (rb"\r\n", b""))
 )
+"""Java also reads a body after other markers that have the word CERTIFICATE."""
+_SHARED_LINE: Final = re.compile(rb"(?<![^\r\n])(?>[^\r\n]*?CERTIFICATE-)[^\r\n]*?BEGIN" + _LABEL)
+"""Java takes all from a line's first marker to its last for one marker."""
 _LINE: Final = 64
 
 
@@ -106,11 +113,14 @@ def check_layout(content: bytes, blocks: Sequence[Block], *, as_zookeeper: bool)
     Raises:
         UnusableStore: Java would read some certificates of this truststore, but not all.
     """
-    count = len((_READ_BY_ZOOKEEPER if as_zookeeper else _READ_BY_KAFKA).findall(content))
-    if 0 < count < len(blocks):
+    pattern = _READ_BY_ZOOKEEPER if as_zookeeper else _READ_BY_KAFKA
+    read = {b"".join(body.split()) for body in pattern.findall(content)}
+    ours = {base64.b64encode(block.data) for block in blocks}
+    if read and (not ours <= read or (len(ours) > 1 and _SHARED_LINE.search(content))):
         raise UnusableStore(
-            f"Java would trust only {count} of its {len(blocks)} certificates, because of their layout",
-            "write each in plain lines between -----BEGIN CERTIFICATE----- and -----END CERTIFICATE-----",
+            "Java would skip some of its certificates, because of their layout",
+            "write each in plain lines between -----BEGIN CERTIFICATE----- and -----END CERTIFICATE-----, and "
+            "begin each on a new line; in a properties file, put \\n between two certificates",
         )
 
 

@@ -232,6 +232,9 @@ def pkcs12_stores(rng, directory):
 _PEM_FORMS = {
     "plain": lambda pem: pem,
     "in one line": lambda pem: pem.replace("\n", " ") + "\n",
+    "before a blank": lambda pem: pem.strip() + " ",
+    "in one line with the next": lambda pem: pem.replace("\n", " "),
+    "without its last line end": str.strip,
     "from Windows": lambda pem: pem.replace("\n", "\r\n"),
     "after text": lambda pem: f"subject=x\n{pem}",
     "commented out": lambda pem: "".join(f"# {line}\n" for line in pem.splitlines()),

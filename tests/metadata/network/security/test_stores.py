@@ -74,11 +74,31 @@ def test_inline_pem_is_read_with_any_white_space(tmp_path, form, key):
     values = {
         "keystore.key": key,
         "keystore.certificate.chain": CHAIN,
-        "truststore.certificates": STRANGER.pem + ROOT.pem,
     }
     lines = [f"ssl.{name}={INLINE[form](pem)}" for name, pem in values.items()]
+    lines.append("ssl.truststore.certificates=" + "\\n".join(INLINE[form](ca.pem) for ca in (STRANGER, ROOT)))
 
     assert connects(settings(tmp_path, *lines, f"ssl.key.password={SECRET}"))
+
+
+SKIPPED = {
+    "in one line": (STRANGER.pem + ROOT.pem).replace("\n", " "),
+    "joined without a line end": STRANGER.pem.strip() + ROOT.pem + ISSUING.pem,
+    "joined by a blank": f"{STRANGER.pem.strip()} {ROOT.pem}",
+    "with text after its end": f"{STRANGER.pem.strip()}x\n{ROOT.pem}",
+    "with another end, beside a request that Kafka reads": ROOT.pem.replace("CATE-", "CATE REQUEST-")
+    + STRANGER.pem.replace("END CERTIFICATE", "END X"),
+    "escaped, beside a comment that Kafka reads": "# "
+    + ISSUING.pem.replace("\n", " ")
+    + f"\n{ROOT.pem}"
+    + STRANGER.pem.replace("\n", "\\n"),
+}
+
+
+@pytest.mark.parametrize("case", SKIPPED)
+def test_truststore_with_a_certificate_that_kafka_skips_is_refused(tmp_path, case):
+    with pytest.raises(TlsConfigError, match="Java would skip some"):
+        trusted(settings(tmp_path, truststore=SKIPPED[case]))
 
 
 STORE_PASSWORD, KEY_PASSWORD = f"ssl.keystore.password={SECRET}", f"ssl.key.password={SECRET}"
@@ -214,7 +234,7 @@ UNUSABLE = [  # the store, its content, further settings, words of the error
         "",
         "no certificate, only CERTIFICATE REQUEST, PRIV",
     ),
-    ("truststore", ROOT.pem + STRANGER.pem.replace("\n", "\\n"), "", "only 1 of its 2 certificates"),
+    ("truststore", ROOT.pem + STRANGER.pem.replace("\n", "\\n"), "", "skip some of its certificates"),
     ("keystore", CHAIN, "", "no private key, only CERTIFICATE"),
     ("keystore", NODE.pem[:200] + "\n" + NODE.key(), "", "has no -----END CERTIFICATE-----"),
     ("truststore", ROOT.pem + block("CERTIFICATE", "A?AA"), "", "block 2 (CERTIFICATE) is damaged"),
