@@ -48,7 +48,7 @@ def test_a_commented_key_shows_its_default_or_an_example(tmp_path: pathlib.Path)
     given, _ = load_zookeeper_node(FILE, {})
     said, warnings = load_zookeeper_node(spelled_out, {})
 
-    assert warnings == ()
+    assert [one.key for one in warnings] == ["zookeeper.ssl.truststore.location"]  # TLS is off by default
     for one, other in ((given.broker, said.broker), (given.controller, said.controller)):
         different = {
             field.name
