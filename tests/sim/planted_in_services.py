@@ -30,6 +30,7 @@ from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.committed import CommittedImage
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.replica_index import ReplicaIndexEdit
 from quorate.metadata.raft.core import read_index, replication
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import ReadResult
@@ -513,4 +514,15 @@ def damaged_snapshot_believed() -> Iterator[None]:
         patch.object(batch_module, "crc32c", lambda data: 0),
         patch.object(SnapshotChecker, "_take_footer", take_footer),
     ):
+        yield
+
+
+@planted(
+    "The index of replicas keeps the keys that a chunk has lost.",
+    within=6,
+    worlds=options.draw_eligible,
+    only="…: the index at offset",
+)
+def index_keeps_lost_keys() -> Iterator[None]:
+    with patch.object(ReplicaIndexEdit, "drop", lambda *_: None):
         yield
