@@ -32,7 +32,6 @@ from quorate.metadata.network.connection import (
     connect,
 )
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest
-from quorate.metadata.protocol.raft import FetchRequest, FetchSnapshotRequest
 from quorate.metadata.protocol.table import APIS, reports_not_controller
 
 CONNECT_MS: Final = 3_000
@@ -45,6 +44,8 @@ MAX_DISCONNECTS: Final = 2
 """How often in one call a node may disconnect during authentication, before the call fails."""
 CONTROLLERS: Final = 2
 """DescribeCluster's endpoint type."""
+_TRANSFER_APIS: Final = frozenset({1, 59})
+"""Fetch and FetchSnapshot, by their keys: most commands need not import their definitions."""
 _BROKER_APIS: Final = frozenset({
     "Metadata", "DescribeTopicPartitions", "DescribeClientQuotas", "ListConfigResources",
     "DescribeUserScramCredentials", "DescribeDelegationToken",
@@ -380,8 +381,7 @@ class _Attempts:
     @property
     def longest_ms(self) -> int:
         """How long a response may keep arriving. The log and its snapshots take as long as the link needs."""
-        is_transfer = self._api.key in (FetchRequest.api_key, FetchSnapshotRequest.api_key)
-        return LONGEST_TRANSFER_MS if is_transfer else self.budget_ms(None)
+        return LONGEST_TRANSFER_MS if self._api.key in _TRANSFER_APIS else self.budget_ms(None)
 
     def check_deadline(self) -> None:
         """Raises NoResponse once the deadline is reached."""
