@@ -15,6 +15,7 @@ import attrs
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import brokers
+from quorate.metadata.records import UnregisterBrokerRecord
 from quorate.metadata.records.features import LIGHTWEIGHT
 from tests.controller.model.cluster import Cluster, Partition
 from tests.controller.model.laws import Laws
@@ -79,7 +80,7 @@ class Deployment:
         self.rng, self.say, self.marks = rng, say, marks
         self.hosts = {one.id: one for one in hosts}
         self.laws = Laws(self.serves, marks)
-        self._has_new_factor = False
+        self._is_ambiguous = False
         self._failover_chance = 0
         self.quorum = Quorum(rng, self._on_committed)
         self.is_turbulent, self._compares = False, True
@@ -110,9 +111,12 @@ class Deployment:
         for record in batch:
             self.say("     ", record)
         before = self._replication_factors()
+        for id in [one.broker_id for one in batch if isinstance(one, UnregisterBrokerRecord)]:
+            placed = [one for one in self.cluster.partitions.values() if id in one.replicas]
+            self._is_ambiguous |= not all(self.cluster.is_online(one, id) for one in placed)
         self.laws.on_committed(batch)
         after = self._replication_factors()
-        self._has_new_factor |= any(before.get(topic, factor) != factor for topic, factor in after.items())
+        self._is_ambiguous |= any(before.get(topic, factor) != factor for topic, factor in after.items())
 
     def _replication_factors(self) -> dict[str, int]:
         keys = [(topic, 0) for topic in self.cluster.topics.values()]
@@ -123,13 +127,16 @@ class Deployment:
         }
 
     def _tell_model(self, what: Callable, *arguments) -> None:
-        """As in Kafka, the replicas of partition 0 cap min.insync.replicas for its whole topic. If a step changes their
-        number, the other partitions see the old or the new one, depending on the slices. Only the laws judge that."""
-        if self._compares and self._has_new_factor:
+        """Only the laws judge a step whose result depends on the slices. There are two such steps.
+
+        As in Kafka, the replicas of partition 0 cap min.insync.replicas for its whole topic, and a step may change
+        their number. An unregistration erases which directories had failed, which no longer matters.
+        """
+        if self._compares and self._is_ambiguous:
             self.plain = PlainController(self.cluster.copy())
         elif self._compares:
             what(*arguments)
-        self._has_new_factor = False
+        self._is_ambiguous = False
 
     # ---- requests
 
