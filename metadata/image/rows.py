@@ -372,8 +372,17 @@ def slots_in_sync(chunk: bytes, broker_id: int, first: int) -> tuple[list[int], 
 def has_key(chunk: bytes, key: int) -> bool:
     """Whether any row has this key in the index."""
     offsets = row_offsets(chunk)
-    slots = _candidates(chunk, offsets, key)
-    return any(key in index_keys(chunk[offsets[slot] : offsets[slot + 1]]) for slot in slots)
+    broker_id = key - IN_SYNC
+    for slot in _candidates(chunk, offsets, key):
+        begin = offsets[slot]
+        count = chunk[begin]
+        if broker_id < 2**31 and count != _WIDE:  # a fence asks this of every chunk, and would miss the memo
+            brokers = _ints(count + chunk[begin + 1]).unpack_from(chunk, begin + HEAD_BYTES)
+            if broker_id in brokers[:count] and broker_id in brokers[count:]:
+                return True
+        elif key in index_keys(chunk[begin : offsets[slot + 1]]):
+            return True
+    return False
 
 
 def _candidates(chunk: bytes, offsets: Sequence[int], key: int) -> Iterable[int]:
