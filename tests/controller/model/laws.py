@@ -80,7 +80,10 @@ class Laws:
             self._check_last_member(before, one)
         holders.intersection_update(one.replicas)
         holders.update(id for id in one.replicas if self._has_no_data(id))
-        if one.is_recovering and len(one.isr) == 1 and one.isr[0] not in before.isr + before.eligible:
+        outsiders = [
+            id for id in without(one.isr, *before.isr, *before.eligible) if not self._has_no_data(id)
+        ]
+        if one.is_recovering and outsiders and outsiders == one.isr:
             self._on_unclean_election(before, one)
         if one.leader in (before.leader, NO_LEADER):
             return
