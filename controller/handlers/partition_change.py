@@ -16,7 +16,7 @@ With them (KIP-966) the ISR may become empty. Nothing is committed while it is s
 replica whose removal makes it that small, or that is removed later, has every committed write: it becomes eligible, and
 may lead when the ISR is empty. After an unclean shutdown a replica is neither in sync nor eligible, since it may have
 lost the end of its log. Without eligible replicas the last leader is elected as soon as it may lead: an unclean
-election, but the one that loses least.
+election, but the one that loses least. A leader that may commit alone ends the eligibility of all other replicas.
 
 The partitions of a broker that has left are changed in slices, so an ISR may still have such a member. Every change
 removes it first. Otherwise it would count as in sync, and could become the last member in place of a complete replica.
@@ -123,7 +123,7 @@ def change_partition(
         isr, eligible, recovery = (elected.leader,), (), RECOVERING
     elif not isr and elected.leader != NO_LEADER:
         isr = (elected.leader,)
-        eligible = () if min_isr is None else without(eligible, elected.leader)
+        eligible = () if min_isr is None or min_isr <= 1 else without(eligible, elected.leader)
     if recovery == partition.leader_recovery_state and (leader is None or not elected.unclean):
         recovery = None
     if leader is None and not set(partition.replicas) <= set(goal.replicas):

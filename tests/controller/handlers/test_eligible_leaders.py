@@ -594,3 +594,15 @@ def test_a_replica_that_moves_from_a_failed_directory_is_not_eligible() -> None:
     )
 
     assert state(cluster)[:3] == (NO_LEADER, (), (1,))
+
+
+def test_electing_a_leader_that_commits_alone_clears_the_elr() -> None:
+    """Two brokers left between the slices of one job, so both became eligible."""
+    cluster = cluster_with(1, (1, 2))
+    cluster.set_broker(2, fenced=True)
+    fence(cluster, 1)
+    assert state(cluster)[:3] == (NO_LEADER, (), (1, 2))
+
+    unfence(cluster, 1)
+
+    assert state(cluster) == (1, (1,), (), ())

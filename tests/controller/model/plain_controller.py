@@ -251,13 +251,15 @@ class PlainController:
             new.partition_epoch += 1
             cluster.partitions[one.topic, one.index] = new
 
+    def _min_isr(self, one: Partition) -> int:
+        return min(self.cluster.min_isr(one.topic), len(self.cluster.partitions[one.topic, 0].replicas))
+
     def _eligible(self, old: Partition, new: Partition) -> list[int]:
         """No message is committed while the ISR is too small, so whoever leaves it then has them all."""
         cluster = self.cluster
         if not cluster.has_elr:
             return [] if new.isr else [id for id in old.eligible if id in new.replicas]
-        factor = len(cluster.partitions[old.topic, 0].replicas)
-        if len(new.isr) >= min(cluster.min_isr(old.topic), factor):
+        if len(new.isr) >= self._min_isr(old):
             return []
         return sorted(id for id in without(new.replicas, *new.isr) if id in old.isr + old.eligible)
 
@@ -269,7 +271,8 @@ class PlainController:
             one.leader = one.leader if one.leader in complete else complete[0]
             if not one.isr:
                 one.isr = [one.leader]
-                one.eligible = without(one.eligible, one.leader) if self.cluster.has_elr else []
+                commits_alone = not self.cluster.has_elr or self._min_isr(one) <= 1
+                one.eligible = [] if commits_alone else without(one.eligible, one.leader)
         elif last or (unclean and able):
             one.leader = (last or able)[0]
             one.isr, one.eligible, one.is_recovering = [one.leader], [], True
