@@ -16,7 +16,7 @@ from quorate.ensemble.connection import MESSAGE_OVERHEAD, Answers, Connection, F
 from quorate.ensemble.forward import Handshake, Send
 from quorate.ensemble.forwarder import Forwarder
 from quorate.ensemble.leases import Leases
-from quorate.ensemble.reads import LOGINS, Reads, has_scheme, with_super
+from quorate.ensemble.reads import Reads, with_super
 from quorate.ensemble.records import Entry
 from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.errors import FatalError, RemoteProtocolError
@@ -51,7 +51,6 @@ _FOREIGN_WRITE: Final = (
     "a connection was closed, because the log has a write of its session that it did not send"
 )
 _UNEXPECTED_ERROR: Final = "a connection was closed after an unexpected error"
-_NOT_LOGGED_IN: Final = "a connection was closed, because its client has not authenticated"
 _MANY_EVENTS: Final = "a connection was closed, because one transaction has too many watch events"
 _HELD_TOO_MUCH: Final = "a connection was closed, because its watch events exceed the limit in bytes"
 _REFUSED_HANDSHAKES: Final = {
@@ -124,7 +123,8 @@ class Connections:
         for frame in frames:
             connection.received += 1
             self._traffic.received += 1
-            if not messages.is_ping(frame) or not connection.session or self._is_behind(connection):
+            is_ping = messages.is_ping(frame) and self._reads.admits(connection)
+            if not is_ping or not connection.session or self._is_behind(connection):
                 connection.waiting.append(frame)
                 connection.requests += 1
                 connection.request_bytes += len(frame)
@@ -238,7 +238,7 @@ class Connections:
                 return
             else:
                 connection.next = None
-                yield from self._answer_here(connection, request)
+                yield from self._reads.answer(connection, request)
                 self._on_answered(connection, frame)
             if connection.outbox_bytes > _JOINED_BYTES or self._steps != steps:
                 break
@@ -259,10 +259,7 @@ class Connections:
             connection.next = request, frame
 
     def _is_forwarded(self, connection: Connection, request: Request) -> bool:
-        return request.kind in THROUGH_LOG and (request.kind is Kind.CLOSE or self._is_admitted(connection))
-
-    def _is_admitted(self, connection: Connection) -> bool:
-        return not self._settings.required_schemes or has_scheme(connection, self._settings.required_schemes)
+        return request.kind in THROUGH_LOG and self._reads.admits(connection)
 
     def _must_wait(self, connection: Connection) -> bool:
         """Whether a request that is answered here must wait."""
@@ -288,18 +285,6 @@ class Connections:
             request = attrs.evolve(request, body=Multi([], request.body.kinds))
         connection.forwarded.append(Forwarded(connection.last_number, request, frame, self._now_ms()))
         self.forwarder.add(connection)
-
-    def _answer_here(self, connection: Connection, request: Request | InvalidRequest) -> Steps[None]:
-        zxid = self._state.last_zxid
-        if isinstance(request, InvalidRequest):
-            self.send(connection, messages.write_error(request.xid, zxid, request.code))
-        elif request.kind not in LOGINS and not self._is_admitted(connection):
-            self.warn(_NOT_LOGGED_IN, connection)
-            self.close(
-                connection, messages.write_error(request.xid, zxid, ErrorCode.SESSION_CLOSED_REQUIRE_SASL)
-            )
-        elif request.kind in LOGINS or not connection.is_gone:
-            yield from self._reads.answer(connection, request)
 
     def _on_answered(self, connection: Connection, frame: bytes) -> None:
         if connection.is_closed:

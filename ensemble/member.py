@@ -69,6 +69,7 @@ class Member(StateMachine):
         self._begun: RecordBatch | None = None
         """The batch that `prepare` applies or has applied."""
         self._is_loading = False
+        self._allows_clients = True
         self._wakes_ms: int | None = None
         """The deadline that the replica knows."""
         self._in_turn = self._has_proposals = False
@@ -93,7 +94,7 @@ class Member(StateMachine):
     @property
     def is_serving(self) -> bool:
         """Whether it accepts a new connection."""
-        if self._is_loading or not self.state.is_founded:
+        if self._is_loading or not (self.state.is_founded and self._allows_clients):
             return False
         return self._known_leader is not None or self._host.now_ms() - self._leaderless_ms < _ELECTION_MS
 
@@ -105,6 +106,13 @@ class Member(StateMachine):
         return self._host.wall_ms() - self._host.now_ms() + at_ms
 
     # ---- clients -------------------------------------------------------------------------------------
+
+    def allow_clients(self, is_allowed: bool) -> None:
+        """False: it closes all connections and accepts none. It goes on as a replica."""
+        self._allows_clients = is_allowed
+        if not is_allowed:
+            self._close_all()
+            self._settle()
 
     def connect(self, connection: Connection, request: Connect) -> None:
         """Takes the first message of a connection."""

@@ -13,8 +13,8 @@ from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.acls import SUPER, Identity, digest_identity
 from quorate.metadata.zookeeper.messages import (
-    AUTH_XID,
     Auth,
+    InvalidRequest,
     Kind,
     MultiRead,
     Read,
@@ -30,7 +30,7 @@ from quorate.metadata.zookeeper.tree import Node
 from quorate.metadata.zookeeper.watches import WatchKind, watch_bytes
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
 
-LOGINS: Final = frozenset({Kind.AUTH, Kind.SASL})
+_LOGINS: Final = frozenset({Kind.AUTH, Kind.SASL})
 
 _LARGE_RESPONSE: Final = "a request was rejected, because its response would exceed the limit in bytes"
 _MANY_IDENTITIES: Final = "a connection was closed, because it has too many or too long identities"
@@ -39,6 +39,7 @@ _ALL_WATCHES: Final = (
     "the connection with the most watches was closed, because all watches exceed the limit in bytes"
 )
 _LOGIN_FAILED: Final = "a connection was closed after a failed login"
+_NOT_LOGGED_IN: Final = "a connection was closed, because its client has not authenticated"
 _NONCE_BYTES: Final = 24
 
 
@@ -61,7 +62,26 @@ class Reads:
         self._state, self._settings, self._limits = state, settings, settings.limits
         self._output, self._rng = output, rng
 
-    def answer(self, connection: Connection, request: Request) -> Steps[None]:
+    def admits(self, connection: Connection) -> bool:
+        """False: it may only log in. Any other request ends the connection, a ping too."""
+        required = self._settings.required_schemes
+        return not required or _has_scheme(connection, required)
+
+    def answer(self, connection: Connection, request: Request | InvalidRequest) -> Steps[None]:
+        """Takes every request that is not forwarded to the leader."""
+        is_login = isinstance(request, Request) and request.kind in _LOGINS
+        if not (is_login or self.admits(connection)):
+            self._output.warn(_NOT_LOGGED_IN, connection)
+            refusal = messages.write_error(request.xid, 0, ErrorCode.SESSION_CLOSED_REQUIRE_SASL)
+            self._output.close(connection, refusal)
+        elif isinstance(request, InvalidRequest):
+            self._output.send(
+                connection, messages.write_error(request.xid, self._state.last_zxid, request.code)
+            )
+        elif is_login or not connection.is_gone:
+            yield from self._answer(connection, request)
+
+    def _answer(self, connection: Connection, request: Request) -> Steps[None]:
         state, output = self._state, self._output
         try:
             pieces = yield from self._response(connection, request)
@@ -95,7 +115,7 @@ class Reads:
             case SetWatches():
                 return (yield from self._set_watches(connection, xid, request.body))
             case Auth():
-                return self._authenticate(connection, request.body)
+                return self._authenticate(connection, xid, request.body)
             case bytes(token):
                 return self._log_in(connection, xid, token)
             case str(path) if kind is Kind.GET_ACL:
@@ -213,16 +233,16 @@ class Reads:
 
     # ---- logins --------------------------------------------------------------------------------------
 
-    def _authenticate(self, connection: Connection, auth: Auth) -> list[bytes]:
+    def _authenticate(self, connection: Connection, xid: int, auth: Auth) -> list[bytes]:
         """`digest` succeeds within the limits: ACLs name the hash of the password. `ip` and `x509` are known."""
         if auth.scheme == "digest":
             identity = digest_identity(auth.credential)
             is_valid = identity is not None and self._add_identity(connection, identity)
         else:
-            is_valid = auth.scheme == "ip" or (auth.scheme == "x509" and has_scheme(connection, {"x509"}))
+            is_valid = auth.scheme == "ip" or (auth.scheme == "x509" and _has_scheme(connection, {"x509"}))
         if is_valid:
-            return [messages.write_ok(AUTH_XID, 0)]
-        self._output.close(connection, messages.write_error(AUTH_XID, 0, ErrorCode.AUTH_FAILED))
+            return [messages.write_ok(xid, 0)]
+        self._output.close(connection, messages.write_error(xid, 0, ErrorCode.AUTH_FAILED))
         return []
 
     def _log_in(self, connection: Connection, xid: int, token: bytes) -> list[bytes]:
@@ -254,7 +274,7 @@ class Reads:
         return True
 
 
-def has_scheme(connection: Connection, schemes: frozenset[str] | set[str]) -> bool:
+def _has_scheme(connection: Connection, schemes: frozenset[str] | set[str]) -> bool:
     return any(one.scheme in schemes for one in connection.identities)
 
 

@@ -35,7 +35,6 @@ from quorate.metadata.zookeeper.znodes import (
 
 WATCH_XID: Final = -1
 PING_XID: Final = -2
-AUTH_XID: Final = -4
 PASSWORD_BYTES: Final = 16
 _SYNC_CONNECTED: Final = 3
 """The KeeperState in every watch event."""

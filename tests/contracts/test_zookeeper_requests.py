@@ -34,8 +34,10 @@ from tests.ensemble.requests import (
     DATA_WATCHES,
     EPHEMERAL,
     PERSISTENT,
+    PING,
     RECURSIVE,
     WHO_AM_I,
+    Raw,
     Reply,
     add_watch,
     check_watches,
@@ -439,7 +441,9 @@ class TestLogins:
 
     async def test_required_scheme_admits_only_clients_that_have_it(self, guarded: Rig) -> None:
         refused = ErrorCode.SESSION_CLOSED_REQUIRE_SASL
-        for request in (create(guarded.top), kazoo.Exists("/", None), kazoo.Sync("/")):
+        unknown_type = Raw(77)
+        others = (kazoo.Exists("/", None), kazoo.Sync("/"), kazoo.CloseInstance, unknown_type)
+        for request in (create(guarded.top), *others):
             client = await guarded.client()
             await client.do(digest("alice:a"))
             assert (await error_of(client, request), await client.receive()) == (refused, None)
@@ -448,6 +452,23 @@ class TestLogins:
         client = await guarded.client()
         await log_in(client, "kafka", "secret")
         await client.do(create(guarded.top))
+        await client.frame(PING)
+        assert (await client.response())[::2] == (-2, 0)
+
+    async def test_ping_without_the_required_login_ends_the_connection(self, guarded: Rig) -> None:
+        client = await guarded.client()
+        await client.frame(PING)
+
+        assert await client.response() == (-2, 0, ErrorCode.SESSION_CLOSED_REQUIRE_SASL)
+        assert await client.receive() is None
+
+    @pytest.mark.parametrize(("scheme", "error"), [("digest", 0), ("unknown", ErrorCode.AUTH_FAILED)])
+    @pytest.mark.parametrize("xid", [-4, 7])
+    async def test_login_is_answered_with_its_xid(self, rig: Rig, xid: int, scheme: str, error: int) -> None:
+        client = await rig.client()
+        await client.send(xid, kazoo.Auth(0, scheme, "alice:a"))
+
+        assert await client.response() == (xid, 0, error)
 
 
 @pytest.mark.slow

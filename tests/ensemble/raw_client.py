@@ -19,7 +19,7 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.raft.log.files import File, Mode, RealFiles
 from quorate.metadata.zookeeper.jute import Reader
-from quorate.metadata.zookeeper.messages import AUTH_XID, WATCH_XID, Kind
+from quorate.metadata.zookeeper.messages import WATCH_XID
 from tests.ensemble.requests import Reply, encoded
 
 TICK_MS: Final = 100
@@ -87,13 +87,12 @@ class RawClient:
         return error
 
     async def call(self, request: Any) -> Reply:
-        xid = AUTH_XID if request.type == Kind.AUTH else 1
-        await self.send(xid, request)
+        await self.send(1, request)
         while True:
             message = await self.receive()
             assert message is not None, "the connection was closed"
             if (reply := Reply.of(message)).xid != WATCH_XID:
-                assert reply.xid == xid
+                assert reply.xid == 1
                 return reply
             self.events.append(reply.event())
 
