@@ -292,7 +292,7 @@ def _obsolete_keys(draft: _Draft) -> None:
     for key, new_key in _RENAMED.items():
         draft.rename(key, new_key, "Kafka 4 knows only the new name")
     difference = "log.message.timestamp.difference.max.ms"
-    if difference in draft.old:
+    if draft.is_kafka_4 and difference in draft.old:  # in 3.9 its heirs would override a topic's limit
         draft.remove(difference, "one limit for each direction replaces it")
         for key in ("log.message.timestamp.before.max.ms", "log.message.timestamp.after.max.ms"):
             draft.set(key, draft.old.get(key, draft.old[difference]), f"the value of {difference}")

@@ -182,6 +182,14 @@ def test_a_setting_keeps_its_meaning(convert, old, key, value):
     assert (values[key], made.blockers) == (value, ())
 
 
+def test_a_broker_of_3_9_gets_no_limit_of_timestamps_that_overrides_those_of_topics(convert):
+    values, _ = convert("log.message.timestamp.difference.max.ms=5", target=Target.KAFKA_3_9)
+
+    assert {key: value for key, value in values.items() if "timestamp" in key} == {
+        "log.message.timestamp.difference.max.ms": "5"
+    }
+
+
 def test_the_controllers_are_reached_as_securely_as_other_brokers(convert):
     values, _ = convert(SECURED)
 
