@@ -10,7 +10,9 @@ from quorate.admin.offline.effective import OldConfig, is_true
 from quorate.admin.offline.formats import Inventory
 from quorate.admin.offline.lost_brokers import check_lost, declare
 from quorate.admin.offline.survey import Survey
+from quorate.metadata.acls.permissions import Operation, Permission, Resource
 from quorate.metadata.records import DelegationTokenRecord
+from quorate.metadata.records.security import AccessControlEntryRecord
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
 from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
@@ -119,6 +121,8 @@ def check_settings(
                 "add the secret to the file, and inspect again"
             )
             issues.block(Category.BROKER_CONFIGS, where, "password-ignored", words, remedy)
+    if settings.get("authorizer.class.name"):
+        _check_deletions(old, reading, issues)
     if settings.get("authorizer.zookeeper.url"):
         words = "authorizer.zookeeper.url is set: the ACLs of that ZooKeeper would be missing"
         remedy = "Add those ACLs to the cluster's own ZooKeeper, remove the key, and inspect again"
@@ -132,6 +136,31 @@ def check_settings(
             )
             remedy = "Delete this znode to keep the topic; or set delete.topic.enable=true, and inspect again"
             issues.block(Category.TOPICS, f"{paths.DELETE_TOPICS}/{name}", "deletion-disabled", words, remedy)
+
+
+def _check_deletions(old: OldConfig, reading: Reading, issues: IssueCollector) -> None:
+    """In KRaft mode, DELETE on the cluster allows the deletion of every topic. In ZooKeeper mode it means nothing."""
+    of_cluster = [
+        one
+        for one in reading.records()
+        if isinstance(one, AccessControlEntryRecord) and one.resource_type == Resource.CLUSTER
+    ]
+    who = sorted(
+        {
+            one.principal
+            for one in of_cluster
+            if one.permission_type == Permission.ALLOW and one.operation in (Operation.ALL, Operation.DELETE)
+        }
+    )
+    if who:
+        words = f"{', '.join(who)!r:.200} may delete every topic in KRaft mode, by an ACL of the cluster"
+        remedy = "If that is too much, replace that ACL by one for each other operation"
+    elif not of_cluster and old.is_on("allow.everyone.if.no.acl.found"):
+        words = "Every user may delete every topic in KRaft mode, despite its ACLs: the cluster resource has no ACL"
+        remedy = "Add one with `kafka-acls --cluster`, since allow.everyone.if.no.acl.found is true"
+    else:
+        return
+    issues.warn(Category.ACLS, "the ACLs of the cluster", "deletes-all-topics", words, remedy)
 
 
 def _check_directories(inventory: Inventory, issues: IssueCollector) -> None:

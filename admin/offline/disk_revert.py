@@ -97,6 +97,8 @@ def _decide(broker: Broker, given: Release | None, progress: Progress) -> Revers
         blockers += log_dirs.unexpected_directories(broker)
         blockers += _lost_records(broker, release, given is not None, progress) if release < TOLERANT else ()
         renames = _stray_renames(broker, blockers) if release < _KNOWS_STRAYS else {}
+    else:
+        blockers += log_dirs.falsely_clean(broker)
     raise_if_any(broker.id, blockers)
     edited = has_config and not server_properties.is_unedited(path.read_bytes())
     return Reversal(

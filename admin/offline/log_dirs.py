@@ -200,6 +200,22 @@ def unexpected_directories(broker: Broker) -> Iterable[Blocker]:
                 remedy += f", or move this partial copy out of the log directory: the replica is in {home}"
             words = "a move of this replica between log directories has not ended"
             yield Blocker(code="future", path=f"{one.path}/{name}", words=words, remedy=remedy)
+    yield from falsely_clean(broker)
+
+
+def falsely_clean(broker: Broker) -> Iterable[Blocker]:
+    """Kafka trusts the indexes after a clean stop. It does not close a stray, and a copy may be of a killed broker."""
+    for one in broker.directories:
+        replicas = one.replicas if one.clean_shutdown else ()
+        if name := next(
+            (name for name in replicas if segments.has_untrimmed_index(f"{one.path}/{name}")), None
+        ):
+            words = (
+                f"it claims a clean stop, but {name} was not closed: Kafka would date its messages to 1970, and "
+                "retention would delete them"
+            )
+            remedy = "delete this file, so that the broker rebuilds its indexes at the next start"
+            yield Blocker(code="not-closed", path=f"{one.path}/{CLEAN_SHUTDOWN}", words=words, remedy=remedy)
 
 
 def unreadable(error: Unreadable) -> Blocker:

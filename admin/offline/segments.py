@@ -2,6 +2,7 @@
 
     <20 digits>.log           a segment: batches (v2), or messages that may wrap others (v0, v1)
     <20 digits>.index         offset and position of some of its batches
+    <20 digits>.timeindex     its highest timestamps; Kafka preallocates both indexes, and trims them when it stops
     <20 digits>.snapshot      the state of the producers up to that offset
     leader-epoch-checkpoint   the first offset of each leader epoch
     partition.metadata        the topic id
@@ -11,6 +12,7 @@ the recovery point on, and cuts the log at the first batch that is not intact.
 """
 
 import bisect
+import contextlib
 import os
 import re
 import uuid
@@ -36,6 +38,7 @@ _UNCOUNTED: Final = 12
 _V2_HEADER: Final = _PREFIX.size + _V2.size
 _SMALLEST: Final = (26, 34, _V2_HEADER)
 _INDEX_ENTRY: Final = Struct(">II")
+_TWO_TIME_ENTRIES: Final = 24
 _SNAPSHOT_HEADER: Final = Struct(">hIi")
 _SNAPSHOT_ENTRY: Final = Struct(">q38x")
 _CHUNK: Final = 1024 * 1024
@@ -145,6 +148,15 @@ def numbered(names: Sequence[str], suffix: str) -> list[int]:
 
 def segment_path(replica: str, base: int) -> str:
     return f"{replica}/{base:020}.log"
+
+
+def has_untrimmed_index(replica: str) -> bool:
+    """Whether the newest time index ends in preallocated zeros. Timestamps rise, so no two entries are zero."""
+    for base in numbered(os.listdir(replica), ".log")[-1:]:
+        with contextlib.suppress(OSError), open(f"{replica}/{base:020}.timeindex", "rb", 0) as file:
+            file.seek(-_TWO_TIME_ENTRIES, os.SEEK_END)  # fails if it is shorter
+            return not any(file.read(_TWO_TIME_ENTRIES))
+    return False
 
 
 def read_log_end(replica: str, names: Sequence[str], recovery_point: int | None) -> LogEnd:

@@ -118,18 +118,20 @@ def _start_offsets(
     manifest: Manifest, seen: Placement, settings: Settings, checks: Mapping[int, BrokerCheck]
 ) -> Finding:
     """Retention goes on. That is a loss only if the old broker would have kept the messages."""
-    compared, differences, expired = 0, [], []
+    compared, differences, expired, earlier = 0, [], [], []
     for name, topic in manifest.topics.items():
         for index, planned in enumerate(topic.start_offsets or ()):
             start = seen.start_offsets.get((name, index))
             if start is None or isinstance(start, ErrorCode):
                 continue  # the end offsets report it
             compared += 1
-            if start <= planned:
+            if start == planned:
                 continue
             words = f"{name}-{index} begins at offset {start} instead of {planned}"
             check = checks.get(seen.leaders.get((name, index), -1))
-            if (
+            if start < planned:
+                earlier.append(words)
+            elif (
                 check
                 and check.may_delete(topic.configs)
                 and not _changes_retention(name, topic.configs, check, settings)
@@ -140,6 +142,11 @@ def _start_offsets(
     unchecked = ""
     if any(topic.start_offsets is None for topic in manifest.topics.values()):
         unchecked = _EARLIER
+    elif earlier:
+        unchecked = (
+            f"nothing is lost, but {len(earlier):,} partitions serve deleted messages again: repeat "
+            f"kafka-delete-records with the manifest's start_offsets; {earlier[0]}"
+        )
     elif expired:
         unchecked = (
             f"retention is as before, and has removed messages of {len(expired):,} partitions, whose age can no longer "

@@ -431,6 +431,23 @@ def test_a_password_that_the_old_broker_ignored_does_not_come_into_force() -> No
     assert blockers(converting(encrypted, secrets=(SECRET,))) == [("password-ignored", SETTINGS_OF_2)]
 
 
+@pytest.mark.parametrize(
+    ("everyone", "operation", "warns"),
+    [("true", None, True), ("true", "Describe", False), ("false", None, False), ("false", "All", True)],
+)
+def test_rights_on_the_cluster_that_will_delete_every_topic_are_a_warning(
+    everyone: str, operation: str | None, warns: bool
+) -> None:
+    file = {"authorizer.class.name": "kafka.security.authorizer.AclAuthorizer"}
+    file["allow.everyone.if.no.acl.found"] = everyone
+    acl = {"principal": "User:a", "permissionType": "Allow", "operation": operation, "host": "*"}
+    acls = {"/kafka-acl/Cluster/kafka-cluster": json.dumps({"version": 1, "acls": [acl]})}
+
+    done = converting(tree(acls if operation else {}), broker(1, config=file), broker(2, config=file))
+
+    assert [code for code, _ in warnings(done)].count("deletes-all-topics") == warns
+
+
 def test_the_start_offset_is_the_highest_in_the_isr() -> None:
     one, two = (
         broker(id, directories=(directory(ORDERS, start_offsets={"orders-0": 10 * id}),)) for id in (1, 2)

@@ -154,6 +154,22 @@ def test_inspect_refuses_what_it_does_not_understand(host, path, data, code):
     assert str(host.root / path).startswith(blocker.path.removesuffix("/meta.properties"))
 
 
+@pytest.mark.parametrize("step", ["inspect", "prepare", "revert"])
+def test_a_replica_that_was_not_closed_blocks_until_its_directory_is_to_be_recovered(host, step):
+    entry = struct.pack(">qI", 1_700_000_000_000, 0)
+    index = host.replica("t-0") / FIRST.replace(".log", ".timeindex")
+    index.write_bytes(bytes(12) + entry)
+    manifest = host.manifest()
+    run = (lambda: host.prepare(manifest)) if step == "prepare" else getattr(host, step)
+    index.write_bytes(entry + bytes(1200))
+
+    blocker = host.blocked(run)
+
+    assert (blocker.code, blocker.path) == ("not-closed", f"{host.dirs[0]}/.kafka_cleanshutdown")
+    (host.dirs[0] / ".kafka_cleanshutdown").unlink()
+    run()
+
+
 def test_a_disk_that_is_not_mounted_blocks(host):
     (host.dirs[1] / "meta.properties").unlink()
 

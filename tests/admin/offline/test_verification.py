@@ -189,6 +189,17 @@ def test_deleted_messages_fail_unless_the_old_retention_applies() -> None:
     assert unpassed(later, first_runs_with({"log.retention.bytes": "1"}))["start offsets"] == "failed"
 
 
+def test_deleted_messages_that_are_served_again_are_listed() -> None:
+    orders = attrs.evolve(MANIFEST.topics["orders"], start_offsets=(9,))
+
+    found = findings(
+        attrs.evolve(MANIFEST, topics={"orders": orders}), PLACEMENT, SETTINGS, CONTROLLERS, STRAYS
+    )
+
+    (starts,) = (one for one in found if one.about == "start offsets")
+    assert starts.unchecked.endswith("orders-0 begins at offset 0 instead of 9")
+
+
 def test_brokers_that_still_hold_are_named() -> None:
     assert holding(MANIFEST, first_runs_with({"log.cleaner.backoff.ms": "unset"})) == [2]
 
