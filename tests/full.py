@@ -5,6 +5,7 @@
     model        half as many fresh histories, on the controller and on its plain model
     fuzzer       every parser under atheris (the extra `fuzz`)
     ensemble     a ZooKeeper ensemble of real processes under faults
+    offline      drawn clusters of Apache Kafka leave ZooKeeper (JDK 17, Maven)
 
 A failure does not stop the later steps. The exit code is the highest one.
 """
@@ -19,6 +20,8 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 import attrs
+
+from tests.e2e.offline.drawing import DECK
 
 SEEDS: Final = 10_000
 FUZZ_SECONDS: Final = 300.0
@@ -44,12 +47,14 @@ def matrix(
     pytest_options: Sequence[str] = (),
     fuzz_seconds: float = FUZZ_SECONDS,
     fault_minutes: float = FAULT_MINUTES,
+    clusters: int = DECK,
 ) -> tuple[Run, ...]:
     """The commands, in order."""
     everything = {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
     fuzzer = Run((sys.executable, "-m", "tests.fuzz", "--seconds", f"{fuzz_seconds:g}"))
     simulator = (sys.executable, "-m", "tests.sim", "--seed", str(first_seed))
     faults = ("tests.e2e.ensemble_faults", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
+    offline = ("tests.e2e.offline", "--seed", str(first_seed - first_seed % DECK), "--count", str(clusters))
     return (
         Run((sys.executable, "-m", "pytest", *pytest_options), everything),
         Run((*simulator, "--count", str(seeds))),
@@ -67,6 +72,7 @@ def matrix(
         ),
         *([fuzzer] if fuzz_seconds else []),
         *([Run((sys.executable, "-m", *faults))] if fault_minutes else []),
+        *([Run((sys.executable, "-m", *offline))] if clusters else []),
     )
 
 
@@ -97,13 +103,24 @@ def main(words: Sequence[str] | None = None) -> int:
         default=FAULT_MINUTES,
         help=f"minutes of the ensemble's fault run (default {FAULT_MINUTES:g}; 0: none)",
     )
+    parser.add_argument(
+        "--clusters",
+        type=int,
+        default=DECK,
+        help=f"drawn clusters that leave ZooKeeper (default {DECK}; 0: none)",
+    )
     parser.add_argument("pytest_options", nargs="*", help="options for pytest, after --")
     arguments = parser.parse_args(words)
     first_seed = arguments.first_seed
     if first_seed is None:
         first_seed = random.SystemRandom().randrange(_LAST_SEED)
     runs = matrix(
-        first_seed, arguments.seeds, arguments.pytest_options, arguments.fuzz_seconds, arguments.fault_minutes
+        first_seed,
+        arguments.seeds,
+        arguments.pytest_options,
+        arguments.fuzz_seconds,
+        arguments.fault_minutes,
+        arguments.clusters,
     )
     codes = []
     for run in runs:

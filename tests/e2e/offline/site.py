@@ -32,7 +32,7 @@ _ADMIN_LOGIN: Final = f'{_SCRAM} username="admin" password="{PASSWORD}";'
 _CLIENT_LOGIN: Final = "listener.name.client.scram-sha-256.sasl.jaas.config"
 _PLAIN_USERS: Final = "listener.name.client.plain.sasl.jaas.config"
 _PLAIN: Final = "org.apache.kafka.common.security.plain.PlainLoginModule required"
-_QUIET: Final = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
+QUIET: Final = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
 _WITHIN_S: Final = 600.0
 
 
@@ -188,7 +188,7 @@ class Site:
         """With the old release's own tool, so that the znodes have its format."""
         words = ["--zookeeper", self.cluster.zookeeper.address, "--alter", "--add-config", values]
         command = self.old.command(
-            _QUIET, "kafka.admin.ConfigCommand", *words, "--entity-type", kind, "--entity-name", name
+            QUIET, "kafka.admin.ConfigCommand", *words, "--entity-type", kind, "--entity-name", name
         )
         with trio.fail_after(_WITHIN_S):
             await output_of(command, "kafka-configs", self.directory)
@@ -202,7 +202,7 @@ class Site:
             "sasl.mechanism": "SCRAM-SHA-256",
         }
         if self.tls:
-            _write_stores(self.directory)
+            write_stores(self.directory)
             user |= self._truststore()
             admin = user | admin | {"sasl.jaas.config": _ADMIN_LOGIN}
         self.admin_config.write_text(properties_text(admin))
@@ -242,9 +242,10 @@ class Site:
         return settings
 
 
-def _write_stores(directory: pathlib.Path) -> None:
+def write_stores(directory: pathlib.Path) -> None:
     authority, node = certificates.issue()
     (directory / "ca.pem").write_text(authority)
+    (directory / "node.pem").write_text(node)
     key = serialization.load_pem_private_key(node.encode(), None)
     certificate = x509.load_pem_x509_certificate(node.encode())
     encryption = serialization.BestAvailableEncryption(PASSWORD.encode())
@@ -260,20 +261,27 @@ async def new_site(
     """A site at which nothing runs yet but the clients."""
     source = pathlib.Path(__file__).with_name("Clients.java")
     command = release("3.9.2").command(
-        _QUIET, source, directory / "admin.properties", directory / "user.properties"
+        QUIET, source, directory / "admin.properties", directory / "user.properties"
     )
-    with HeldPorts() as ports, (directory / "clients.log").open("ab") as log:
-        async with moving_kafka(directory, ports, rng) as cluster:
-            clients = await trio.lowlevel.open_process(
-                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log
-            )
-            try:
-                yield Site(
-                    cluster, release(version), [ports.reserve(rng) for _ in cluster.brokers], clients, tls
-                )
-            finally:
-                clients.kill()
-                with trio.CancelScope(shield=True):
-                    await clients.wait()
-                    for pipe in filter(None, (clients.stdin, clients.stdout)):
-                        await pipe.aclose()
+    with HeldPorts() as ports:
+        async with (
+            moving_kafka(directory, ports, rng) as cluster,
+            java_clients(command, directory) as clients,
+        ):
+            yield Site(cluster, release(version), [ports.reserve(rng) for _ in cluster.brokers], clients, tls)
+
+
+@contextlib.asynccontextmanager
+async def java_clients(command: list[str], directory: pathlib.Path) -> AsyncIterator[trio.Process]:
+    with (directory / "clients.log").open("ab") as log:
+        clients = await trio.lowlevel.open_process(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log
+        )
+        try:
+            yield clients
+        finally:
+            clients.kill()
+            with trio.CancelScope(shield=True):
+                await clients.wait()
+                for pipe in filter(None, (clients.stdin, clients.stdout)):
+                    await pipe.aclose()

@@ -8,7 +8,7 @@ from quorate.admin.offline.formats import BACKUP_FILE, MANIFEST_FILE, read_manif
 from tests.e2e.offline.site import Site, release
 
 MANIFEST: Final = f"move/{MANIFEST_FILE}"
-_PATIENT: Final = (
+PATIENT: Final = (
     "--controller-set controller.quorum.fetch.timeout.ms=10000 "
     "--controller-set broker.session.timeout.ms=120000"
 )
@@ -26,7 +26,7 @@ async def convert_and_prepare(site: Site, version: str, controllers_of: str = "q
         f"migrate offline convert --zookeeper {cluster.zookeeper.address} --zookeeper-config",
         site.zookeeper_config(),
         f"--to {version[:3]} --controllers {cluster.voters} --controllers-of {controllers_of} --out move",
-        f"--metadata-dir {cluster.metadata_dir.name} {_PATIENT}",
+        f"--metadata-dir {cluster.metadata_dir.name} {PATIENT}",
         _inventories(site),
     )
     for broker in cluster.brokers:
@@ -36,6 +36,13 @@ async def convert_and_prepare(site: Site, version: str, controllers_of: str = "q
 
 async def start(site: Site, version: str, voters: str, controllers_of: str = "quorate") -> dict[str, Any]:
     """Starts the controllers and the brokers, and verifies."""
+    await start_controllers(site, version, voters, controllers_of)
+    await site.cluster.start_kafka(release(version), site.cluster.brokers, kraft=True)
+    return await verify(site)
+
+
+async def start_controllers(site: Site, version: str, voters: str, controllers_of: str) -> None:
+    """Restores them first."""
     cluster = site.cluster
     for controller in cluster.controllers:
         cluster.install_controller(controller, site.directory / "move")
@@ -56,8 +63,6 @@ async def start(site: Site, version: str, voters: str, controllers_of: str = "qu
                 cluster.metadata_dir / controller.name,
             )
         await cluster.start_kafka(release(version), cluster.controllers)
-    await cluster.start_kafka(release(version), cluster.brokers, kraft=True)
-    return await verify(site)
 
 
 async def verify(site: Site) -> dict[str, Any]:
