@@ -1,7 +1,8 @@
 """Members ask each other who they are, and name what contradicts their own configuration (shell).
 
 Raft keeps a running ensemble safe whatever zoo.cfg says. But a wrong file shows only at the next failure.
-So the findings are logged, and `quorate quorum status` reports them.
+So the findings are logged, and `quorate quorum status` reports them. Raft cannot help where the listed servers
+are several ensembles, each with a log of its own: there `Rivals` lets at most one of them serve.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -21,7 +22,10 @@ from quorate.metadata.protocol.ensemble import DescribeMemberRequest, DescribeMe
 from quorate.metadata.raft.core.voters import VoterSet
 
 _ASK_EVERY_TIMEOUTS: Final = 5
-"""Fetch timeouts between two rounds of a running member."""
+"""Fetch timeouts between two questions of a running member to a peer."""
+_ASK_AGAIN_S: Final = 0.5
+"""The pause instead, while its ensemble is not known to have a majority of the listed servers."""
+_NOT_ASKED: Final = "it has not asked the other members yet"
 
 Answers = Mapping[NodeId, DescribeMemberResponse | str]
 """From the address of each peer; a text says why there is none."""
@@ -152,18 +156,69 @@ def _roles(servers: Mapping[NodeId, Server]) -> str:
     )
 
 
+class Rivals:
+    """Which listed servers are of this member's ensemble, and which of another one.
+
+    A server keeps its last answer while it is silent: a rival that is cut off still has clients.
+    Only participants count for a majority, so at most one ensemble has it, and observers may be down.
+    """
+
+    def __init__(self, config: MemberConfig, cluster_id: str) -> None:
+        self._config, self._cluster_id = config, cluster_id
+        self._own = {config.member_id}
+        self._rivals: set[NodeId] = set()
+        self._unasked = set(config.peers)
+
+    def note(self, peer: NodeId, answer: DescribeMemberResponse | str) -> None:
+        self._unasked.discard(peer)
+        if isinstance(answer, str):
+            return
+        self._own.discard(peer)
+        self._rivals.discard(peer)
+        if answer.cluster_id not in ("", self._cluster_id):
+            self._rivals.add(peer)
+        elif answer.cluster_id and answer.member_id == peer:
+            self._own.add(peer)
+
+    @property
+    def has_majority(self) -> bool:
+        voters = self._config.settings.voters
+        return 2 * len(self._own & voters) > len(voters)
+
+    @property
+    def why_not_serving(self) -> str | None:
+        """None without rivals too: the new members of a server that grows are empty, or down."""
+        if self.has_majority or not (self._unasked or self._rivals):
+            return None
+        if self._unasked:
+            return _NOT_ASKED
+        voters, rivals = (
+            self._config.settings.voters,
+            ", ".join(f"server.{at}" for at in sorted(self._rivals)),
+        )
+        return (
+            f"another ensemble answers at {rivals:.200}, and its own has only {len(self._own & voters)} of the "
+            f"{len(voters)} listed participants. Choose the ensemble whose data is wanted. Stop every other member, "
+            "move its files away except myid, and start it again"
+        )
+
+
 class Findings:
     """What is wrong at the moment. Each finding is logged when it appears."""
 
-    def __init__(self, config: MemberConfig) -> None:
+    def __init__(self, config: MemberConfig, cluster_id: str) -> None:
+        """`cluster_id`: empty without a log."""
         self.problems: tuple[str, ...] = ()
-        self._config = config
+        self.rivals: Final = Rivals(config, cluster_id)
+        self._config, self._cluster_id = config, cluster_id
+        self._answers: dict[NodeId, DescribeMemberResponse | str] = {}
         self._logged: set[str] = set()
 
-    def update(self, cluster_id: str, answers: Answers, voters: VoterSet | None = None) -> None:
-        config = self._config
+    def update(self, answers: Answers, voters: VoterSet | None = None) -> None:
+        config, why = self._config, self.rivals.why_not_serving
         self.problems = (
-            *strangers(config, cluster_id, answers),
+            *strangers(config, self._cluster_id, answers),
+            *(() if why in (None, _NOT_ASKED) else [f"member {config.member_id} serves no clients: {why}"]),
             *other_members(config, answers),
             *(() if voters is None else other_voters(config, voters)),
         )
@@ -174,8 +229,29 @@ class Findings:
         self._logged = set(found)
 
     async def keep_asking(
-        self, cluster_id: str, security: ClientSecurity, voters: Callable[[], VoterSet]
+        self, security: ClientSecurity, voters: Callable[[], VoterSet], allow_clients: Callable[[bool], None]
     ) -> None:
-        while True:
-            self.update(cluster_id, await ask_peers(self._config, security), voters())
-            await trio.sleep(_ASK_EVERY_TIMEOUTS * self._config.fetch_timeout_ms / 1000)
+        """Each peer has its own task, so a silent one delays no other's answer."""
+        config, rivals = self._config, self.rivals
+
+        async def follow(peer: NodeId) -> None:
+            while True:
+                answer = self._answers[peer] = await ask(
+                    config, peer, security, config.quorum.request_timeout_ms
+                )
+                before = rivals.why_not_serving
+                rivals.note(peer, answer)
+                self.update(dict(sorted(self._answers.items())), voters())
+                allow_clients(rivals.why_not_serving is None)
+                if rivals.why_not_serving is None and before not in (None, _NOT_ASKED):
+                    _log.info(
+                        "no other ensemble keeps it from serving clients any more", member=config.member_id
+                    )
+                due = trio.current_time() + _ASK_EVERY_TIMEOUTS * config.fetch_timeout_ms / 1000
+                await trio.sleep(_ASK_AGAIN_S)
+                while rivals.has_majority and trio.current_time() < due:  # noqa: ASYNC110
+                    await trio.sleep(_ASK_AGAIN_S)
+
+        async with trio.open_nursery() as nursery:
+            for peer in config.peers:
+                nursery.start_soon(follow, peer)

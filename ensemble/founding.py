@@ -49,12 +49,16 @@ async def wait_for_peers(
 
     `cluster_id`: that of its log, and then there is no plan; empty if it has none.
     """
-    service, findings, pause_s = WaitingService(config, cluster_id), Findings(config), _FIRST_PAUSE_S
+    service, findings, pause_s = (
+        WaitingService(config, cluster_id),
+        Findings(config, cluster_id),
+        _FIRST_PAUSE_S,
+    )
     async with background_tasks() as nursery:
         await nursery.start(security.listener(service).serve, sources)
         while True:
             answers = await ask_peers(config, security.login)
-            findings.update(cluster_id, answers)
+            findings.update(answers)
             config = with_reported_host(config, answers)
             why = None if cluster_id else why_waiting(config, answers)
             if why is None and is_wildcard(config.address(config.member_id).host):

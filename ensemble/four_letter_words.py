@@ -32,6 +32,8 @@ class Status:
     """What the words report besides the member's state."""
 
     mode: Mode
+    why_not_serving: str | None
+    """If other ensembles are the reason."""
     connections: Collection[Connection]
     flush_overdue_ms: int | None
     """For how long the current flush has run; None: it is not overdue."""
@@ -51,6 +53,8 @@ def response_to(word: str, whitelist: Collection[str], member: Member, status: S
             return "null" if not is_serving else "rw" if status.flush_overdue_ms is None else "ro"
         case "envi":
             return "Environment:\n" + _lines({"zookeeper.version": VERSION, **status.environment})
+        case "srvr" | "stat" if status.why_not_serving:
+            return f"{_NOT_SERVING}Reason: {status.why_not_serving}\n"
         case _ if not is_serving:
             return _NOT_SERVING
         case "conf":

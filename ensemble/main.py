@@ -78,6 +78,7 @@ class Running:
     member: Member
     node: RaftNode
     ports: ClientPorts
+    findings: Findings
     address: Address
     """Of the plain client port, or else of the secure one."""
     replayed: int
@@ -311,10 +312,12 @@ async def _start(
         transport=_ToPeers(config, lambda: parts.links),
     )
     member.run_on(parts.node)
+    findings = Findings(config, directory.meta.cluster_id)
+    member.allow_clients(findings.rivals.why_not_serving is None)
     await nursery.start(parts.links.run, parts.node.submit)
     await nursery.start(links.pool.run)
     await nursery.start(parts.node.run)
-    answer_word = partial(_answer_word, config, parts.node, member)
+    answer_word = partial(_answer_word, config, parts.node, member, findings)
     ports = ClientPorts(
         member,
         warnings,
@@ -329,6 +332,7 @@ async def _start(
         member=member,
         node=parts.node,
         ports=ports,
+        findings=findings,
         address=Address(bound.host if bound else "", (plain or secure)[0].socket.getsockname()[1]),
         replayed=report.end.offset - max((one.offset for one in report.snapshots), default=0),
         notes=report.lines()[1:],
@@ -358,10 +362,12 @@ async def _serve_peers(
     if not sources:
         return []
     prepare_codecs(*[kind.api_key for kind in (*RAFT_REQUESTS, ForwardRequest)])
-    node, findings = running.node, Findings(config)
+    node, findings = running.node, running.findings
     listener = security.listener(PeerService(config, node, running.member, findings))
     await nursery.start(listener.serve, sources)
-    asking = partial(findings.keep_asking, node.config.cluster_id, security.login, lambda: node.voters.last)
+    asking = partial(
+        findings.keep_asking, security.login, lambda: node.voters.last, running.member.allow_clients
+    )
     supervise(nursery, "comparing the members' configurations", asking)
     return [listener]
 
@@ -402,7 +408,13 @@ async def _serve_metrics(
             listeners=lambda: listeners,
             certificates=_Certificates(config.certificates),
             of_the_role=partial(member_samples, running.member, running.ports),
-            readiness=partial(readiness, running.node, running.member, is_observer=config.is_observer),
+            readiness=partial(
+                readiness,
+                running.node,
+                running.member,
+                running.findings.rivals,
+                is_observer=config.is_observer,
+            ),
             stop=running.stopping,
         )
     )
@@ -413,12 +425,18 @@ class _Certificates(NamedTuple):
 
 
 def _answer_word(
-    config: MemberConfig, node: RaftNode, member: Member, word: str, connections: Collection[Connection]
+    config: MemberConfig,
+    node: RaftNode,
+    member: Member,
+    findings: Findings,
+    word: str,
+    connections: Collection[Connection],
 ) -> str:
     is_voter = node.voters.last.contains(node.config.replica)
     role: four_letter_words.Mode = "leader" if node.leads else "follower" if is_voter else "observer"
     status = four_letter_words.Status(
         mode="standalone" if len(config.settings.servers) <= 1 and node.leads else role,
+        why_not_serving=findings.rivals.why_not_serving,
         connections=connections,
         flush_overdue_ms=node.flush_overdue_ms,
         configuration={

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import Final
 
+from quorate.ensemble.agreement import Rivals
 from quorate.ensemble.clients import ClientPorts
 from quorate.ensemble.member import Member
 from quorate.metadata.raft.node import RaftNode
@@ -41,7 +42,7 @@ def member_samples(member: Member, ports: ClientPorts) -> Iterator[Sample]:
     yield WRITE_TIME.of(traffic.all_writes_ms / 1000)
 
 
-def readiness(node: RaftNode, member: Member, *, is_observer: bool) -> Checks:
+def readiness(node: RaftNode, member: Member, rivals: Rivals, *, is_observer: bool) -> Checks:
     """A controller's checks. An observer by configuration is ready without a vote."""
     checks = node.readiness()
     if is_observer:
@@ -53,4 +54,4 @@ def readiness(node: RaftNode, member: Member, *, is_observer: bool) -> Checks:
         if member.state.is_founded
         else "not every member has joined yet"
     )
-    return {**checks, "clients": why}
+    return {**checks, "clients": rivals.why_not_serving or why}

@@ -151,10 +151,11 @@ async def test_members_of_different_ensembles_are_named_and_not_joined(tmp_path,
         await m.start_all({}, 1, 2)
         await m.kill(1, 2)
         lines = m.lines([1, 2, 3])
-        await m.start_all(lines, 1, 2)
+        m.start(1, lines)
+        m.start(2, lines)
+        await logged(logs, "members 2 and 1 belong to different ensembles", 2)
         m.start(3, lines)
         await logged(logs, "waits: members 1 and 2 belong to different ensembles", 3)
-        await logged(logs, "members 2 and 1 belong to different ensembles", 2)
         assert not m.is_formatted(3)
 
 
