@@ -44,9 +44,10 @@ class ClientPorts:
         answer_word: Callable[[str, Collection[Connection]], str],
         *,
         max_per_host: int = 0,
+        max_total: int = 0,
         reserved: int = 0,
     ) -> None:
-        """`max_per_host`: 0 is no limit. `reserved`: the connections of the process that clients do not get."""
+        """A limit of 0 is none. `reserved`: the connections of the process that clients do not get."""
         self.buffers: Final = BufferBudget(member.settings.limits, self._closed_for_buffers)
         self._member, self._warnings, self._answer_word = member, warnings, answer_word
         self._sockets: dict[Connection, ClientSocket] = {}
@@ -55,6 +56,8 @@ class ClientPorts:
         self._by_host: Counter[str] = Counter()
         self._max_per_host = max_per_host
         self._max_connections = max(1, connection_budget().connections - reserved)
+        if max_total > 0:
+            self._max_connections = min(self._max_connections, max_total)
 
     @property
     def connections(self) -> int:

@@ -41,6 +41,8 @@ class MemberConfig:
     """By listener. With `LISTENER` among them, members use mutual TLS."""
     max_connections_per_host: int = 0
     """0: no limit."""
+    max_connections: int = 0
+    """Of clients. 0 or less: only the limit of open files applies."""
     whitelist: frozenset[str] = four_letter_words.OFFERED
 
     election_timeout_ms: int = 1000

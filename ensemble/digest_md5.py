@@ -8,6 +8,7 @@ from typing import Final
 
 REALM: Final = b"zk-sasl-md5"
 """ZooKeeper's clients use it as the server's name."""
+_URI: Final = b"zookeeper/" + REALM
 _MAX_RESPONSE_BYTES: Final = 4096
 _DIRECTIVE: Final = re.compile(rb'[\s,]*([\w-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s,"]*))[\s,]*', re.DOTALL)
 _ESCAPED: Final = re.compile(rb"\\(.)", re.DOTALL)
@@ -20,14 +21,19 @@ class LoginFailed(Exception):
 class DigestLogin:
     """One attempt: `challenge`, then `verify`."""
 
-    def __init__(self, nonce: bytes) -> None:
-        self._nonce = nonce
+    def __init__(self, nonce: bytes, realm: bytes = REALM, uri: bytes = _URI) -> None:
+        self._nonce, self._realm, self._uri = nonce, realm, uri
 
     def challenge(self) -> bytes:
-        return b'realm="%b",nonce="%b",qop="auth",charset=utf-8,algorithm=md5-sess' % (REALM, self._nonce)
+        return b'realm="%b",nonce="%b",qop="auth",charset=utf-8,algorithm=md5-sess' % (
+            self._realm,
+            self._nonce,
+        )
 
     def verify(self, response: bytes, users: Mapping[str, str]) -> tuple[str, bytes]:
         """The user, and the server's proof that it knows the password too.
+
+        As in ZooKeeper, a user who asks to act as another one (authzid) gets its own identity.
 
         Raises:
             LoginFailed: the response is malformed or wrong.
@@ -43,11 +49,13 @@ class DigestLogin:
         if (found["nonce"], found["nc"], found.get("qop", b"auth")) != (self._nonce, b"00000001", b"auth"):
             raise LoginFailed("the response does not answer this challenge")
         user = found["username"].decode("utf-8" if "charset" in found else "latin-1", "replace")
-        if found.get("authzid", found["username"]) != found["username"]:
-            raise LoginFailed(f"{user!r:.100} asks to act as another user")
+        if (found.get("realm"), found["digest-uri"].lower()) != (self._realm, self._uri):
+            raise LoginFailed(
+                f"the realm must be {self._realm.decode()}, and service/host must be {self._uri.decode()}"
+            )
         # RFC 2831, 2.1.2.1, asks for ISO 8859-1 where it can hold a text. Some clients hash UTF-8 anyway.
         for encode in (_latin_1_if_possible, str.encode):
-            secret = b":".join((encode(user), found.get("realm", b""), encode(users.get(user, ""))))
+            secret = b":".join((encode(user), self._realm, encode(users.get(user, ""))))
             is_right = hmac.compare_digest(_proof(secret, found, b"AUTHENTICATE"), found["response"])
             if is_right and user in users:
                 return user, b"rspauth=" + _proof(secret, found, b"")

@@ -258,7 +258,14 @@ class Leader:
         if session is None:
             return  # a record before it has closed the connection
         is_full = self._state.tree.size_bytes > self._limits.tree_bytes or self._host.disk_low
-        pending = PendingWrite(self._state.tree, session_id, identities, self.overlay.nodes, is_full=is_full)
+        pending = PendingWrite(
+            self._state.tree,
+            session_id,
+            identities,
+            self.overlay.nodes,
+            is_full=is_full,
+            schemes=self._settings.schemes,
+        )
         changes: Sequence[Change] = ()
         try:
             request = yield from read_request(frame)

@@ -323,6 +323,7 @@ async def _start(
         warnings,
         answer_word,
         max_per_host=config.max_connections_per_host,
+        max_total=config.max_connections,
         reserved=0 if config.is_standalone else security.connections,
     )
     await nursery.start(ports.serve, plain)

@@ -13,6 +13,7 @@ from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.acls import SUPER, Identity, digest_identity
 from quorate.metadata.zookeeper.messages import (
+    LOGINS,
     Auth,
     InvalidRequest,
     Kind,
@@ -23,14 +24,12 @@ from quorate.metadata.zookeeper.messages import (
     SetWatches,
     Watches,
 )
-from quorate.metadata.zookeeper.paths import ROOT, child_of, why_invalid
+from quorate.metadata.zookeeper.paths import ROOT, child_of
 from quorate.metadata.zookeeper.state import ServerState
 from quorate.metadata.zookeeper.steps import STEP_ZNODES, Steps, is_step_end
 from quorate.metadata.zookeeper.tree import Node
 from quorate.metadata.zookeeper.watches import WatchKind, watch_bytes
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
-
-_LOGINS: Final = frozenset({Kind.AUTH, Kind.SASL})
 
 _LARGE_RESPONSE: Final = "a request was rejected, because its response would exceed the limit in bytes"
 _MANY_IDENTITIES: Final = "a connection was closed, because it has too many or too long identities"
@@ -40,6 +39,10 @@ _ALL_WATCHES: Final = (
 )
 _LOGIN_FAILED: Final = "a connection was closed after a failed login"
 _NOT_LOGGED_IN: Final = "a connection was closed, because its client has not authenticated"
+_UNKNOWN_TYPE: Final = "a connection was closed after a request of an unknown type"
+_NO_SASL: Final = "a client tried to log in by SASL, but this member has no users for it"
+_JAVA_SPACES: Final = "".join(map(chr, range(33)))
+_NO_ZXID: Final = -1
 _NONCE_BYTES: Final = 24
 
 
@@ -69,11 +72,14 @@ class Reads:
 
     def answer(self, connection: Connection, request: Request | InvalidRequest) -> Steps[None]:
         """Takes every request that is not forwarded to the leader."""
-        is_login = isinstance(request, Request) and request.kind in _LOGINS
+        is_login = isinstance(request, Request) and request.kind in LOGINS
         if not (is_login or self.admits(connection)):
             self._output.warn(_NOT_LOGGED_IN, connection)
             refusal = messages.write_error(request.xid, 0, ErrorCode.SESSION_CLOSED_REQUIRE_SASL)
             self._output.close(connection, refusal)
+        elif isinstance(request, InvalidRequest) and request.code is ErrorCode.UNIMPLEMENTED:
+            self._output.warn(_UNKNOWN_TYPE, connection, why=str(request))
+            self._output.close(connection, messages.write_error(request.xid, _NO_ZXID, request.code))
         elif isinstance(request, InvalidRequest):
             self._output.send(
                 connection, messages.write_error(request.xid, self._state.last_zxid, request.code)
@@ -161,6 +167,8 @@ class Reads:
 
     def _ephemerals(self, connection: Connection, prefix: str) -> Steps[list[str]]:
         paths = []
+        if prefix.strip(_JAVA_SPACES) in ("", ROOT):
+            prefix = ""
         for done, path in enumerate(self._state.tree.owned.get(connection.session, ()), 1):
             if path.startswith(prefix):
                 paths.append(path)
@@ -170,8 +178,8 @@ class Reads:
 
     def _descendants(self, top: str) -> Steps[int]:
         nodes = self._state.tree.nodes
-        if top == ROOT:
-            return len(nodes) - 1
+        if top in (ROOT, ""):  # ZooKeeper counts / as a child of the empty path
+            return len(nodes) - len(top)
         count, parents = 0, [top]
         while parents:
             parent = parents.pop()
@@ -188,8 +196,6 @@ class Reads:
     def _change_watches(self, connection: Connection, kind: Kind, xid: int, asked: Watches) -> bytes:
         watches, zxid, path = self._state.watches, self._state.last_zxid, asked.path
         if kind is Kind.ADD_WATCH:
-            if why_invalid(path) is not None:
-                raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, path)
             if self._exceeds_watch_limit(connection, watch_bytes(path)):
                 raise ZooKeeperError(ErrorCode.QUOTA_EXCEEDED, path)
             watches.add(asked.kinds[0], path, connection)
@@ -214,8 +220,8 @@ class Reads:
                 paths[start : start + STEP_ZNODES] for paths in lists
             )
             for event in state.set_watches(request.zxid, data, exist, child, connection):
-                if self._node_or_error(connection, event.path) is not ErrorCode.NO_AUTH:
-                    self._output.send(connection, messages.write_event(event))
+                # Whatever the ACL says: the client has named the path, and may log in only afterwards.
+                self._output.send(connection, messages.write_event(event))
             for kind, paths in ((WatchKind.PERSISTENT, persistent), (WatchKind.RECURSIVE, recursive)):
                 for path in paths:  # as in ZooKeeper, they replay nothing
                     state.watches.add(kind, path, connection)
@@ -236,8 +242,8 @@ class Reads:
     def _authenticate(self, connection: Connection, xid: int, auth: Auth) -> list[bytes]:
         """`digest` succeeds within the limits: ACLs name the hash of the password. `ip` and `x509` are known."""
         if auth.scheme == "digest":
-            identity = digest_identity(auth.credential)
-            is_valid = identity is not None and self._add_identity(connection, identity)
+            secret = auth.credential
+            is_valid = secret is not None and self._add_identity(connection, digest_identity(secret))
         else:
             is_valid = auth.scheme == "ip" or (auth.scheme == "x509" and _has_scheme(connection, {"x509"}))
         if is_valid:
@@ -246,10 +252,13 @@ class Reads:
         return []
 
     def _log_in(self, connection: Connection, xid: int, token: bytes) -> list[bytes]:
+        if not self._settings.sasl_users:  # as in ZooKeeper, the client decides whether it goes on without
+            self._output.warn(_NO_SASL, connection)
+            return [messages.write_token(xid, 0, None)]
         login, connection.login = connection.login, None
         try:
-            if not self._settings.sasl_users:
-                raise LoginFailed("this member has no users for SASL")
+            if _has_scheme(connection, {"sasl"}):
+                raise LoginFailed("it has logged in already")
             if login is None:
                 connection.login = DigestLogin(self._rng.randbytes(_NONCE_BYTES).hex().encode())
                 return [messages.write_token(xid, 0, connection.login.challenge())]

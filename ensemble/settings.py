@@ -7,6 +7,7 @@ import attrs
 
 from quorate.ensemble.limits import ServerLimits
 from quorate.metadata.ids import NodeId
+from quorate.metadata.zookeeper.acls import SCHEMES
 from quorate.metadata.zookeeper.sessions import MAX_TIMEOUT_TICKS, MIN_TIMEOUT_TICKS, TICK_MS
 
 LISTENER: Final = "QUORUM"
@@ -48,6 +49,8 @@ class MemberSettings:
     """(scheme, id) of other such identities."""
     sasl_users: Mapping[str, str] = attrs.field(factory=dict, repr=False)
     """The passwords for DIGEST-MD5."""
+    schemes: frozenset[str] = SCHEMES
+    """Those that a new ACL may have."""
     required_schemes: frozenset[str] = frozenset()
     """A client needs an identity of one of them (enforce.auth.schemes). Empty: it needs none."""
     limits: ServerLimits = attrs.Factory(ServerLimits)

@@ -33,6 +33,7 @@ from quorate.metadata.server.config.settings import (
     Text,
     closest_key,
 )
+from quorate.metadata.zookeeper.acls import SCHEMES
 from quorate.metadata.zookeeper.sessions import MAX_TIMEOUT_TICKS, MIN_TIMEOUT_TICKS, TICK_MS
 
 JAAS_FILE: Final = "java.security.auth.login.config"
@@ -47,7 +48,7 @@ OWN_KEYS: Final = {
 """The field of `MemberConfig`, and its range."""
 _CLIENTS: Final = "ZOOKEEPER"
 """The name of the clients' listener."""
-_SCHEMES: Final = ("digest", "ip", "sasl", "x509")
+_SCHEMES: Final = sorted(SCHEMES)
 _CLIENT_AUTH: Final = {"need": "required", "want": "requested", "none": "none"}
 _TLS_VERSIONS: Final = ("TLSv1.2", "TLSv1.3")
 _OWN_FILE: Final = re.compile(r"meta\.properties|(snapshot|journal)\.[0-9a-f]{16}")
@@ -90,11 +91,13 @@ def read_zoo_cfg(
         quorum_listen_address=_listen_address(keys, servers.get(member_id)),
         metrics_address=_metrics_address(keys),
         max_connections_per_host=keys.number("maxClientCnxns", 60, 0),
+        max_connections=keys.number("maxCnxns", 0, -zoo_keys.MAX_INT),
         whitelist=_whitelist(keys),
         **_own_values(keys),
     )
     _check_role(keys, config)
     _check_ports(keys, config)
+    _warn_of_peers_port(keys, config, has_tls=peer_tls is not None)
     keys.judge_the_rest()
     if keys.problems:
         raise InvalidSettings(keys.problems.values())
@@ -333,6 +336,19 @@ def _check_ports(keys: _Keys, config: MemberConfig) -> None:
             keys.problem(second, f"{first} has this port too. Each needs its own.")
 
 
+def _warn_of_peers_port(keys: _Keys, config: MemberConfig, *, has_tls: bool) -> None:
+    """Apache's server ignores a single server line, so no firewall may cover its port."""
+    if keys.is_on("standaloneEnabled", default=True) and len(config.settings.servers) == 1:
+        (key, *_) = keys.matching(r"server\..*")
+        who = "has a certificate of a member" if has_tls else "reaches it"
+        keys.warn(
+            key,
+            "it opens the peers' port, which Apache's server does not for a single server line. "
+            f"Whoever {who} can write as any client. Remove the line to close the port, "
+            "or set standaloneEnabled=false to keep it without this warning",
+        )
+
+
 def _own_values(keys: _Keys) -> dict[str, Any]:
     return {
         field: keys.number(key, lowest, lowest, highest)
@@ -378,16 +394,9 @@ def _settings(keys: _Keys, servers: Mapping[NodeId, Server], tick_ms: int) -> Me
     if lowest > highest:
         key = "maxSessionTimeout" if keys.is_given("maxSessionTimeout") else "minSessionTimeout"
         keys.problem(key, f"The shortest session timeout, {lowest} ms, is above the longest, {highest} ms.")
-    for key in keys.matching(r"authProvider\..*"):
-        if keys.get(key, str, zoo_keys.AUTH_PROVIDERS[0]) not in zoo_keys.AUTH_PROVIDERS:
-            keys.problem(
-                key, f"Java classes cannot be loaded. The schemes {', '.join(_SCHEMES)} are built in."
-            )
     sasl_users = keys.get(JAAS_FILE, _sasl_users, {})
     supers = [("sasl", keys.get(key, str, "")) for key in keys.matching(r"superUser(\..*)?")]
     supers.append(("x509", keys.get("X509AuthenticationProvider.superUser", str, "")))
-    if "super" in sasl_users:  # as in ZooKeeper
-        supers.append(("sasl", "super"))
     return MemberSettings(
         servers=servers,
         min_timeout_ms=lowest,
@@ -396,8 +405,30 @@ def _settings(keys: _Keys, servers: Mapping[NodeId, Server], tick_ms: int) -> Me
         super_digest=keys.get("DigestAuthenticationProvider.superDigest", zoo_keys.parse_super_digest, None),
         super_users=frozenset(one for one in supers if one[1]),
         sasl_users=sasl_users,
+        schemes=_schemes(keys, has_users=bool(sasl_users)),
         required_schemes=_required_schemes(keys, has_users=bool(sasl_users)),
     )
+
+
+def _schemes(keys: _Keys, *, has_users: bool) -> frozenset[str]:
+    """ZooKeeper refuses an ACL of a scheme without a provider: nobody could use its znode."""
+    implied = {"digest": True, "ip": True, "sasl": has_users, "x509": keys.is_given("secureClientPort")}
+    schemes = {scheme for scheme, is_on in implied.items() if is_on}
+    for key in keys.matching(r"authProvider\..*"):
+        if (name := keys.get(key, str, None)) in zoo_keys.AUTH_PROVIDERS:
+            schemes.add(zoo_keys.AUTH_PROVIDERS[name])
+        elif name is not None:
+            keys.problem(
+                key, f"Java classes cannot be loaded. The schemes {', '.join(_SCHEMES)} are built in."
+            )
+    if (skip := keys.get("skipACL", str, "no")) == "yes":
+        why = "ACLs are always checked. Use DigestAuthenticationProvider.superDigest for an administrator."
+        keys.problem("skipACL", why)
+    elif skip.lower() not in ("no", "false"):
+        keys.ignore(
+            "skipACL", "ACLs are always checked, and Apache's server skips them only for the value yes"
+        )
+    return frozenset(schemes)
 
 
 def _sasl_users(text: str) -> Mapping[str, str]:
@@ -421,7 +452,7 @@ def _required_schemes(keys: _Keys, *, has_users: bool) -> frozenset[str]:
         if schemes:
             keys.ignore(key, "enforce.auth.enabled is not true")
         return frozenset()
-    if not schemes or not schemes <= set(_SCHEMES):
+    if not schemes or not schemes <= SCHEMES:
         keys.problem(key, f"With enforce.auth.enabled, it must be one or more of {', '.join(_SCHEMES)}.")
     elif schemes == {"sasl"} and not has_users and JAAS_FILE not in keys.problems:
         keys.problem(

@@ -25,16 +25,16 @@ IGNORED: Final[Mapping[str, str]] = {
     r"forceSync|syncEnabled": "every write is flushed to disk before it is acknowledged",
     r"ssl\.hostnameVerification": "clients verify the member's name, and the member does not verify theirs",
     r"leaderServes": "the leader serves clients too",
-    r"standaloneEnabled": "a single server is an ensemble of one",
     r"jute\.maxbuffer(\.extrasize)?": "a request has at most 1 MiB",
     r"extendedTypesEnabled|emulate353TTLNodes": "containers and TTL nodes are always offered",
     r"ssl\.(quorum\.)?(protocol|handshakeDetectionTimeoutMillis|sslProvider)|(client\.cert|sslQuorumReloadCertFiles)"
     r"(Reload)?|fips-mode": "OpenSSL negotiates TLS, and changed certificates are always read again",
-    r"serverCnxnFactory|clientCnxnSocket|globalOutstandingLimit|clientPortListenBacklog|tcpKeepAlive|maxCnxns"
+    r"serverCnxnFactory|clientCnxnSocket|globalOutstandingLimit|clientPortListenBacklog|tcpKeepAlive"
     r"|(nio|netty|commitProcessor|learner|leader|observer|follower|connection_throttle_.*|request_.*|digest|serializeLastProcessedZxid"
     r"|metricsProvider|jvm\.pause|jmx|log|root|pathStats|fsync|watch(er)?[A-Z]\w*|flushDelay|observerMasterPort)(\..*)?"
     r"|max(BatchSize|WriteQueuePollTime|(GetChildren)?ResponseCacheSize)|commitLogCount|electionPortBindRetry"
-    r"|znode\.container\.maxPerMinute|jaasLoginRenew|closeSessionTxn\.enabled|largeRequest\w+|traceFile": _TUNING,
+    r"|znode\.container\.maxPerMinute|jaasLoginRenew|closeSessionTxn\.enabled|largeRequest\w+|traceFile"
+    r"|enableEagerACLCheck": _TUNING,
 }
 """By a pattern of the key: why it has no effect."""
 
@@ -50,7 +50,6 @@ _MUTUAL_TLS: Final = "Members authenticate each other by certificates only. Set 
 _ONE_PROTOCOL: Final = "A port takes either TLS or plain connections."
 _NO_REVOCATION: Final = "Revocation is not checked. Use certificates with a short life."
 REFUSED_IF_ON: Final[Mapping[str, str]] = {
-    "skipACL": "ACLs are always checked. Use DigestAuthenticationProvider.superDigest for an administrator.",
     "quorum.auth.enableSasl": _MUTUAL_TLS,
     "quorum.auth.learnerRequireSasl": _MUTUAL_TLS,
     "quorum.auth.serverRequireSasl": _MUTUAL_TLS,
@@ -90,10 +89,11 @@ ABOUT_SECURITY: Final = re.compile(
 )
 """An unknown key that matches is refused, and its value is not shown."""
 
-AUTH_PROVIDERS: Final = tuple(
-    f"org.apache.zookeeper.server.auth.{name}AuthenticationProvider"
+AUTH_PROVIDERS: Final = {
+    f"org.apache.zookeeper.server.auth.{name}AuthenticationProvider": name.lower()
     for name in ("SASL", "X509", "Digest", "IP")
-)
+}
+"""The scheme of each class."""
 
 
 def reason(table: Mapping[str, str], key: str) -> str | None:

@@ -8,13 +8,13 @@ A client has identities: `ip` from its address, `digest` from a name and passwor
 import base64
 import enum
 import hashlib
-import ipaddress
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Final
 
 import attrs
 
-from quorate.metadata.memo import Memo, by_key_length
+from quorate.metadata.zookeeper import acl_ids
+from quorate.metadata.zookeeper.java_text import decoded
 
 
 class Permission(enum.IntFlag):
@@ -50,7 +50,11 @@ MAX_ACL_ENTRIES: Final = 128
 MAX_ACL_BYTES: Final = 16 * 1024
 """Of a new ACL, after `auth` is expanded. Every access to the znode goes through its entries."""
 
-_SCHEMES_WITH_ANY_ID: Final = frozenset({"sasl", "x509", "super"})
+SCHEMES: Final = frozenset({"digest", "ip", "sasl", "x509"})
+"""Those of identities."""
+
+_ANY_SASL_USER: Final = "super"
+"""ZooKeeper lets this user match every entry of the scheme `sasl`."""
 _ENTRY_OVERHEAD: Final = 12
 
 
@@ -69,19 +73,24 @@ def permits(acl: tuple[Acl, ...], wanted: int, identities: Iterable[Identity]) -
     return SUPER in identities
 
 
-def expanded(acl: Iterable[Acl], identities: Iterable[Identity]) -> tuple[Acl, ...] | None:
-    """The stored form: no duplicates, `auth` replaced by the identities; None: empty, invalid, too large."""
+def expanded(
+    acl: Iterable[Acl], identities: Iterable[Identity], schemes: Collection[str]
+) -> tuple[Acl, ...] | None:
+    """The stored form: each given entry once, `auth` replaced by the identities; None: empty, invalid, too large.
+
+    `schemes`: those that the server offers.
+    """
     if acl is OPEN:
         return OPEN
-    found: dict[Acl, None] = {}
-    for entry in acl:
+    found: list[Acl] = []
+    for entry in dict.fromkeys(acl):
         if entry.scheme == "auth":
             authenticated = [identity for identity in identities if identity.scheme not in ("ip", "super")]
             if not authenticated:
                 return None
-            found.update((Acl(entry.permissions, one.scheme, one.id), None) for one in authenticated)
-        elif _is_valid(entry):
-            found[entry] = None
+            found += [Acl(entry.permissions, one.scheme, one.id) for one in authenticated]
+        elif _is_valid(entry, schemes):
+            found.append(entry)
         else:
             return None
     result = tuple(found)
@@ -103,52 +112,34 @@ def without_passwords(acl: tuple[Acl, ...]) -> tuple[Acl, ...]:
     )
 
 
-def digest_identity(credential: bytes) -> Identity | None:
-    """The identity of `name:password`; None: invalid."""
-    try:
-        text = credential.decode()
-    except UnicodeDecodeError:
-        return None
-    name, colon, _ = text.partition(":")
-    if not colon:
-        return None
+def digest_identity(credential: bytes) -> Identity:
+    """The identity of `name:password`. Without a colon the whole text is the name."""
+    text = decoded(credential)
     # SHA-1 is ZooKeeper's format: clients compute it too, and existing trees store it
-    return Identity("digest", f"{name}:{base64.b64encode(hashlib.sha1(credential).digest()).decode()}")
+    hashed = base64.b64encode(hashlib.sha1(text.encode()).digest()).decode()
+    return Identity("digest", f"{text.partition(':')[0]}:{hashed}")
+
+
+def shown_name(identity: Identity) -> str:
+    """As in the response to WhoAmI: no hash of a password, and Java's spelling of an address."""
+    if identity.scheme == "digest":
+        return identity.id.partition(":")[0]
+    return acl_ids.java_spelling(identity.id) if identity.scheme == "ip" else identity.id
 
 
 def _matches(identity: Identity, entry: Acl) -> bool:
-    if entry.scheme != "ip" or "/" not in entry.id:
-        return identity.id == entry.id
-    network, _, bits = entry.id.partition("/")
-    wanted, given = _ADDRESSES[network], _ADDRESSES[identity.id]
-    if wanted is None or given is None or len(wanted) != len(given):
-        return False
-    shift = 8 * len(wanted) - int(bits)
-    return int.from_bytes(wanted, "big") >> shift == int.from_bytes(given, "big") >> shift
+    if identity.id == entry.id:
+        return True
+    if entry.scheme == "ip":
+        return acl_ids.is_in_network(identity.id, entry.id)
+    return entry.scheme == "sasl" and identity.id == _ANY_SASL_USER
 
 
-def _is_valid(entry: Acl) -> bool:
-    match entry.scheme:
-        case "world":
-            return entry.id == "anyone"
-        case "digest":
-            return entry.id.count(":") == 1
-        case "ip":
-            address, slash, bits = entry.id.partition("/")
-            found = _ADDRESSES[address]
-            if found is None or not slash:
-                return found is not None
-            return bits.isdecimal() and len(bits) <= 10 and int(bits) <= 8 * len(found)
-        case other:
-            return other in _SCHEMES_WITH_ANY_ID
-
-
-def _address(text: str) -> bytes | None:
-    try:
-        return ipaddress.ip_address(text).packed
-    except ValueError:
-        return None
-
-
-_ADDRESSES: Final = Memo(_address, by_key_length)
-"""Every access to a znode may look at each address in its ACL."""
+def _is_valid(entry: Acl, schemes: Collection[str]) -> bool:
+    if entry.scheme == "world":
+        return entry.id == "anyone"
+    return (
+        entry.scheme in schemes
+        and len(entry.id) <= MAX_ACL_BYTES
+        and acl_ids.IS_VALID[entry.scheme](entry.id)
+    )

@@ -8,6 +8,7 @@ from typing import Final
 
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.zookeeper.acls import OPEN, Acl
+from quorate.metadata.zookeeper.java_text import decoded
 from quorate.metadata.zookeeper.znodes import ErrorCode, Stat, ZooKeeperError
 
 _INT: Final = struct.Struct("!i")
@@ -66,7 +67,7 @@ class Reader:
 
     def buffer(self) -> bytes | None:
         size = self.i32()
-        if size < 0:
+        if size == -1:
             return None
         at = self._take(size)
         return self._data[at : at + size]
@@ -101,6 +102,22 @@ class Reader:
         if count > len(self._data):
             raise RemoteProtocolError(f"a message of {len(self._data)} bytes cannot hold {count} elements")
         return max(count, 0)
+
+
+class RequestReader(Reader):
+    """Over a client's request. As in ZooKeeper, a string need not be valid UTF-8."""
+
+    __slots__ = ()
+
+    def text(self) -> str:
+        return decoded(self.buffer() or b"")
+
+    def path(self) -> str:
+        """It must not be null."""
+        data = self.buffer()
+        if data is None:
+            raise RemoteProtocolError("a path is null")
+        return decoded(data)
 
 
 class Writer:

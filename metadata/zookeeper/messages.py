@@ -12,9 +12,9 @@ from typing import Final
 import attrs
 
 from quorate.metadata.errors import RemoteProtocolError
-from quorate.metadata.zookeeper.acls import MAX_ACL_ENTRIES, Acl, Identity
-from quorate.metadata.zookeeper.jute import Reader, Writer
-from quorate.metadata.zookeeper.pending_write import SetAcl, Write
+from quorate.metadata.zookeeper.acls import MAX_ACL_ENTRIES, Acl, Identity, shown_name
+from quorate.metadata.zookeeper.jute import Reader, RequestReader, Writer
+from quorate.metadata.zookeeper.pending_write import InvalidCreate, SetAcl, Write
 from quorate.metadata.zookeeper.steps import STEP_ZNODES, Steps, is_step_end
 from quorate.metadata.zookeeper.tree import Applied, Node
 from quorate.metadata.zookeeper.watches import WatchKind
@@ -41,8 +41,9 @@ _SYNC_CONNECTED: Final = 3
 _EPHEMERAL: Final = 1
 _SEQUENTIAL: Final = 2
 _CONTAINER: Final = 4
-_WITH_TTL: Final = {5: 0, 6: _SEQUENTIAL}
-"""The flags of TTL nodes, and what else they mean."""
+_WITH_TTL: Final = (5, 6)
+_SEQUENTIAL_MODES: Final = (_SEQUENTIAL, _SEQUENTIAL | _EPHEMERAL, 6)
+_MODES_WITHOUT_TTL: Final = range(_CONTAINER + 1)
 _ADDED_KINDS: Final = {0: WatchKind.PERSISTENT, 1: WatchKind.RECURSIVE}
 _REMOVED_KINDS: Final = {3: tuple(WatchKind), **{kind.value: (kind,) for kind in WatchKind}}
 
@@ -79,10 +80,13 @@ class Kind(enum.IntEnum):
     CLOSE = -11
 
 
-_KINDS: Final = {kind.value: kind for kind in Kind}
+_KINDS: Final = {kind.value: kind for kind in Kind if kind is not Kind.CHECK}
+"""Of requests. A check is only an op of a multi."""
 _CREATES_WITH_STAT: Final = frozenset({Kind.CREATE_2, Kind.CREATE_CONTAINER, Kind.CREATE_TTL})
-_IN_MULTI: Final = _CREATES_WITH_STAT | {Kind.CREATE, Kind.DELETE, Kind.SET_DATA, Kind.CHECK}
-_WRITES: Final = _IN_MULTI | {Kind.SET_ACL}
+_CREATES: Final = _CREATES_WITH_STAT | {Kind.CREATE}
+_IN_MULTI: Final = _CREATES | {Kind.DELETE, Kind.SET_DATA, Kind.CHECK}
+_WRITES: Final = _CREATES | {Kind.DELETE, Kind.SET_DATA, Kind.SET_ACL}
+LOGINS: Final = frozenset({Kind.AUTH, Kind.SASL})
 THROUGH_LOG: Final = _WRITES | {Kind.MULTI, Kind.SYNC, Kind.CLOSE}
 """The requests that an ensemble's leader turns into records."""
 _ERROR: Final = -1
@@ -118,7 +122,7 @@ class Read:
 @attrs.frozen
 class Auth:
     scheme: str
-    credential: bytes
+    credential: bytes | None
 
 
 @attrs.frozen
@@ -143,7 +147,7 @@ class Watches:
 class Multi:
     ops: list[Write]
     kinds: list[Kind]
-    """The request type of each op: create and create2 have different results."""
+    """The type of each op's result: create and create2 have different results."""
 
 
 @attrs.frozen
@@ -183,7 +187,7 @@ def write_connected(timeout_ms: int, session: int, password: bytes, *, has_read_
 
 
 class InvalidRequest(Exception):
-    """A request with a valid header and an invalid body."""
+    """A request with a valid header, and an invalid body or (UNIMPLEMENTED) an unknown type."""
 
     def __init__(self, xid: int, code: ErrorCode, why: str) -> None:
         super().__init__(why)
@@ -198,10 +202,10 @@ def is_ping(data: bytes) -> bool:
 def read_request(data: bytes) -> Steps[Request]:
     """
     Raises:
-        RemoteProtocolError: it has no header.
+        RemoteProtocolError: it has no header, or is an invalid login.
         InvalidRequest: its body is invalid; the code goes into the response.
     """
-    reader = Reader(data)
+    reader = RequestReader(data)
     xid, number = reader.i32(), reader.i32()
     kind = _KINDS.get(number)
     if kind is None:
@@ -211,18 +215,22 @@ def read_request(data: bytes) -> Steps[Request]:
     try:
         return Request(xid, kind, (yield from _body(kind, reader)))
     except RemoteProtocolError as e:
+        if kind in LOGINS:
+            raise
         raise InvalidRequest(xid, ErrorCode.MARSHALLING_ERROR, f"{kind.name}: {e}") from None
     except ZooKeeperError as e:
         raise InvalidRequest(xid, e.code, f"{kind.name}: {e}") from None
 
 
-def _body(kind: Kind, reader: Reader) -> Steps[Body]:
+def _body(kind: Kind, reader: RequestReader) -> Steps[Body]:
     if kind in _WRITES:
         return _write(kind, reader)
     match kind:
         case Kind.EXISTS | Kind.GET_DATA | Kind.GET_CHILDREN | Kind.GET_CHILDREN_2:
-            return Read(reader.text(), reader.flag())
-        case Kind.SYNC | Kind.GET_ACL | Kind.GET_EPHEMERALS | Kind.GET_ALL_CHILDREN_NUMBER:
+            return Read(reader.path(), reader.flag())
+        case Kind.GET_ACL | Kind.GET_ALL_CHILDREN_NUMBER:
+            return reader.path()
+        case Kind.SYNC | Kind.GET_EPHEMERALS:
             return reader.text()
         case Kind.MULTI:
             return (yield from _multi(reader))
@@ -230,7 +238,7 @@ def _body(kind: Kind, reader: Reader) -> Steps[Body]:
             return (yield from _multi_read(reader))
         case Kind.AUTH:
             reader.i32()  # an unused type
-            return Auth(reader.text(), reader.buffer() or b"")
+            return Auth(reader.text(), reader.buffer())
         case Kind.SASL:
             return reader.buffer() or b""
         case Kind.SET_WATCHES | Kind.SET_WATCHES_2:
@@ -248,36 +256,42 @@ def _body(kind: Kind, reader: Reader) -> Steps[Body]:
 
 def _watches(kind: Kind, path: str, number: int) -> Watches:
     if number not in (_ADDED_KINDS if kind is Kind.ADD_WATCH else _REMOVED_KINDS):
-        raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, path)
+        raise RemoteProtocolError(f"{number} is no kind of watch")
     return Watches(path, (_ADDED_KINDS[number],) if kind is Kind.ADD_WATCH else _REMOVED_KINDS[number])
 
 
-def _create(kind: Kind, reader: Reader) -> Create:
-    path, data, acl, flags = reader.text(), reader.buffer(), reader.acl(MAX_ACL_ENTRIES), reader.i32()
-    lifetime = 0
+def _create(kind: Kind, reader: RequestReader, *, in_multi: bool) -> tuple[Kind, Write]:
+    """With the type that it counts as. That type makes a container or a TTL node; in a multi the flags choose it."""
+    path, data, acl, mode = reader.path(), reader.buffer(), reader.acl(MAX_ACL_ENTRIES), reader.i32()
+    lifetime = reader.i64() if kind is Kind.CREATE_TTL else 0
+    if in_multi and mode == _CONTAINER:
+        kind = Kind.CREATE_CONTAINER
+    elif in_multi and kind is Kind.CREATE_TTL:
+        kind = kind if mode in _WITH_TTL else Kind.CREATE
+    elif in_multi and mode not in _MODES_WITHOUT_TTL:
+        raise RemoteProtocolError(f"{mode} are no flags of {kind.name}")
     if kind is Kind.CREATE_TTL:
-        flags, lifetime = _WITH_TTL.get(flags, -1), reader.i64()
-        if not 0 < lifetime <= MAX_TTL_MS:
-            raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, path)
-    elif flags == _CONTAINER:
-        flags, lifetime = 0, CONTAINER
-    if flags not in range(4):
-        raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, path)
-    return Create(path, data, bool(flags & _EPHEMERAL), bool(flags & _SEQUENTIAL), acl, lifetime)
+        is_valid = mode in _WITH_TTL and 0 < lifetime <= MAX_TTL_MS
+    else:
+        is_valid, lifetime = mode in _MODES_WITHOUT_TTL, CONTAINER if kind is Kind.CREATE_CONTAINER else 0
+    if not is_valid:
+        return kind, InvalidCreate(path)
+    is_ephemeral = not lifetime and bool(mode & _EPHEMERAL)
+    return kind, Create(path, data, is_ephemeral, mode in _SEQUENTIAL_MODES, acl, lifetime)
 
 
-def _write(kind: Kind, reader: Reader) -> Write:
+def _write(kind: Kind, reader: RequestReader) -> Write:
     match kind:
         case Kind.DELETE:
-            return Delete(reader.text(), reader.i32())
+            return Delete(reader.path(), reader.i32())
         case Kind.SET_DATA:
             return SetData(reader.text(), reader.buffer(), reader.i32())
         case Kind.CHECK:
-            return Check(reader.text(), reader.i32())
+            return Check(reader.path(), reader.i32())
         case Kind.SET_ACL:
             return SetAcl(reader.text(), reader.acl(MAX_ACL_ENTRIES), reader.i32())
         case _:
-            return _create(kind, reader)
+            return _create(kind, reader, in_multi=False)[1]
 
 
 def _paths(reader: Reader) -> Steps[list[str]]:
@@ -289,7 +303,7 @@ def _paths(reader: Reader) -> Steps[list[str]]:
     return paths
 
 
-def _multi(reader: Reader) -> Steps[Multi]:
+def _multi(reader: RequestReader) -> Steps[Multi]:
     ops: list[Write] = []
     kinds: list[Kind] = []
     step_start = 0
@@ -301,20 +315,22 @@ def _multi(reader: Reader) -> Steps[Multi]:
         if done:
             return Multi(ops, kinds)
         if number not in _IN_MULTI:
-            raise ZooKeeperError(ErrorCode.UNIMPLEMENTED)
-        kinds.append(Kind(number))
-        ops.append(_write(kinds[-1], reader))
+            raise RemoteProtocolError(f"it cannot have an op of type {number}")
+        kind = Kind(number)
+        kind, op = _create(kind, reader, in_multi=True) if kind in _CREATES else (kind, _write(kind, reader))
+        kinds.append(kind)
+        ops.append(op)
 
 
-def _multi_read(reader: Reader) -> Steps[MultiRead]:
+def _multi_read(reader: RequestReader) -> Steps[MultiRead]:
     reads: list[tuple[Kind, str]] = []
     while True:
         number, done, _ = reader.i32(), reader.flag(), reader.i32()
         if done:
             return MultiRead(reads)
         if number not in (Kind.GET_DATA, Kind.GET_CHILDREN):
-            raise ZooKeeperError(ErrorCode.UNIMPLEMENTED)
-        reads.append((Kind(number), reader.text()))
+            raise RemoteProtocolError(f"it cannot have an op of type {number}")
+        reads.append((Kind(number), reader.path()))
         reader.flag()  # a watch, which ZooKeeper does not set here either
         if is_step_end(len(reads)):
             yield
@@ -477,7 +493,7 @@ def write_number(xid: int, zxid: int, number: int) -> bytes:
     return framed(_header(xid, zxid).i32(number))
 
 
-def write_token(xid: int, zxid: int, token: bytes) -> bytes:
+def write_token(xid: int, zxid: int, token: bytes | None) -> bytes:
     return framed(_header(xid, zxid).buffer(token))
 
 
@@ -487,10 +503,9 @@ def write_refused_login(xid: int, code: ErrorCode) -> bytes:
 
 
 def write_identities(xid: int, zxid: int, identities: Collection[Identity]) -> bytes:
-    """Without the hashes of passwords."""
     writer = _header(xid, zxid).i32(len(identities))
     for one in identities:
-        writer.text(one.scheme).text(one.id.partition(":")[0] if one.scheme == "digest" else one.id)
+        writer.text(one.scheme).text(shown_name(one))
     return framed(writer)
 
 

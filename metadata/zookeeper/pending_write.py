@@ -5,12 +5,21 @@ discarded, with its sequence numbers. If several errors apply, ZooKeeper's order
 it is visible to clients.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 import attrs
 
-from quorate.metadata.zookeeper.acls import OPEN, Acl, Identity, Permission, acl_bytes, expanded, permits
+from quorate.metadata.zookeeper.acls import (
+    OPEN,
+    SCHEMES,
+    Acl,
+    Identity,
+    Permission,
+    acl_bytes,
+    expanded,
+    permits,
+)
 from quorate.metadata.zookeeper.paths import (
     MAX_PATH_BYTES,
     MAX_PATH_BYTES_TIMES_NAMES,
@@ -49,7 +58,14 @@ class SetAcl:
     version: int = ANY_VERSION
 
 
-Write = Op | SetAcl
+@attrs.frozen
+class InvalidCreate:
+    """Its flags or its TTL are invalid. In a multi it fails in its turn."""
+
+    path: str
+
+
+Write = Op | SetAcl | InvalidCreate
 
 
 @attrs.define(eq=False)
@@ -77,13 +93,18 @@ class PendingWrite:
         overlay: Mapping[str, PendingNode] | None = None,
         *,
         is_full: bool = False,
+        schemes: Collection[str] = SCHEMES,
     ) -> None:
-        """`overlay`: the znodes that earlier writes will change. `is_full`: the tree must not grow."""
+        """`overlay`: the znodes that earlier writes will change. `is_full`: the tree must not grow.
+
+        `schemes`: those that a new ACL may have.
+        """
         self._nodes: Final = tree.nodes
         self._session: Final = session
         self._identities: Final = identities
         self._overlay: Final = {} if overlay is None else overlay
         self._is_full: Final = is_full
+        self._schemes: Final = schemes
         self.pending: Final[dict[str, PendingNode]] = {}
         """The znodes that it has read or changed."""
         self._acl_bytes = 0
@@ -120,6 +141,8 @@ class PendingWrite:
                 self._check_growth(self._is_full and acl_bytes(stored) > acl_bytes(node.acl), path)
                 node.aversion, node.acl = _next_version(node.aversion, version, path), stored
                 return AclSet(path, stored, node.aversion)
+            case InvalidCreate(path):
+                raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, path)
 
     def _create(self, op: Create) -> Created:
         path = op.path
@@ -223,7 +246,7 @@ class PendingWrite:
             raise ZooKeeperError(ErrorCode.NO_AUTH, path)
 
     def _expanded(self, acl: tuple[Acl, ...], path: str) -> tuple[Acl, ...]:
-        found = expanded(acl, self._identities)
+        found = expanded(acl, self._identities, self._schemes)
         if found is not None and found is not OPEN:
             self._acl_bytes += acl_bytes(found)
             self._acl_entries += len(acl) + len(found)

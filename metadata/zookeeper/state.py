@@ -11,7 +11,7 @@ import attrs
 
 from quorate.metadata.errors import InvariantViolated, check
 from quorate.metadata.zookeeper.acls import Acl, Identity, Permission, permits, without_passwords
-from quorate.metadata.zookeeper.paths import parent_of
+from quorate.metadata.zookeeper.paths import ROOT, parent_of
 from quorate.metadata.zookeeper.pending_write import PendingWrite, Write
 from quorate.metadata.zookeeper.sessions import Session
 from quorate.metadata.zookeeper.steps import STEP_ITEMS, Steps, finish
@@ -188,8 +188,10 @@ class ServerState(Generic[W]):
         return Znode(path, node.data, node.stat())
 
     def exists(self, path: str, watcher: W | None = None, identities: Iterable[Identity] = ()) -> Stat | None:
-        """The watch is set even if the znode is missing. Raises NO_AUTH."""
-        node = self.readable(path, identities) if path in self.tree.nodes or "\0" in path else None
+        """The watch is set even if the znode is missing. Raises BAD_ARGUMENTS, NO_AUTH."""
+        if "\0" in path:  # for other reads it is a missing znode
+            raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, path)
+        node = None if self._find(path) is None else self.readable(path, identities)
         if watcher is not None:
             self.watches.add(WatchKind.DATA, path, watcher)
         return None if node is None else node.stat()
@@ -205,7 +207,7 @@ class ServerState(Generic[W]):
 
     def acl(self, path: str, identities: Iterable[Identity] = ()) -> tuple[tuple[Acl, ...], Stat]:
         """Raises NO_NODE, NO_AUTH."""
-        node = self.tree.node(path)
+        node = self.tree.node(path or ROOT)
         if not permits(node.stored_acl, Permission.READ | Permission.ADMIN, identities):
             raise ZooKeeperError(ErrorCode.NO_AUTH, path)
         may_change = permits(node.stored_acl, Permission.ADMIN, identities)
@@ -223,7 +225,7 @@ class ServerState(Generic[W]):
         others."""
         missed: list[WatchEvent] = []
         for path in data:
-            node = self.tree.nodes.get(path)
+            node = self._find(path)
             if node is None:
                 missed.append(WatchEvent(EventType.DELETED, path))
             elif node.mzxid > seen_zxid:
@@ -231,12 +233,12 @@ class ServerState(Generic[W]):
             else:
                 self.watches.add(WatchKind.DATA, path, watcher)
         for path in exist:
-            if path in self.tree.nodes:
+            if self._find(path) is not None:
                 missed.append(WatchEvent(EventType.CREATED, path))
             else:
                 self.watches.add(WatchKind.DATA, path, watcher)
         for path in child:
-            node = self.tree.nodes.get(path)
+            node = self._find(path)
             if node is None:
                 missed.append(WatchEvent(EventType.DELETED, path))
             elif node.pzxid > seen_zxid:
@@ -247,10 +249,13 @@ class ServerState(Generic[W]):
 
     def readable(self, path: str, identities: Iterable[Identity]) -> Node:
         """Raises NO_NODE, NO_AUTH."""
-        node = self.tree.nodes.get(path)
+        node = self._find(path)
         if node is None:
-            code = ErrorCode.BAD_ARGUMENTS if "\0" in path else ErrorCode.NO_NODE
-            raise ZooKeeperError(code, path)
+            raise ZooKeeperError(ErrorCode.NO_NODE, path)
         if not permits(node.stored_acl, Permission.READ, identities):
             raise ZooKeeperError(ErrorCode.NO_AUTH, path)
         return node
+
+    def _find(self, path: str) -> Node | None:
+        """For reads, ZooKeeper's root also has the empty path. A watch on that path never fires."""
+        return self.tree.nodes.get(path or ROOT)

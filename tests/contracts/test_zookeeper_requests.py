@@ -4,6 +4,7 @@ With three members, each connection of a test goes to the next one. The servers 
 """
 
 import contextlib
+import hashlib
 import itertools
 import pathlib
 import re
@@ -58,7 +59,7 @@ from tests.ensemble.requests import (
 
 CREATED, DELETED, CHANGED, CHILDREN = EventType
 KINDS: Final = ("one", "three", pytest.param("apache", marks=pytest.mark.slow))
-USERS: Final = {"kafka": "secret"}
+USERS: Final = {"kafka": "secret", "super": "key"}
 SUPER_DIGEST: Final = make_digest_acl_credential("root", "key")
 ALICES: Final = [make_digest_acl("alice", "a", all=True)]
 CHECK_MS: Final = 50
@@ -175,6 +176,25 @@ async def log_in(client: RawClient, user: str, password: str) -> Reply:
     return reply
 
 
+def response_with(challenge: bytes, changed: dict[str, str | None]) -> bytes:
+    """Its proof is right for the changed directives (RFC 2831, 2.1.2.1). None leaves one out."""
+    nonce = re.findall(r'nonce="([^"]*)"', challenge.decode())[0]
+    usual = {"username": "kafka", "realm": "zk-sasl-md5", "nonce": nonce, "cnonce": "c", "nc": "00000001"}
+    usual |= {"qop": "auth", "digest-uri": "zookeeper/zk-sasl-md5", "charset": "utf-8"}
+    given = {name: value for name, value in (usual | changed).items() if value is not None}
+
+    def joined(*names: str) -> bytes:
+        return ":".join(given.get(name, "auth" if name == "qop" else "") for name in names).encode()
+
+    def md5(*parts: bytes) -> bytes:
+        return hashlib.md5(b":".join(parts)).hexdigest().encode()
+
+    secret = hashlib.md5(joined("username", "realm") + b":secret").digest()
+    first = md5(secret, joined("nonce", "cnonce", *given.keys() & {"authzid"}))
+    proof = md5(first, joined("nonce", "nc", "cnonce", "qop"), md5(b"AUTHENTICATE", joined("digest-uri")))
+    return "".join(f'{name}="{value}",' for name, value in given.items()).encode() + b"response=" + proof
+
+
 class TestContainersAndTtlNodes:
     async def test_container_is_deleted_after_its_last_child(self, rig: Rig) -> None:
         (owner, other), top = await rig.two(), rig.top
@@ -191,6 +211,15 @@ class TestContainersAndTtlNodes:
         await until_gone(other, f"{top}/c")
         assert await other.synced_events() == [(DELETED, f"{top}/c")]
         assert await children(other, top) == ["unused"]
+
+    async def test_type_of_the_request_makes_a_container_whatever_its_flags(self, rig: Rig) -> None:
+        (client, other), top = await rig.two(), rig.top
+        await client.do(create(f"{top}/by-flag", 4), Raw(19, bytes(create(f"{top}/by-type").serialize())))
+        for name in ("by-flag", "by-type"):
+            await client.do(create(f"{top}/{name}/a"), delete(f"{top}/{name}/a"))
+        await after_a_check(other, top)
+
+        assert await children(other, top) == ["by-flag"]
 
     async def test_nested_containers_are_deleted_whatever_their_acls_say(self, rig: Rig) -> None:
         (client, other), top = await rig.two(), rig.top
@@ -374,6 +403,28 @@ class TestOtherRequests:
         assert [one.read().buffer() for one in replies[1::2]] == values
 
 
+class TestConnections:
+    @pytest.mark.parametrize("wrong", [{"password": b"?" * 16}, {"password": b""}, {"session": 77}], ids=str)
+    async def test_wrong_session_or_password_is_answered_as_expired(self, rig: Rig, wrong: Any) -> None:
+        owner = await rig.client()
+        other = await rig.client(**{"session": owner.session, "password": owner.password, **wrong})
+
+        assert (other.timeout_ms, other.session, other.password) == (0, 0, bytes(16))
+        assert await other.receive() is None
+
+    async def test_client_that_has_seen_a_later_zxid_gets_no_answer(self, rig: Rig) -> None:
+        assert not await (await rig.ports[0].open()).connect(zxid=2**62)
+
+    @pytest.mark.parametrize("data", [b"\0\x10\0\0", b"\xff\xff\xff\xff", b"\0\0\0\3abc"])
+    async def test_frame_of_1_mib_or_without_a_header_ends_the_connection(
+        self, rig: Rig, data: bytes
+    ) -> None:
+        client = await rig.client()
+        await client.stream.send_all(data)
+
+        assert await client.receive() is None
+
+
 class TestLogins:
     async def test_identities_are_listed_without_their_hashes(self, rig: Rig) -> None:
         client = await rig.client()
@@ -406,6 +457,56 @@ class TestLogins:
 
         assert await identities(client) == {("ip", "127.0.0.1"), ("sasl", "kafka")}
         assert await error_of(other, set_data(f"{rig.top}/own")) == ErrorCode.NO_AUTH
+
+    @pytest.mark.parametrize(
+        ("changed", "is_accepted"),
+        [
+            ({}, True),
+            ({"qop": None}, True),
+            ({"charset": None}, True),
+            ({"authzid": "super"}, True),
+            ({"digest-uri": "ZooKeeper/zk-sasl-md5"}, True),
+            ({"digest-uri": "zookeeper/localhost"}, False),
+            ({"realm": "other"}, False),
+            ({"realm": None}, False),
+            ({"nonce": "an earlier one"}, False),
+            ({"nc": "00000002"}, False),
+            ({"qop": "auth-conf"}, False),
+            ({"cnonce": None}, False),
+            ({"USERNAME": "kafka"}, False),
+            ({"x": "x" * 4096}, False),
+        ],
+        ids=lambda one: f"{one!s:.40}",
+    )
+    async def test_sasl_response_is_judged_by_its_directives(
+        self, rig: Rig, changed: dict[str, str | None], is_accepted: bool
+    ) -> None:
+        client = await rig.client()
+        challenge = (await client.call(sasl(b""))).read().buffer() or b""
+
+        error = await error_of(client, sasl(response_with(challenge, changed)))
+        assert error == (0 if is_accepted else ErrorCode.AUTH_FAILED)
+        assert not is_accepted or await identities(client) == {("ip", "127.0.0.1"), ("sasl", "kafka")}
+
+    async def test_first_token_of_a_login_is_ignored(self, rig: Rig) -> None:
+        assert b"nonce=" in (await (await rig.client()).call(sasl(b"x"))).body
+
+    async def test_second_sasl_login_is_refused(self, rig: Rig) -> None:
+        client = await rig.client()
+        await log_in(client, "kafka", "secret")
+
+        assert (await error_of(client, sasl(b"")), await client.receive()) == (ErrorCode.AUTH_FAILED, None)
+
+    async def test_sasl_user_super_matches_only_sasl_entries(self, rig: Rig) -> None:
+        (client, _), top = await rig.two(), rig.top
+        await log_in(client, "super", "key")
+        await client.do(
+            create(f"{top}/sasl", 0, [ACL(1, Id("sasl", "kafka"))]), create(f"{top}/digest", 0, ALICES)
+        )
+
+        await client.do(kazoo.GetData(f"{top}/sasl", None))
+        assert await error_of(client, set_data(f"{top}/sasl")) == ErrorCode.NO_AUTH
+        assert await error_of(client, kazoo.GetData(f"{top}/digest", None)) == ErrorCode.NO_AUTH
 
     @pytest.mark.parametrize(("user", "password"), [("kafka", "guess"), ("nobody", "")])
     async def test_failed_login_gets_a_null_token_and_is_closed(

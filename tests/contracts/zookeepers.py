@@ -23,7 +23,7 @@ from quorate.ensemble.main import running_server
 from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.zookeeper.client import KazooZooKeeper, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings, ZooKeeper
-from tests.e2e.java.artifacts import QUICK_START, ZOOKEEPER_POM, class_path
+from tests.e2e.java.artifacts import QUICK_START, class_path, zookeeper_class_path
 from tests.ensemble.raw_client import Port, running_members
 from tests.metadata.zookeeper.faulty import FaultyServer
 
@@ -87,7 +87,7 @@ def real_zookeeper(
     tick_ms: int = TICK_MS,
     properties: Sequence[str] = (),
 ) -> Iterator[int]:
-    """Runs one in a JVM; gives its port. `release`: an older one than 3.8.4.
+    """Runs one in a JVM; gives its port. `release`: another one than 3.8.4.
 
     `users`: passwords of those who may log in by SASL. `properties`: Java's, as `key=value`.
     """
@@ -107,7 +107,7 @@ def real_zookeeper(
         *QUICK_START,
         "-Xmx256m",
         "-cp",
-        class_path("3.9.2") if release is None else class_path(release, ZOOKEEPER_POM),
+        class_path("3.9.2") if release is None else zookeeper_class_path(release),
     ]
     command += [f"-D{one}" for one in properties]
     if users is not None:

@@ -4,7 +4,6 @@ import pytest
 
 from quorate.ensemble.digest_md5 import DigestLogin, LoginFailed
 from quorate.ensemble.settings import MemberSettings
-from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.memory_rig import MemoryRig
 from tests.ensemble.requests import sasl
 
@@ -14,11 +13,12 @@ RESPONSE = (
     b'cnonce="OA6MHXh6VqTrRk",digest-uri="imap/elwood.innosoft.com",'
     b"response=d388dad90d4bbd760a152321f2143af7,qop=auth"
 )
+SERVER = (b"elwood.innosoft.com", b"imap/elwood.innosoft.com")
 USERS = {"chris": "secret"}
 
 
 def test_example_of_the_rfc_is_accepted_and_answered() -> None:
-    assert DigestLogin(NONCE).verify(RESPONSE, USERS) == (
+    assert DigestLogin(NONCE, *SERVER).verify(RESPONSE, USERS) == (
         "chris",
         b"rspauth=ea40f60335c427b5527b84dbabcdfffd",
     )
@@ -30,7 +30,7 @@ def test_example_of_the_rfc_is_accepted_and_answered() -> None:
         (NONCE, b"an earlier one", "does not answer this challenge"),
         (b"nc=00000001", b"nc=00000002", "does not answer this challenge"),
         (b"qop=auth", b"qop=auth-conf", "does not answer this challenge"),
-        (b"qop=auth", b'authzid="root"', "asks to act as another user"),
+        (b"imap/", b"smtp/", "service/host must be imap/"),
         (b"qop=auth", b'username="root"', "malformed at byte"),
         (b"qop=auth", b'x="' + b"x" * 4096, "more than 4096 bytes"),
         (b"cnonce", b"other", "lacks cnonce"),
@@ -41,13 +41,13 @@ def test_example_of_the_rfc_is_accepted_and_answered() -> None:
 )
 def test_bad_response_is_refused_with_its_reason(right: bytes, wrong: bytes, why: str) -> None:
     with pytest.raises(LoginFailed, match=why):
-        DigestLogin(NONCE).verify(RESPONSE.replace(right, wrong), USERS)
+        DigestLogin(NONCE, *SERVER).verify(RESPONSE.replace(right, wrong), USERS)
 
 
 def test_every_cut_response_is_refused() -> None:
     for end in range(len(RESPONSE) - len(b",qop=auth")):
         with pytest.raises(LoginFailed):
-            DigestLogin(NONCE).verify(RESPONSE[:end], USERS)
+            DigestLogin(NONCE, *SERVER).verify(RESPONSE[:end], USERS)
 
 
 def test_each_login_gets_another_nonce() -> None:
@@ -56,7 +56,8 @@ def test_each_login_gets_another_nonce() -> None:
     assert rig.client.ask(sasl(b""))[0].body != rig.connect().ask(sasl(b""))[0].body
 
 
-def test_member_without_users_refuses_a_login() -> None:
+def test_member_without_users_answers_a_login_with_a_null_token() -> None:
     client = MemoryRig().client
 
-    assert (client.request(sasl(b"")), client.connection.is_closed) == (ErrorCode.AUTH_FAILED, True)
+    assert client.ask(sasl(b""))[0][2:] == (0, b"\xff" * 4)
+    assert (client.connection.is_closed, client.connection.identities) == (False, ())

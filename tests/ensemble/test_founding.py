@@ -1,14 +1,18 @@
 """The first start, replaced disks, observers, growth, and members that disagree about who they are."""
 
+import contextlib
+
 import pytest
 import structlog.testing
 import trio
 from kazoo.protocol import serialization as kazoo
+from kazoo.security import ACL, Id
 
 from quorate.ensemble.main import running_member, running_server
 from quorate.ensemble.zoo_cfg import read_zoo_cfg
 from quorate.metadata.raft.log.errors import DirectoryLocked, IdentityLost, IdentityMismatch
 from quorate.metadata.server.startup import CannotListen
+from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import members
 from tests.ensemble.raw_client import until
 from tests.ensemble.requests import create
@@ -173,3 +177,14 @@ async def test_the_directory_is_checked_before_the_wait_for_peers(tmp_path, logs
         text = await refusal(m.write(2, lines), IdentityLost)
         assert "except myid" in text
         assert "storage format" not in text
+
+
+async def test_zoo_cfg_limits_connections_and_the_schemes_of_acls(tmp_path):
+    async with members(tmp_path) as m:
+        await m.start_all({"maxCnxns": 1}, 1)
+        client = await m.client(1)
+
+        with contextlib.suppress(trio.BrokenResourceError):  # it may be closed before it has sent anything
+            assert not await (await m.port(1).open()).connect()
+        refused = await client.call(create("/a", 0, [ACL(31, Id("sasl", "kafka"))]))
+        assert refused.error == ErrorCode.INVALID_ACL

@@ -149,12 +149,15 @@ class TestRequests:
         zxids = [zxid for _, zxid, _ in responses]
         assert zxids == sorted(zxids)
 
-    async def test_unknown_request_type_is_rejected_and_keeps_the_connection(self, rig: ServerRig) -> None:
+    async def test_unknown_request_type_ends_the_connection_and_keeps_the_session(
+        self, rig: ServerRig
+    ) -> None:
         wire = await rig.connected()
         await wire.frame(kazoo.int_int_struct.pack(5, 77))
 
-        assert await wire.response() == (5, rig.member.state.last_zxid, -6)
-        assert await wire.request(6, kazoo.Exists("/", None)) == 0
+        assert await wire.response() == (5, -1, -6)
+        assert await wire.receive() is None
+        assert (await rig.connected(session=wire.session, password=wire.password)).timeout_ms
 
     @pytest.mark.parametrize("data", [b"\x7f\xff\xff\xff", b"\0\0\0\3abc"], ids=["too long", "no header"])
     async def test_invalid_frame_closes_only_its_connection(self, rig: ServerRig, data: bytes) -> None:
@@ -180,9 +183,9 @@ class TestRequests:
 
         assert [(await wire.response())[0] for _ in range(2)] == [WATCH_XID, 1]
 
-    async def test_malformed_credentials_close_the_connection(self, rig: ServerRig) -> None:
+    async def test_null_credentials_close_the_connection(self, rig: ServerRig) -> None:
         wire = await rig.connected()
-        await wire.send(-4, kazoo.Auth(0, "digest", "nocolon"))
+        await wire.send(-4, kazoo.Auth(0, "digest", None))
 
         assert await wire.response() == (-4, 0, -115)
         assert await wire.receive() is None

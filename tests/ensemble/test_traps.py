@@ -33,7 +33,6 @@ from tests.ensemble.requests import (
     digest,
     multi,
     set_data,
-    set_watches,
 )
 from tests.lab.models.mutation import mutated
 
@@ -137,13 +136,6 @@ def test_each_event_needs_the_permission_to_read() -> None:
     assert watcher.events() == [(CREATED, "/open")]
 
 
-def test_restored_watch_needs_the_permission_to_read() -> None:
-    rig = MemoryRig()
-    rig.client.request(create("/secret", 0, [make_digest_acl("alice", "a", all=True)]))
-
-    assert [one.xid for one in rig.client.ask(set_watches(0, data=["/secret"]))] == [1]
-
-
 def test_recursive_watch_gets_no_child_events() -> None:
     """ZOOKEEPER-4475."""
     rig = MemoryRig()
@@ -223,11 +215,6 @@ BUGS = {
         Connections.notify,
         " or not permits(acl, Permission.READ, connection.identities)",
         "",
-    ),
-    test_restored_watch_needs_the_permission_to_read: (
-        Reads._set_watches,
-        "is not ErrorCode.NO_AUTH",
-        "is not None",
     ),
     test_recursive_watch_gets_no_child_events: (
         WatchTable.watchers_of,

@@ -89,7 +89,7 @@ def test_system_properties_are_keys_and_the_command_line_overrides_them(read, tm
     )
     assert settings.sasl_users == {"super": "a//b}", "bob": "x"}
     assert (settings.super_users, settings.required_schemes) == (
-        {("sasl", "bob"), ("sasl", "super")},
+        {("sasl", "bob")},
         {"sasl"},
     )
     assert config.whitelist == four_letter_words.OFFERED
@@ -103,6 +103,8 @@ def test_system_properties_are_keys_and_the_command_line_overrides_them(read, tm
         "admin.enableServer=false",
         "forceSync=no",
         "reconfigEnabled=true",
+        "skipACL=true",
+        "enableEagerACLCheck=true",
         "ssl.keyStore.location=unused",
         "enforce.auth.schemes=digest",
         "4lw.commands.whitelist=ruok, dump",
@@ -150,6 +152,34 @@ def test_a_wrong_or_unsafe_key_is_refused_with_its_line(read, line, why):
     (problem,) = problems(read, SERVERS + line)
     assert problem.origin.endswith("zoo.cfg:6")
     assert why in problem.why
+
+
+def test_single_server_line_warns_of_the_peers_port_unless_apache_would_open_it(read):
+    line = "server.2=zk2:2888:3888\n"
+    (warning,) = read(line)[1]
+
+    assert (warning.origin[-2:], warning.key) == (":3", "server.2")
+    assert "opens the peers' port" in warning.why
+    assert read(line + "standaloneEnabled=false")[1] == read("")[1] == []
+
+
+@pytest.mark.parametrize(
+    ("line", "more"),
+    [
+        ("", set()),
+        ("authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider", {"sasl"}),
+        ("authProvider.a=org.apache.zookeeper.server.auth.X509AuthenticationProvider", {"x509"}),
+        (f"{JAAS_FILE}=jaas", {"sasl"}),
+        ("secureClientPort=2281\nssl.clientAuth=none\nssl.keyStore.location=own.pem", {"x509"}),
+    ],
+)
+def test_acls_may_have_the_schemes_that_are_set_up(read, tmp_path, line, more):
+    (tmp_path / "jaas").write_text(
+        'Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob="x"; };'
+    )
+    (tmp_path / "own.pem").write_text(issue("own").keystore())
+
+    assert read(line)[0].settings.schemes == {"digest", "ip", *more}
 
 
 def test_tls_needs_its_stores_and_certificates_of_peers(read):

@@ -29,6 +29,8 @@ _POM: Final = pathlib.Path(__file__).with_name("pom.xml")
 ZOOKEEPER_POM: Final = _POM.with_name("zookeeper.xml")
 OLD_ZOOKEEPERS: Final = ("3.4.6", "3.4.14", "3.5.10")
 """The first ignores unknown requests; the others close the connection."""
+NEWEST_ZOOKEEPER: Final = "3.9.5"
+"""The control of the differential test."""
 CURATOR_POM: Final = _POM.with_name("curator.xml")
 CURATOR: Final = "5.9.0"
 _TRIES: Final = 3
@@ -63,6 +65,14 @@ def class_path(version: str, pom: pathlib.Path = _POM) -> str:
     return kept.read_text().strip()
 
 
+def zookeeper_class_path(release: str) -> str:
+    """Kafka's archives have what ZooKeeper's list leaves to its user: snappy, and metrics."""
+    provided = [
+        one for one in class_path("3.9.2").split(os.pathsep) if "snappy" in one or "dropwizard" in one
+    ]
+    return os.pathsep.join([class_path(release, ZOOKEEPER_POM), *provided])
+
+
 def _cache() -> pathlib.Path:
     named = os.environ.get(CACHE)
     return pathlib.Path(named) if named else pathlib.Path.home() / ".cache" / "quorate-tests"
@@ -73,6 +83,6 @@ if __name__ == "__main__":  # downloads what the default run needs
         class_path(_version)
         class_path(_version, _POM.parent.parent / "kafka" / "home.xml")
     class_path(ON_ZOOKEEPER)
-    for _version in OLD_ZOOKEEPERS:
+    for _version in (*OLD_ZOOKEEPERS, NEWEST_ZOOKEEPER):
         class_path(_version, ZOOKEEPER_POM)
     class_path(CURATOR, CURATOR_POM)

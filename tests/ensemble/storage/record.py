@@ -6,7 +6,6 @@ python -m tests.ensemble.storage.record 2c718cc PATH/bin/quorate    an installat
 
 import contextlib
 import json
-import os
 import random
 import socket
 import subprocess
@@ -25,7 +24,7 @@ from kazoo.security import READ_ACL_UNSAFE, make_acl, make_digest_acl
 from quorate.admin.cli.ports import HeldPorts
 from quorate.metadata.zookeeper.acls import OPEN
 from quorate.metadata.zookeeper.jute import Writer
-from tests.e2e.java.artifacts import QUICK_START, ZOOKEEPER_POM, class_path
+from tests.e2e.java.artifacts import QUICK_START, zookeeper_class_path
 from tests.ensemble.storage.artefacts import DIRECTORY, client, served_by
 
 _ALICE = make_digest_acl("alice", "secret", all=True)
@@ -151,11 +150,7 @@ def _apache_command(name: str, root: Path, ports: Sequence[int]) -> list[str]:
     if kind == "snappy":
         properties.append("closeSessionTxn.enabled=false")
     (root / "zoo.cfg").write_text("\n".join(lines))
-    # Kafka's archives have what ZooKeeper's list leaves to its user: snappy, and metrics.
-    provided = [
-        one for one in class_path("3.9.2").split(os.pathsep) if "snappy" in one or "dropwizard" in one
-    ]
-    archives = os.pathsep.join([class_path(release, ZOOKEEPER_POM), *provided])
+    archives = zookeeper_class_path(release)
     options = [*QUICK_START, "-Xmx128m", "-Dznode.container.checkIntervalMs=200", "-cp", archives]
     main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
     return ["java", *options, *(f"-Dzookeeper.{one}" for one in properties), main, str(root / "zoo.cfg")]

@@ -358,10 +358,9 @@ class TestAcls:
     def test_digest_identity_equals_zookeepers(self) -> None:
         """As `DigestAuthenticationProvider.generateDigest("super:test")` in its documentation."""
         assert digest_identity(b"super:test") == Identity("digest", "super:D/InIHSb7yEEbrWz8b9l71RjZJU=")
-        assert digest_identity(b"nocolon") is None
+        assert digest_identity(b"test") == Identity("digest", "test:qUqP5cyxm6YcTAhz05Hph5gvu9M=")
 
     def test_acl_grants_only_listed_permissions_to_listed_identities(self, rig: StateRig) -> None:
-        assert self.ALICE is not None
         mine = (
             Acl(Permission.READ | Permission.CREATE, "digest", self.ALICE.id),
             Acl(Permission.READ, "ip", "10.0.0.0/8"),
@@ -380,7 +379,6 @@ class TestAcls:
         assert rig.rejection(Delete("/a/b"), (self.ALICE,)) is ErrorCode.NO_AUTH
 
     def test_auth_scheme_expands_to_the_caller_and_get_acl_hides_digests(self, rig: StateRig) -> None:
-        assert self.ALICE is not None
         rig.make("/a")
         acl = (Acl(Permission.ALL, "auth", ""), Acl(Permission.READ, "world", "anyone"))
         done = rig.do(SetAcl("/a", acl, 0), identities=(self.ALICE,))

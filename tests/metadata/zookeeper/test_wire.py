@@ -18,7 +18,7 @@ from quorate.metadata.zookeeper.messages import (
     read_connect,
     read_request,
 )
-from quorate.metadata.zookeeper.pending_write import SetAcl
+from quorate.metadata.zookeeper.pending_write import InvalidCreate, SetAcl
 from quorate.metadata.zookeeper.steps import finish
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER, Check, Create, Delete, ErrorCode, SetData
 
@@ -41,6 +41,8 @@ def sent(request: object, xid: int = 7) -> bytes:
         (kazoo.Create("/a", b"x", OPEN_ACL_UNSAFE, 0), Create("/a", b"x")),
         (kazoo.Create("/a", None, [DIGEST], 3), Create("/a", None, True, True, OURS)),
         (kazoo.Create2("/\u4e2d", b"", OPEN_ACL_UNSAFE, 1), Create("/\u4e2d", b"", True)),
+        (kazoo.Create("/a", b"", OPEN_ACL_UNSAFE, 5), InvalidCreate("/a")),
+        (kazoo.Create("/a", b"", OPEN_ACL_UNSAFE, 9), InvalidCreate("/a")),
         (kazoo.Delete("/a", 3), Delete("/a", 3)),
         (kazoo.SetData("/a", None, -1), SetData("/a", None, -1)),
         (kazoo.SetACL("/a", [DIGEST], 2), SetAcl("/a", OURS, 2)),
@@ -85,9 +87,8 @@ def test_multi_read_request_is_decoded() -> None:
     ("data", "code"),
     [
         (kazoo.int_int_struct.pack(7, 99), ErrorCode.UNIMPLEMENTED),
-        (sent(kazoo.Create("/a", b"", OPEN_ACL_UNSAFE, 5)), ErrorCode.BAD_ARGUMENTS),
-        (sent(kazoo.Create("/a", b"", OPEN_ACL_UNSAFE, 9)), ErrorCode.BAD_ARGUMENTS),
-        (kazoo.int_int_struct.pack(7, 3) + b"\0\0\0\1\xff\0", ErrorCode.MARSHALLING_ERROR),
+        (sent(kazoo.CheckVersion("/a", 4)), ErrorCode.UNIMPLEMENTED),
+        (sent(kazoo.GetData(None, None)), ErrorCode.MARSHALLING_ERROR),
         (kazoo.int_int_struct.pack(7, 101) + bytes(8) + b"\x7f\xff\xff\xff", ErrorCode.MARSHALLING_ERROR),
     ],
 )
