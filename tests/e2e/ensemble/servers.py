@@ -110,6 +110,10 @@ class Server:
             self._process.communicate()
             self._process = None
 
+    def send_signal(self, number: int) -> None:
+        assert self._process is not None
+        self._process.send_signal(number)
+
     def _is_listening(self) -> bool:
         with contextlib.suppress(OSError), socket.create_connection((LOOPBACK, self.port), WITHIN_S):
             return True
@@ -132,8 +136,12 @@ def wait_until(condition: Callable[[], object], otherwise: str) -> None:
 
 
 @contextlib.contextmanager
-def ensemble(directory: pathlib.Path, command: Command = quorate) -> Iterator[list[Server]]:
-    """Three members that serve."""
+def ensemble(
+    directory: pathlib.Path,
+    command: Command = quorate,
+    settings: Callable[[int], Mapping[str, object]] = lambda id: {},
+) -> Iterator[list[Server]]:
+    """Three members that serve. `settings`: further keys of zoo.cfg for the member with that id."""
     with HeldPorts() as ports, contextlib.ExitStack() as stack:
         rng, members = random.Random(), []
         lines = {f"server.{id}": f"{LOOPBACK}:{ports.reserve(rng)}:{ports.reserve(rng)}" for id in (1, 2, 3)}
@@ -145,7 +153,7 @@ def ensemble(directory: pathlib.Path, command: Command = quorate) -> Iterator[li
             members.append(
                 Server(
                     data.parent,
-                    {**own, "clientPort": ports.reserve(rng), **lines},
+                    {**own, "clientPort": ports.reserve(rng), **lines, **settings(id)},
                     command,
                     {"zookeeper.extendedTypesEnabled": "true"},
                 )

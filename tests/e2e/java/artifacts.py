@@ -46,7 +46,7 @@ def class_path(version: str, pom: pathlib.Path = _POM) -> str:
         RuntimeError: Maven cannot resolve them.
     """
     known = hashlib.sha256(pom.read_bytes()).hexdigest()[:12]
-    kept = _cache() / f"kafka-{version}-{known}.classpath"
+    kept = cache() / f"kafka-{version}-{known}.classpath"
     if kept.exists():
         found = kept.read_text().strip()
         if all(pathlib.Path(path).exists() for path in found.split(os.pathsep)):
@@ -73,7 +73,8 @@ def zookeeper_class_path(release: str) -> str:
     return os.pathsep.join([class_path(release, ZOOKEEPER_POM), *provided])
 
 
-def _cache() -> pathlib.Path:
+def cache() -> pathlib.Path:
+    """The folder for what tests fetch or build once."""
     named = os.environ.get(CACHE)
     return pathlib.Path(named) if named else pathlib.Path.home() / ".cache" / "quorate-tests"
 

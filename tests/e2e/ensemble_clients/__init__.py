@@ -1,0 +1,1 @@
+"""Other projects' client libraries and systems on a ZooKeeper ensemble of real processes."""
