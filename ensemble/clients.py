@@ -113,7 +113,7 @@ class ClientPorts:
         return socket
 
     def _start_writer(self, nursery: trio.Nursery, socket: ClientSocket) -> None:
-        nursery.start_soon(socket.run_writer, self._member.on_drained)
+        nursery.start_soon(socket.run_writer, self._member)
 
     async def _serve_connection(self, socket: ClientSocket, tls: Callable[[], ssl.SSLContext] | None) -> None:
         connection = socket.connection
@@ -131,7 +131,7 @@ class ClientPorts:
             self._silent.pop(socket, None)
             try:
                 self._member.on_gone(connection)
-                await socket.aclose()
+                await socket.aclose(self._member.linger_ms(connection))
             finally:
                 del self._sockets[connection]
                 self._by_host[socket.host] -= 1
@@ -186,7 +186,7 @@ class ClientPorts:
             while frames.size and (frame := frames.next_frame()) is not None:
                 received.append(frame)
         finally:  # also the requests before an invalid length
-            if received:
+            if data or received:
                 self._member.receive(socket.connection, received)
         socket.count_buffers()
         return not socket.connection.is_full

@@ -25,17 +25,24 @@ class Link(Protocol):
 
     @property
     def is_behind(self) -> bool:
-        """Whether so much is unsent that the client's requests must wait, until `Member.on_drained`."""
+        """Whether so much is unsent that the client's requests must wait, until `Member.on_writable`."""
         ...
 
-    def send(self, data: bytes) -> None: ...
+    @property
+    def unread_bytes(self) -> int:
+        """What has arrived from the client, and was not passed to the member yet."""
+        ...
+
+    def send(self, data: bytes) -> None:
+        """What the socket does not accept now leaves later, but only while `Member.may_send`."""
+        ...
 
     def resume(self) -> None:
-        """The connection is no longer full: its socket may be read again."""
+        """The connection is no longer full, or has a new lease."""
         ...
 
     def close(self) -> None:
-        """Closes the socket after what was sent."""
+        """Closes the socket after what was sent. What has not left when the lease ends is dropped."""
         ...
 
 
@@ -46,6 +53,7 @@ class Forwarded(NamedTuple):
     request: Request
     frame: bytes
     since_ms: int
+    work: int
 
 
 @attrs.define
@@ -78,6 +86,8 @@ class Connection:
     login: DigestLogin | None = None
     """While SASL is under way."""
 
+    ticket: int = 0
+    """Of its handshake."""
     handshake: Handshake | None = None
     """Until its record is applied."""
     has_read_only: bool = False
@@ -86,8 +96,23 @@ class Connection:
     attachment: int = 0
     timeout_ms: int = 0
     opened_ms: int = 0
+
+    # See `leases`.
+    heard_ms: int = 0
+    confirmed_ms: int = -1
+    """The latest `heard_ms` that the leader has confirmed."""
+    current_ms: int = -1
+    """The latest `confirmed_ms` for which all that was committed is applied."""
+    asked_ms: int = 0
+    """`next` had arrived by then."""
     lease_ms: int = 0
-    """The member may send until this time (`leases`)."""
+    """The member may send until this time."""
+    waits_ms: int | None = None
+    """Since when it waits for the leader."""
+    behind_ms: int | None = None
+    """Since when it waits for committed records."""
+    unread_bytes: int = 0
+    """Of its link, at the last look."""
 
     waiting: deque[bytes] = attrs.Factory(deque)
     next: tuple[Request | InvalidRequest, bytes] | None = None
@@ -101,6 +126,8 @@ class Connection:
     """Of all that are unanswered."""
     is_full: bool = False
     """Its socket must not be read until `Link.resume`."""
+    is_heavy: bool = False
+    """Its last turn was a long one."""
 
     outbox: list[bytes] = attrs.Factory(list)
     outbox_bytes: int = 0

@@ -13,12 +13,13 @@ from typing import Final
 import attrs
 
 from quorate.ensemble.connection import MESSAGE_OVERHEAD, Answers, Connection, Forwarded
-from quorate.ensemble.forward import Handshake, Send
+from quorate.ensemble.forward import Handshake, Send, work_of
 from quorate.ensemble.forwarder import Forwarder
-from quorate.ensemble.leases import Leases
+from quorate.ensemble.leases import Leases, may_read, may_send
 from quorate.ensemble.reads import Reads, with_super
 from quorate.ensemble.records import Entry
 from quorate.ensemble.settings import MemberSettings
+from quorate.ensemble.turns import Share, Turns
 from quorate.metadata.errors import FatalError, RemoteProtocolError
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.zookeeper import messages
@@ -46,6 +47,8 @@ _SHARE: Final = 32
 _JOINED_BYTES: Final = 64 * 1024
 """Messages leave in one write up to this size."""
 _FLUSHED_AT_ONCE: Final = 256
+LINGER_MS: Final = 5000
+"""For the last responses to a client that has closed its session, or has none."""
 _INVALID_INPUT: Final = "a connection was closed after invalid input"
 _FOREIGN_WRITE: Final = (
     "a connection was closed, because the log has a write of its session that it did not send"
@@ -75,6 +78,7 @@ class Connections:
         state: ServerState[Connection],
         settings: MemberSettings,
         traffic: Traffic,
+        share: Share,
         *,
         send: Send,
         now_ms: Callable[[], int],
@@ -91,11 +95,10 @@ class Connections:
         self._reads = Reads(state, settings, self, rng)
         self._by_ticket: dict[int, Connection] = {}
         self._by_session: dict[int, Connection] = {}
-        self._ready: dict[Connection, None] = {}
-        """Those whose next request may be able to run, in the order of their turns."""
+        self._ready: Final = Turns()
+        """Those whose next request may be able to run."""
         self._job: Steps[None] | None = None
-        self._steps = 0
-        """Of all jobs so far."""
+        self.share: Final = share
         self._unflushed: dict[Connection, None] = {}
         self._forgetting: deque[Steps[None]] = deque()
         """Removes the watches of closed connections."""
@@ -108,7 +111,7 @@ class Connections:
     # ---- input ---------------------------------------------------------------------------------------
 
     def connect(self, connection: Connection, request: Connect) -> None:
-        ticket = self._rng.getrandbits(62) + 1
+        ticket = connection.ticket = self._rng.getrandbits(62) + 1
         connection.identities = with_super(connection.identities, self._settings)
         connection.timeout_ms = self._settings.granted_timeout_ms(request.timeout_ms)
         connection.has_read_only, connection.opened_ms = request.has_read_only, self._now_ms()
@@ -116,10 +119,11 @@ class Connections:
             ticket, request.session, request.password, connection.timeout_ms, request.last_zxid
         )
         self._by_ticket[ticket] = connection
-        self.leases.set_deadline(connection, connection.opened_ms)
-        self.forwarder.add(connection)
+        self.leases.add(connection)
+        self.forwarder.add_handshake(connection)
 
     def receive(self, connection: Connection, frames: Iterable[bytes]) -> None:
+        now_ms = self._now_ms()
         for frame in frames:
             connection.received += 1
             self._traffic.received += 1
@@ -128,12 +132,14 @@ class Connections:
                 connection.waiting.append(frame)
                 connection.requests += 1
                 connection.request_bytes += len(frame)
-                self._ready[connection] = None
+                self._ready.add(connection, is_heavy=connection.is_heavy)
             else:  # also after other messages: kazoo drops a connection whose ping has no answer
                 self.send(connection, messages.write_ok(PING_XID, self._state.last_zxid))
-        connection.is_full = self._is_full(connection)
+        if self._is_full(connection):
+            connection.is_full = True
+            self.leases.on_full(connection, now_ms)
         if connection.session:
-            self.leases.on_heard(connection, self._now_ms())
+            self.leases.on_heard(connection, now_ms)
 
     def _is_full(self, connection: Connection) -> bool:
         limits = self._limits
@@ -146,21 +152,19 @@ class Connections:
         connection.is_gone = True
         if connection.session and connection.requests:
             self._forget_watches(connection)
-            self.leases.set_deadline(connection, self._now_ms())
-            self._ready[connection] = None
+            self.leases.limit_wait(connection, self._now_ms())
+            self._ready.add(connection, is_heavy=connection.is_heavy)
         else:
             self.close(connection)
 
-    def on_drained(self, connection: Connection) -> None:
-        if connection.is_full and not (connection.is_closed or connection.is_gone):
-            self.leases.on_heard(
-                connection, self._now_ms()
-            )  # its pings are not read, and its lease may have lapsed
+    def on_writable(self, connection: Connection) -> None:
+        if connection.is_full:  # its pings are not read
+            self.leases.on_heard(connection, self._now_ms())
         self.wake(connection)
 
     def wake(self, connection: Connection) -> None:
         if connection.requests > len(connection.forwarded) and not connection.is_closed:
-            self._ready[connection] = None
+            self._ready.add(connection, is_heavy=connection.is_heavy)
 
     def on_leader_change(self, leader: LeaderAndEpoch | None) -> None:
         self.forwarder.on_leader_change(leader, self.all())
@@ -170,18 +174,19 @@ class Connections:
 
     @property
     def has_work(self) -> bool:
-        return bool(
-            self._unflushed or self._forgetting or self._job or (self._ready and not self.is_applying)
-        )
+        if self._unflushed or self._forgetting or self._job:
+            return True
+        return bool(self._ready) and not self.is_applying and not self.share.is_used()
 
-    def work(self) -> None:
-        """Serves requests, up to the limit of a turn."""
+    def work(self) -> bool:
+        """Serves requests. True: it has reached the limit of a turn."""
         for _ in range(max(1, self._limits.turn_requests // _SHARE)):
             if self._forgetting:
                 self.forget_some_watches()
             if self._job is None and (self.is_applying or not self._begin_job()):
-                return
+                return False
             self._step_job()
+        return self.has_work
 
     def finish_job(self) -> Steps[None]:
         """Ends the request that has the tree to itself."""
@@ -190,20 +195,20 @@ class Connections:
             yield
 
     def serve_round(self) -> Steps[None]:
-        """Gives each waiting connection one turn, between two long transactions."""
+        """Gives the waiting connections a turn each, between two long transactions."""
         for _ in range(len(self._ready)):
-            self._begin_job()
+            if not self._begin_job():
+                return
             yield from self.finish_job()
 
     def _begin_job(self) -> bool:
-        connection = next(iter(self._ready), None)
+        connection = None if self.share.is_used() else self._ready.pop()
         if connection is not None:
-            del self._ready[connection]
             self._job = self._serve_or_close(connection)
         return connection is not None
 
     def _step_job(self) -> None:
-        self._steps += 1
+        self.share.steps += 1
         if self._job is not None and next(self._job, self) is self:
             self._job = None
 
@@ -219,8 +224,8 @@ class Connections:
 
     def _serve(self, connection: Connection) -> Steps[None]:
         """One turn of a connection, which ends after a long request. Whatever blocks it calls `wake` later."""
-        steps = self._steps
-        for _ in range(_SHARE):
+        steps, room = self.share.steps, _SHARE
+        while room > 0:
             if connection.is_closed or not connection.session:
                 return
             if connection.next is None:
@@ -233,19 +238,21 @@ class Connections:
             if isinstance(request, Request) and self._is_forwarded(connection, request):
                 if connection.link.is_behind and not connection.is_gone:
                     return
-                self._forward(connection, request, frame)
+                room -= self._forward(connection, request, frame)
             elif self._must_wait(connection):
                 return
             else:
-                connection.next = None
+                connection.next, room = None, room - 1
                 yield from self._reads.answer(connection, request)
                 self._on_answered(connection, frame)
-            if connection.outbox_bytes > _JOINED_BYTES or self._steps != steps:
+            is_long = connection.outbox_bytes > _JOINED_BYTES or self.share.steps != steps
+            connection.is_heavy = is_long or room <= 0
+            if is_long:
                 break
         self.wake(connection)
 
     def _decode_next(self, connection: Connection) -> Steps[None]:
-        frame = connection.waiting.popleft()
+        frame, connection.asked_ms = connection.waiting.popleft(), connection.heard_ms
         request: Request | InvalidRequest
         try:
             request = yield from messages.read_request(frame)
@@ -265,26 +272,28 @@ class Connections:
         """Whether a request that is answered here must wait."""
         if connection.forwarded:
             return True
-        is_held = self._is_behind(connection) or not self._has_lease(connection, self._now_ms())
-        return is_held and not connection.is_gone
+        if connection.is_gone:
+            return False
+        return self._is_behind(connection) or not (
+            may_read(connection) and may_send(connection, self._now_ms())
+        )
 
     @staticmethod
     def _is_behind(connection: Connection) -> bool:
         return connection.outbox_bytes > _JOINED_BYTES or connection.link.is_behind
 
-    @staticmethod
-    def _has_lease(connection: Connection, now_ms: int) -> bool:
-        return now_ms < connection.lease_ms
-
-    def _forward(self, connection: Connection, request: Request, frame: bytes) -> None:
+    def _forward(self, connection: Connection, request: Request, frame: bytes) -> int:
+        """Returns its work."""
         connection.next = None
         connection.last_number += 1
         if isinstance(
             request.body, Multi
         ):  # decoded ops take many times the memory that is counted for the frame
             request = attrs.evolve(request, body=Multi([], request.body.kinds))
-        connection.forwarded.append(Forwarded(connection.last_number, request, frame, self._now_ms()))
-        self.forwarder.add(connection)
+        write = Forwarded(connection.last_number, request, frame, self._now_ms(), work_of(frame))
+        connection.forwarded.append(write)
+        self.forwarder.add_write(connection)
+        return write.work
 
     def _on_answered(self, connection: Connection, frame: bytes) -> None:
         if connection.is_closed:
@@ -295,11 +304,9 @@ class Connections:
         connection.request_bytes -= len(frame)
         if connection.is_gone and not connection.requests:
             self.close(connection)
-        elif connection.is_full and not connection.is_gone:
-            self.leases.on_heard(connection, self._now_ms())  # its pings are not read meanwhile
-            if not self._is_full(connection):
-                connection.is_full = False
-                connection.link.resume()
+        elif connection.is_full and not self._is_full(connection):
+            connection.is_full = False
+            connection.link.resume()
 
     # ---- committed records ---------------------------------------------------------------------------
 
@@ -327,6 +334,7 @@ class Connections:
         if not entry.number:
             if connection is not None and isinstance(transaction.changes[0], SessionClosed | SessionResumed):
                 self.close(connection)
+                connection.lease_ms = 0  # for what waits in its link
             if (connecting := self._by_ticket.get(entry.origin)) is not None:
                 self._on_handshake(connecting, entry)
         elif connection is not None and connection.attachment == entry.origin:
@@ -334,9 +342,10 @@ class Connections:
                 self.warn(_FOREIGN_WRITE, connection)
                 self.close(connection)
                 return
-            _, request, frame, since_ms = connection.forwarded[0]
+            _, request, frame, since_ms, _ = connection.forwarded[0]
             pieces = yield from _response(request, entry, results)
             if request.kind is Kind.CLOSE:
+                connection.lease_ms = self._now_ms() + LINGER_MS
                 self.close(connection, pieces[0])
             elif not connection.is_closed:
                 connection.forwarded.popleft()
@@ -389,7 +398,7 @@ class Connections:
         now_ms = self._now_ms()
         for connection in [*islice(self._unflushed, _FLUSHED_AT_ONCE)]:
             del self._unflushed[connection]
-            if self._has_lease(connection, now_ms):
+            if may_send(connection, now_ms):
                 self._flush_outbox(connection)
                 self.wake(connection)
 
@@ -403,15 +412,16 @@ class Connections:
     def _on_renewed(self, connection: Connection) -> None:
         if connection.outbox:
             self._unflushed[connection] = None
+        connection.link.resume()
         self.wake(connection)
 
     def close(self, connection: Connection, last: bytes | None = None) -> None:
-        """The session stays. `last` ends it for the client, so it needs no lease."""
+        """The session stays. `last` ends it for the client, so it is written even without a lease."""
         if connection.is_closed:
             return
         if last is not None:
             self.send(connection, last)
-        if connection.outbox and (last is not None or self._has_lease(connection, self._now_ms())):
+        if connection.outbox and (last is not None or may_send(connection, self._now_ms())):
             self._flush_outbox(connection)
         connection.is_closed, connection.next = True, None
         connection.requests = connection.request_bytes = connection.outbox_bytes = 0
@@ -421,7 +431,7 @@ class Connections:
             del self._by_ticket[connection.handshake.ticket]
         elif self._by_session.get(connection.session) is connection:
             del self._by_session[connection.session]
-        self._ready.pop(connection, None)
+        self._ready.discard(connection)
         self._unflushed.pop(connection, None)
         self.forwarder.forget(connection)
         self.leases.forget(connection)

@@ -2,7 +2,7 @@
 
 A leader that was paused, or whose commits were late, has kept clients from renewing and reconnecting. After such a
 stall of a third of its timeout, a session gets a whole timeout again. So it does under a new leader. Constant stalls or
-elections therefore keep dead sessions alive; that is the safe side.
+elections therefore keep dead sessions alive; that is the safe side. Load is no stall: touches and handshakes pass it.
 """
 
 from typing import Final
@@ -25,9 +25,9 @@ class SessionExpiry:
     def due_ms(self) -> int | None:
         return self._queue.next_ms()
 
-    def touch(self, session: int, timeout_ms: int, now_ms: int) -> None:
+    def touch(self, session: int, timeout_ms: int, heard_ms: int) -> None:
         """Never shortens a session: a member may still hold a lease for its former timeout."""
-        ends_ms = now_ms + timeout_ms + grace_ms(timeout_ms)
+        ends_ms = heard_ms + timeout_ms + grace_ms(timeout_ms)
         if session not in self._timeouts_ms or ends_ms > self._queue.ends_ms(session):
             self._queue.set(session, ends_ms)
         self._timeouts_ms[session] = timeout_ms

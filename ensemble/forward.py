@@ -9,6 +9,7 @@ from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.zookeeper.acls import Identity
 from quorate.metadata.zookeeper.jute import Reader, Writer
+from quorate.metadata.zookeeper.messages import Kind, Request
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
 
 MAX_ITEMS: Final = 10_000
@@ -16,6 +17,16 @@ MAX_ITEMS: Final = 10_000
 RETRY_MS: Final = 10
 """After a Forward that the leader has not taken."""
 _MAX_IDENTITIES: Final = 1024
+_MULTI: Final = Kind.MULTI.to_bytes(4, "big")
+_OP_BYTES: Final = 24
+"""A short op of a multi."""
+_DATA_BYTES: Final = 4096
+"""So much data takes about as long as a short write."""
+
+
+def work_of(frame: bytes) -> int:
+    """What a write costs, in short writes, as far as that is known without decoding it."""
+    return 1 + len(frame) // (_OP_BYTES if frame[4:8] == _MULTI else _DATA_BYTES)
 
 
 class Handshake(NamedTuple):
@@ -37,16 +48,29 @@ class Writes(NamedTuple):
     identities: tuple[Identity, ...]
     first_number: int
     frames: Sequence[bytes]
+    requests: Sequence[Request] = ()
+    """The same, decoded but for the ops of a multi. They are not sent: only the leader's own clients have them."""
+
+
+class Touch(NamedTuple):
+    """A client was heard from."""
+
+    session: int
+    attachment: int
+    age_ms: int = 0
+    """How long ago. Release 0.2 neither sends nor reads it."""
 
 
 class Forward(NamedTuple):
-    """With touches it is answered once the leader has confirmed its leadership, otherwise at once."""
+    """It has one of the three lists; members of release 0.2 send handshakes and writes together.
+
+    Handshakes are answered at once, writes once they are queued, and touches once the leadership is confirmed.
+    """
 
     epoch: int
     handshakes: Sequence[Handshake] = ()
     writes: Sequence[Writes] = ()
-    touches: Sequence[tuple[int, int]] = ()
-    """(session, attachment) of clients that were heard from."""
+    touches: Sequence[Touch] = ()
 
 
 class Taken(NamedTuple):
@@ -82,8 +106,10 @@ def write_forward(forward: Forward) -> bytes:
         for frame in writes.frames:
             writer.buffer(frame)
     writer.i32(len(forward.touches))
-    for session, attachment in forward.touches:
-        writer.i64(session).i64(attachment)
+    for touch in forward.touches:
+        writer.i64(touch.session).i64(touch.attachment)
+    for touch in forward.touches:
+        writer.i32(touch.age_ms)
     return writer.done()
 
 
@@ -104,9 +130,10 @@ def read_forward(epoch: int, data: bytes) -> Forward:
             raise RemoteProtocolError(f"a forwarded request has more than {JUTE_MAXBUFFER} bytes")
         room -= len(frames)
         writes.append(Writes(session, attachment, identities, first_number, frames))
-    return Forward(
-        epoch, handshakes, writes, [(reader.i64(), reader.i64()) for _ in _items(reader, MAX_ITEMS)]
-    )
+    touches = [Touch(reader.i64(), reader.i64()) for _ in _items(reader, MAX_ITEMS)]
+    if not reader.at_end():
+        touches = [one._replace(age_ms=max(0, reader.i32())) for one in touches]
+    return Forward(epoch, handshakes, writes, touches)
 
 
 def write_taken(taken: Taken) -> bytes:

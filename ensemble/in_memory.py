@@ -11,7 +11,7 @@ from quorate.ensemble.connection import Connection
 from quorate.ensemble.member import Member
 from quorate.ensemble.records import Entry, read_entry
 from quorate.ensemble.settings import MemberSettings
-from quorate.metadata.ids import Epoch, NodeId
+from quorate.metadata.ids import Epoch, NodeId, Offset
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.voters import NO_VOTERS
@@ -28,6 +28,7 @@ class MemoryLink:
     def __init__(self, address: str, identities: tuple[Identity, ...] = ()) -> None:
         self.connection: Final = Connection(self, address, identities)
         self.is_behind = False
+        self.unread_bytes = 0
         self._frames = FrameBuffer()
 
     def send(self, data: bytes) -> None:
@@ -59,6 +60,7 @@ class InMemory:
         self.voters: Final = NO_VOTERS
         self.time_ms = now_ms
         self.disk_low = False
+        self.high_watermark: Offset | None = None
         self.warnings: Final[list[str]] = []
         self.member: Final = Member(settings, send=_no_peers, warn=self._warn, rng=rng)
         self._batches: list[RecordBatch] = []
@@ -78,6 +80,7 @@ class InMemory:
         member = self.member
         while (due_ms := member.next_deadline()) is not None and due_ms <= self.time_ms:
             for batch in member.take_turn(member.end.offset, self.time_ms):
+                self.high_watermark = batch.end_offset
                 yield from member.prepare(batch)
                 member.on_committed((batch,), batch.end_offset)
                 self._batches.append(batch)
@@ -97,7 +100,7 @@ class InMemory:
 
     wall_ms = now_ms
 
-    def confirm_read(self, done: Callable[[bool], None]) -> None:
+    def confirm_read(self, done: Callable[[bool], None], *, needs_state: bool) -> None:
         done(True)
 
     def request_turn(self) -> None:

@@ -1,7 +1,7 @@
 """The leader of an ensemble: turns handshakes and writes into records, expires sessions, deletes containers (pure).
 
 It exists for one epoch, and is dropped with everything uncommitted. It does one job at a time, in the order of the log.
-A long job takes several turns.
+A long job takes several turns. Expiries and handshakes go before writes, and a handshake extends its session on arrival.
 """
 
 import hmac
@@ -13,9 +13,9 @@ from typing import Any, Final, NamedTuple, Protocol
 
 import attrs
 
-from quorate.ensemble.connection import MESSAGE_OVERHEAD
 from quorate.ensemble.expiry import SessionExpiry
-from quorate.ensemble.forward import Forward, Handshake, Writes
+from quorate.ensemble.forward import MAX_ITEMS, Forward, Handshake, NotTaken, OnResult, Taken, Touch, Writes
+from quorate.ensemble.intake import Intake, Queued
 from quorate.ensemble.overlay import Overlay
 from quorate.ensemble.records import Entry, write_entry
 from quorate.ensemble.settings import MemberSettings, Server
@@ -62,6 +62,9 @@ class LeaderHost(Protocol):
     @property
     def disk_low(self) -> bool: ...
 
+    @property
+    def high_watermark(self) -> Offset | None: ...
+
     def now_ms(self) -> int: ...
 
     def wall_ms(self) -> int: ...
@@ -81,10 +84,12 @@ class _LiveSession:
     """(zxid, path) of those that the tree may not have yet."""
 
 
-class _Queued(NamedTuple):
-    writes: Writes
-    number: int
-    frame: bytes
+class _Appended(NamedTuple):
+    """A batch that is not known to be committed."""
+
+    end_offset: Offset
+    last_zxid: int
+    since_ms: int
 
 
 class Leader:
@@ -104,7 +109,8 @@ class Leader:
         self._state, self._settings, self._limits = state, settings, settings.limits
         self._host, self._rng = host, rng
         self._now_ms = self._pulse_ms = host.now_ms()
-        self._zxid = state.last_zxid
+        self._zxid = self._recorded_zxid = self._committed_zxid = state.last_zxid
+        self._appended: deque[_Appended] = deque()
         self._is_founded = state.is_founded
         self._voters: VoterSet | None = None
         self._sessions: dict[int, _LiveSession] = {}
@@ -112,9 +118,12 @@ class Leader:
         for session, one in state.sessions.items():
             self._sessions[session] = _LiveSession(one.timeout_ms, one.password, one.attachment, one.number)
             self._expiry.touch(session, one.timeout_ms, self._now_ms)
-        self._queue: deque[Handshake | _Queued] = deque()
-        self._queued_bytes = 0
+        self.intake: Final = Intake(settings.limits, self._accept)
+        self._handshakes: deque[Handshake] = deque()
         self._job: Steps[None] | None = None
+        self._job_work = 1
+        self._passed_writes = 0
+        """The handshakes since the last write."""
         self._records: list[OpaqueRecord] = []
         self._record_bytes = 0
         self._with_lifetime: Iterator[str] | None = None
@@ -123,30 +132,56 @@ class Leader:
 
     # ---- what members send ---------------------------------------------------------------------------
 
-    def take(self, forward: Forward) -> bool:
-        """Queues handshakes and writes. False: too much is queued, and nothing was taken."""
-        if self._queued_bytes > self._limits.uncommitted_bytes:
-            return False
-        self._queue.extend(forward.handshakes)
-        self._queued_bytes += MESSAGE_OVERHEAD * len(forward.handshakes)
-        for writes in forward.writes:
-            session = self._attached(writes.session, writes.attachment)
-            for number, frame in enumerate(writes.frames, writes.first_number):
-                if session is not None and self._is_next(session, number):
-                    session.queued_number = number
-                    self._queue.append(_Queued(writes, number, frame))
-                    self._queued_bytes += MESSAGE_OVERHEAD + len(frame)
-        return True
+    def take(self, forward: Forward, respond: OnResult) -> None:
+        """Queues handshakes or writes."""
+        now_ms = self._host.now_ms()
+        if not forward.handshakes:
+            self.intake.offer(forward, respond, now_ms)
+            return
+        for handshake in forward.handshakes:
+            self._extend(handshake, now_ms)
+        is_full = forward.writes and self.intake.size_bytes > self._limits.uncommitted_bytes
+        if is_full or len(self._handshakes) >= MAX_ITEMS:
+            respond(NotTaken.REFUSED)
+        else:
+            self._handshakes += forward.handshakes
+            self.intake.add(forward)
+            respond(Taken())
 
-    def touch(self, touches: Sequence[tuple[int, int]]) -> list[int]:
+    def touch(self, touches: Sequence[Touch]) -> list[int]:
         """Extends these sessions, and returns those that it cannot extend."""
         now_ms, refused = self._host.now_ms(), []
-        for session_id, attachment in touches:
+        for session_id, attachment, age_ms in touches:
             if (session := self._attached(session_id, attachment)) is None:
                 refused.append(session_id)
             else:
-                self._expiry.touch(session_id, session.timeout_ms, now_ms)
+                self._expiry.touch(session_id, session.timeout_ms, now_ms - age_ms)
         return refused
+
+    def committed_zxid(self) -> int:
+        """It may not be applied yet."""
+        appended, end = self._appended, self._host.high_watermark or 0
+        while appended and appended[0].end_offset <= end:
+            self._committed_zxid = appended.popleft().last_zxid
+        return self._committed_zxid
+
+    def _extend(self, handshake: Handshake, now_ms: int) -> None:
+        """The client lives, however long its record has to wait."""
+        if (session := self._resumed(handshake)) is not None:
+            self._expiry.touch(handshake.session, session.timeout_ms, now_ms)
+
+    def _resumed(self, handshake: Handshake) -> _LiveSession | None:
+        known = self._sessions.get(handshake.session)
+        if known is None or not known.password:  # an imported session has none
+            return None
+        return known if hmac.compare_digest(known.password, handshake.password) else None
+
+    def _accept(self, writes: Writes, number: int) -> bool:
+        session = self._attached(writes.session, writes.attachment)
+        if session is None or not self._is_next(session, number):
+            return False
+        session.queued_number = number
+        return True
 
     def _attached(self, session_id: int, attachment: int) -> _LiveSession | None:
         """None for a former attachment: its delayed write would overwrite those that the client has sent since."""
@@ -161,38 +196,57 @@ class Leader:
     # ---- turns ---------------------------------------------------------------------------------------
 
     def next_deadline(self) -> int | None:
-        if self.overlay.size_bytes > self._limits.uncommitted_bytes:
-            return self._pulse_ms
-        if self._job or self._queue or self._with_lifetime or self._voters is not self._host.voters.last:
+        if self._job or (self.intake.queue and self._may_write()):
             return 0
-        check_ms = self._lifetime_check_ms if self._state.tree.with_lifetime else None
-        if not self._sessions:
-            return check_ms
-        return min(at for at in (self._pulse_ms, self._expiry.due_ms, check_ms) if at is not None)
+        due = [self.intake.due_ms, self._pulse_ms if self._sessions else None]
+        if self._may_propose():
+            if self._handshakes or self._with_lifetime or self._voters is not self._host.voters.last:
+                return 0
+            due += [self._expiry.due_ms if self._sessions else None]
+            due += [self._lifetime_check_ms if self._state.tree.with_lifetime else None]
+        return min([at for at in due if at is not None], default=None)
+
+    def _may_write(self) -> bool:
+        overlay, limits = self.overlay, self._limits
+        return overlay.changes < limits.uncommitted_changes and overlay.size_bytes <= limits.uncommitted_bytes
+
+    def _may_propose(self) -> bool:
+        """Its other records have room that no writes take."""
+        return self.overlay.size_bytes <= 2 * self._limits.uncommitted_bytes
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
-        late_ms = now_ms - self._pulse_ms if self._sessions else 0
-        self._expiry.on_stall(max(late_ms, self.overlay.waited_ms(now_ms)), now_ms)
-        self._now_ms = now_ms
-        if now_ms >= self._pulse_ms:
-            self._pulse_ms = now_ms + _PULSE_MS
+        self._note_stall(now_ms)
         room, is_first = self._limits.turn_requests, True
         while room > 0 and self._record_bytes < _BATCH_BYTES:
             if self._job is None:
-                if self.overlay.size_bytes > self._limits.uncommitted_bytes:
+                if not self._may_propose():
                     break
+                self._job_work = 1
                 self._job, is_first = (is_first and self._housekeeping()) or self._next_job(), False
                 if self._job is None:
                     break
             if next(self._job, self) is self:
-                self._job, room = None, room - 1
+                self._job, room = None, room - self._job_work
             else:
                 room -= _REQUESTS_PER_STEP
+        self.intake.poll(now_ms)
         if not self._records:
             return ()
         records, self._records, self._record_bytes = self._records, [], 0
         wall_ms = self._host.wall_ms()
-        return (RecordBatch.seal(records, base_offset=log_end, epoch=self.epoch, append_time_ms=wall_ms),)
+        batch = RecordBatch.seal(records, base_offset=log_end, epoch=self.epoch, append_time_ms=wall_ms)
+        self._appended.append(_Appended(batch.end_offset, self._recorded_zxid, now_ms))
+        return (batch,)
+
+    def _note_stall(self, now_ms: int) -> None:
+        late_ms = now_ms - self._pulse_ms if self._sessions else 0
+        if self._appended:
+            self.committed_zxid()
+        waited_ms = now_ms - self._appended[0].since_ms if self._appended else 0
+        self._expiry.on_stall(max(late_ms, waited_ms), now_ms)
+        self._now_ms = now_ms
+        if now_ms >= self._pulse_ms:
+            self._pulse_ms = now_ms + _PULSE_MS
 
     def _housekeeping(self) -> Steps[None] | None:
         if self._voters is not self._host.voters.last:
@@ -214,13 +268,14 @@ class Leader:
             self._host.note(f"expires session {session_id:#x}: its client was silent for {timeout_ms} ms")
             self.expired += 1
             return self._close_session(session_id)
-        if not self._queue:
+        has_write = bool(self.intake.queue) and self._may_write()
+        if self._handshakes and not (has_write and self._passed_writes >= self._limits.forward_requests):
+            self._passed_writes += 1
+            return self._attach(self._handshakes.popleft())
+        if not has_write:
             return None
-        queued = self._queue.popleft()
-        self._queued_bytes -= MESSAGE_OVERHEAD
-        if isinstance(queued, Handshake):
-            return self._attach(queued)
-        self._queued_bytes -= len(queued.frame)
+        queued = self.intake.pop()
+        self._job_work, self._passed_writes = queued.work, 0
         return self._write(queued)
 
     # ---- jobs ----------------------------------------------------------------------------------------
@@ -228,15 +283,12 @@ class Leader:
     def _attach(self, handshake: Handshake) -> Steps[None]:
         """Only this record tells a client that its session has expired: a lagging member may not know a young one."""
         session_id, timeout_ms, ticket = handshake.session, handshake.timeout_ms, handshake.ticket
-        known = self._sessions.get(session_id)
+        known = self._resumed(handshake)
         change: Change
         if handshake.last_zxid > self._zxid:
             return self._propose(0, (), origin=ticket, error=ErrorCode.CONNECTION_LOSS)
         if session_id:
-            # An imported session has no password.
-            if known is None or not (
-                known.password and hmac.compare_digest(known.password, handshake.password)
-            ):
+            if known is None:
                 return self._propose(0, (), origin=ticket, error=ErrorCode.SESSION_EXPIRED)
             change = SessionResumed(session_id, timeout_ms)
         elif len(self._sessions) >= self._limits.sessions:
@@ -252,8 +304,8 @@ class Leader:
         self._expiry.touch(session_id, timeout_ms, self._now_ms)
         return self._propose(session_id, (change,), origin=ticket)
 
-    def _write(self, queued: _Queued) -> Steps[None]:
-        (session_id, origin, identities, _, _), number, frame = queued
+    def _write(self, queued: Queued) -> Steps[None]:
+        (session_id, origin, identities, first_number, _, requests), number, frame, _ = queued
         session = self._attached(session_id, origin)
         if session is None:
             return  # a record before it has closed the connection
@@ -268,7 +320,9 @@ class Leader:
         )
         changes: Sequence[Change] = ()
         try:
-            request = yield from read_request(frame)
+            request = requests[number - first_number] if requests else None
+            if request is None or request.kind is Kind.MULTI:
+                request = yield from read_request(frame)
             if isinstance(request.body, Write):
                 changes = (pending.add(request.body),)
             elif isinstance(request.body, Multi):
@@ -363,9 +417,10 @@ class Leader:
     ) -> Steps[None]:
         zxid = self._zxid = self._next_zxid()
         transaction = Transaction(zxid, self._host.wall_ms(), session_id, tuple(changes))
-        data = yield from write_entry(Entry(transaction, origin, number, error, failed_op))
-        nodes = {} if pending is None else pending.pending
-        self.overlay.add(zxid, nodes, len(data) + MESSAGE_OVERHEAD * (1 + len(nodes)), self._now_ms)
+        entry = Entry(transaction, origin, number, error, failed_op)
+        data = yield from write_entry(entry)
+        self.overlay.add(entry, data, {} if pending is None else pending.pending)
+        self._recorded_zxid = zxid
         self._records.append(OpaqueRecord(data=data))
         self._record_bytes += len(data)
 

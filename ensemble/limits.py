@@ -35,9 +35,11 @@ class ServerLimits:
     """Unsent messages and unanswered requests of all connections. Above it, the connection with the most is closed."""
     uncommitted_bytes: int = 16 * _MIB
     """The requests that a leader has queued, and as much for its uncommitted records. Above it, members wait."""
+    uncommitted_changes: int = 2048
+    """Those of a leader's records that it has not applied. Above it, writes wait, so every member can keep up."""
 
     # The work of one turn. The simulator draws small values.
     forward_requests: int = 1000
-    """In one Forward."""
+    """In one Forward, counted by `forward.work_of`. A leader takes no Forward while it has as many queued."""
     turn_requests: int = 256
     """That a leader validates, or that a member serves."""

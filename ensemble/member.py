@@ -12,12 +12,14 @@ from functools import partial
 from typing import Final, Protocol
 
 from quorate.ensemble.connection import Connection
-from quorate.ensemble.connections import Connections, Traffic, Warn
+from quorate.ensemble.connections import LINGER_MS, Connections, Traffic, Warn
 from quorate.ensemble.forward import Forward, NotTaken, OnResult, Result, Send, Taken
 from quorate.ensemble.leader import Leader, LeaderHost
+from quorate.ensemble.leases import may_send
 from quorate.ensemble.records import Entry, read_entry
 from quorate.ensemble.settings import MemberSettings
 from quorate.ensemble.snapshot import SnapshotEncoder, load_state
+from quorate.ensemble.turns import Share
 from quorate.metadata.errors import InvariantViolated, RemoteProtocolError
 from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
@@ -33,6 +35,8 @@ from quorate.metadata.zookeeper.steps import Steps, finish
 REPLICA_LIMITS: Final = ReplicaLimits(records_at_once=0)
 
 _RECORDS_PER_STEP: Final = 32
+_REQUESTS_PER_SHARED_STEP: Final = 4
+"""A step serves up to 32 requests, so the share of clients is eight full turns."""
 _ELECTION_MS: Final = 1000
 """A new client waits this long for an election. After that it is turned away at once, and tries another member."""
 
@@ -47,7 +51,7 @@ class Host(LeaderHost, Protocol):
 
     def turn_later(self) -> None: ...
 
-    def confirm_read(self, done: Callable[[bool], None]) -> None: ...
+    def confirm_read(self, done: Callable[[bool], None], *, needs_state: bool) -> None: ...
 
     def await_commit(self) -> None: ...
 
@@ -72,7 +76,7 @@ class Member(StateMachine):
         self._allows_clients = True
         self._wakes_ms: int | None = None
         """The deadline that the replica knows."""
-        self._in_turn = self._has_proposals = False
+        self._in_turn = self._has_proposals = self._has_backlog = False
 
     def run_on(self, host: Host) -> None:
         self._host = host
@@ -80,10 +84,12 @@ class Member(StateMachine):
 
     def replace_state(self, state: ServerState[Connection]) -> None:
         self.state = state
+        steps = max(1, self.settings.limits.turn_requests // _REQUESTS_PER_SHARED_STEP)
         self.connections = Connections(
             state,
             self.settings,
             self.traffic,
+            Share(steps, lambda: self._host.high_watermark or 0, lambda: self.end.offset),
             send=self._send,
             now_ms=self._host.now_ms,
             warn=self._warn,
@@ -123,15 +129,25 @@ class Member(StateMachine):
         self._settle()
 
     def receive(self, connection: Connection, frames: Iterable[bytes]) -> None:
-        """Takes later messages, without their lengths. Afterwards the connection may be full."""
+        """Takes later messages, without their lengths; none after a part of one. The connection may become full."""
         if not connection.is_closed:
             self.connections.receive(connection, frames)
             self._settle()
 
-    def on_drained(self, connection: Connection) -> None:
-        """Its link is no longer behind."""
-        self.connections.on_drained(connection)
-        self._settle()
+    def on_writable(self, connection: Connection) -> None:
+        """Its client has taken output that had to wait."""
+        if not connection.is_closed:
+            self.connections.on_writable(connection)
+            self._settle()
+
+    def may_send(self, connection: Connection) -> bool:
+        """Whether output that has waited in its link may leave now."""
+        return not connection.session or may_send(connection, self._host.now_ms())
+
+    def linger_ms(self, connection: Connection) -> int:
+        """How long the link of a closed connection may still send."""
+        left_ms = connection.lease_ms - self._host.now_ms() if connection.session else LINGER_MS
+        return max(0, min(left_ms, LINGER_MS))
 
     def on_gone(self, connection: Connection) -> None:
         """Its socket is closed."""
@@ -158,7 +174,9 @@ class Member(StateMachine):
                 self._host.turn_later()
 
     def _serve(self) -> None:
-        self.connections.work()
+        """With a backlog, only turns serve requests. Otherwise each ping would wait for a slice of work."""
+        if not self._has_backlog:
+            self._has_backlog = self.connections.work()
         self.connections.flush()
         self.connections.forwarder.send_if_due()
 
@@ -188,22 +206,21 @@ class Member(StateMachine):
         elif forward.touches:
             refused = leader.touch(forward.touches)
             self._confirm(
-                lambda leads: respond(Taken(self.state.last_zxid, refused) if leads else NotTaken.REFUSED)
+                lambda leads: respond(Taken(leader.committed_zxid(), refused) if leads else NotTaken.REFUSED)
             )
-        elif leader.take(forward):
-            self._has_proposals = True
-            respond(Taken())
         else:
-            respond(NotTaken.REFUSED)
+            self._has_proposals = True
+            leader.take(forward, respond)
 
     def _confirm(self, done: Callable[[bool], None]) -> None:
         """A deposed leader must not renew a lease: its successor may be about to expire the session."""
-        self._host.confirm_read(done)
+        self._host.confirm_read(done, needs_state=False)
 
     # ---- the replica ---------------------------------------------------------------------------------
 
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
         if self.leader is not None and (leader.epoch, leader.leader_id) != (self.leader.epoch, self._host.id):
+            self.leader.intake.close()
             self.leader = None
         if self._known_leader is not None:
             self._leaderless_ms = self._host.now_ms()
@@ -216,6 +233,7 @@ class Member(StateMachine):
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
         was_in_turn, self._in_turn = self._in_turn, True
         self.connections.leases.poll(now_ms)
+        self._has_backlog = False
         self._serve()
         self._in_turn, self._has_proposals = was_in_turn, False
         return () if self.leader is None else self.leader.take_turn(log_end, now_ms)
@@ -226,7 +244,7 @@ class Member(StateMachine):
 
     def _due_ms(self) -> int | None:
         connections = self.connections
-        if connections.has_work:
+        if self._has_backlog or connections.has_work:
             return 0
         due_ms = None if self.leader is None else self.leader.next_deadline()
         for other_ms in (connections.forwarder.due_ms, connections.leases.due_ms):
@@ -241,7 +259,8 @@ class Member(StateMachine):
             for done, record in enumerate(() if batch.is_control else batch.records(), 1):
                 if not isinstance(record, OpaqueRecord):
                     raise MalformedRecord(f"{type(record).__name__} is not a record of an ensemble")
-                yield from self._apply((yield from read_entry(record.data)))
+                own = None if self.leader is None else self.leader.overlay.entry_of(record.data)
+                yield from self._apply(own or (yield from read_entry(record.data)))
                 if done % _RECORDS_PER_STEP == 0:
                     yield
         except (MalformedRecord, RemoteProtocolError, KeyError) as error:

@@ -7,37 +7,45 @@ no entry. That view does not change while a record is applied, because its entri
 from collections import deque
 from typing import Final, NamedTuple
 
+from quorate.ensemble.connection import MESSAGE_OVERHEAD
+from quorate.ensemble.records import Entry
 from quorate.metadata.zookeeper.pending_write import PendingNode
 from quorate.metadata.zookeeper.steps import Steps, is_step_end
 
 
 class _Proposal(NamedTuple):
-    zxid: int
+    entry: Entry
+    data: bytes
     nodes: dict[str, PendingNode]
     size_bytes: int
-    since_ms: int
+    changes: int
 
 
 class Overlay:
     def __init__(self) -> None:
         self.nodes: Final[dict[str, PendingNode]] = {}
-        self.size_bytes = 0
+        self.size_bytes = self.changes = 0
         """Of the records that are not applied yet."""
         self._proposals: deque[_Proposal] = deque()
 
-    def add(self, zxid: int, nodes: dict[str, PendingNode], size_bytes: int, now_ms: int) -> None:
+    def add(self, entry: Entry, data: bytes, nodes: dict[str, PendingNode]) -> None:
+        """`data`: the entry's bytes."""
+        size_bytes = len(data) + MESSAGE_OVERHEAD * (1 + len(nodes))
+        changes = max(1, len(entry.transaction.changes), len(nodes))  # the end of a session is one change
         self.nodes.update(nodes)
         self.size_bytes += size_bytes
-        self._proposals.append(_Proposal(zxid, nodes, size_bytes, now_ms))
+        self.changes += changes
+        self._proposals.append(_Proposal(entry, data, nodes, size_bytes, changes))
 
-    def waited_ms(self, now_ms: int) -> int:
-        """How long the oldest record has waited to be applied."""
-        return now_ms - self._proposals[0].since_ms if self._proposals else 0
+    def entry_of(self, data: bytes) -> Entry | None:
+        """The oldest record, if it has these bytes. So the leader does not decode what it has encoded."""
+        return self._proposals[0].entry if self._proposals and self._proposals[0].data == data else None
 
     def remove_applied(self, zxid: int) -> Steps[None]:
-        while self._proposals and self._proposals[0].zxid <= zxid:
+        while self._proposals and self._proposals[0].entry.transaction.zxid <= zxid:
             proposal = self._proposals.popleft()
             self.size_bytes -= proposal.size_bytes
+            self.changes -= proposal.changes
             for done, (path, node) in enumerate(proposal.nodes.items(), 1):
                 if self.nodes.get(path) is node:  # otherwise a later record changes it again
                     del self.nodes[path]

@@ -70,7 +70,7 @@ from quorate.metadata.server.queries.cluster import CONTROLLERS
 from quorate.metadata.server.quorum_service import QuorumService
 
 MAX_CONNECTIONS: Final = 256
-"""Of the peers' listener. A member makes four to another."""
+"""Of the peers' listener. A member makes five to another."""
 _MAX_PASSWORD_BYTES: Final = 1024
 """A client's whole first message is not longer."""
 _DESCRIBING: Final = (DescribeMemberRequest, DescribeQuorumRequest, MetadataRequest)
@@ -232,8 +232,9 @@ def _check_values(forward: Forward) -> None:
 
 class _Destination(NamedTuple):
     endpoint: Endpoint
-    is_for_touches: bool
-    """They wait for a majority, and the responses of a connection keep their order: writes need their own."""
+    has_touches: bool
+    has_writes: bool
+    """Touches wait for a majority, writes for room, and responses keep their order: each kind has a connection."""
 
 
 class ForwardLinks:
@@ -259,7 +260,8 @@ class ForwardLinks:
         if endpoint is None:
             on_result(NotTaken.REFUSED)
         else:
-            self.pool.send(_Destination(endpoint, bool(forward.touches)), (forward, on_result))
+            destination = _Destination(endpoint, bool(forward.touches), bool(forward.writes))
+            self.pool.send(destination, (forward, on_result))
 
     async def _connect(self, destination: _Destination) -> Connection:
         address = Address(destination.endpoint.host, destination.endpoint.port)

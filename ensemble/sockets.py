@@ -1,24 +1,32 @@
 """The socket of a client: its buffers, and what the buffers of all clients may hold (shell)."""
 
+import contextlib
+import struct
 from collections import deque
 from collections.abc import Callable
+from socket import SO_LINGER, SOL_SOCKET
 from typing import Final
 
 import trio
 
 from quorate.ensemble.connection import MESSAGE_OVERHEAD, Connection
 from quorate.ensemble.limits import ServerLimits
+from quorate.ensemble.member import Member
+from quorate.metadata import system
 from quorate.metadata.network.direct_socket import DirectSocket
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.zookeeper.acls import Identity
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
 
-_LINGER_S: Final = 5.0
-"""Timeout for sending the last responses to a client."""
+_LINGER_POLL_S: Final = 0.02
+_RESET: Final = struct.pack("ii", 1, 0)
+"""SO_LINGER with a time of 0."""
 _UNCOUNTED_BYTES: Final = 1024
 """So little input is not worth the time to count it."""
 _SEND_BYTES: Final = 256 * 1024
 """Queued messages are joined up to this size."""
+_WAITING_BYTES: Final = 32 * 1024
+"""One write waits with so many. trio's TCP_NOTSENT_LOWAT keeps about as few waiting in the kernel."""
 
 
 class BufferBudget:
@@ -55,6 +63,7 @@ class _ClosedLink:
     """Ends the cycle of a connection and its socket: a frozen cycle would not be freed (`old_objects`)."""
 
     is_behind = False
+    unread_bytes = 0
 
     def send(self, data: bytes) -> None: ...
 
@@ -68,7 +77,7 @@ class ClientSocket:
 
     def __init__(
         self,
-        stream: trio.abc.Stream,
+        stream: trio.SocketStream,
         host: str,
         port: int,
         budget: BufferBudget,
@@ -81,7 +90,8 @@ class ClientSocket:
         self._lingering: Final = trio.CancelScope()
         self.is_closing = False
         self._budget, self._start_writer = budget, start_writer
-        self._unsent: deque[bytes] = deque()
+        self._tcp: Final = stream
+        self._unsent: deque[bytes | memoryview] = deque()
         self._unsent_bytes = self._counted_bytes = 0
         self._is_aborted = False
         self._progress = trio.lowlevel.ParkingLot()
@@ -94,6 +104,10 @@ class ClientSocket:
     @property
     def is_behind(self) -> bool:
         return self._unsent_bytes > 0 and self._unsent_bytes > self._budget.queue_bytes
+
+    @property
+    def unread_bytes(self) -> int:
+        return system.unread_bytes(self._tcp.socket.fileno())
 
     def send(self, data: bytes) -> None:
         """Writes at once what the socket accepts, and queues the rest."""
@@ -109,7 +123,8 @@ class ClientSocket:
         self.count_buffers()
 
     def resume(self) -> None:
-        self._progress.unpark_all()
+        if self._progress:
+            self._progress.unpark_all()
 
     def close(self) -> None:
         self.is_closing = True
@@ -120,6 +135,7 @@ class ClientSocket:
         self._is_aborted = self.is_closing = True
         self.reading.cancel()
         self._lingering.cancel()
+        self._progress.unpark_all()
         self._budget.update(self, 0)
 
     def count_buffers(self) -> None:
@@ -132,39 +148,57 @@ class ClientSocket:
         while self.connection.is_full:
             await self._progress.park()
 
-    async def run_writer(self, on_drained: Callable[[Connection], None]) -> None:
-        """Sends what the socket did not accept at once. It ends when nothing is left."""
+    async def run_writer(self, member: Member) -> None:
+        """Sends what the socket did not accept at once, while the lease lasts. It ends when nothing is left."""
         try:
-            while self._unsent:
-                await self._send_some()
+            while self._unsent and not self._is_aborted:
+                if member.may_send(self.connection):
+                    await self._send_some()
+                    member.on_writable(self.connection)
+                else:
+                    await self._progress.park()
         except (trio.BrokenResourceError, trio.ClosedResourceError):  # also after `aclose`
             self.abort()
         finally:
-            self._unsent.clear()
             self._progress.unpark_all()
-        on_drained(self.connection)
 
     async def _send_some(self) -> None:
-        parts, size = [], 0
-        for data in self._unsent:
-            parts.append(data)
-            size += len(data) + MESSAGE_OVERHEAD
-            if size >= _SEND_BYTES:
-                break
-        await self.stream.send_all(b"".join(parts))
-        for _ in parts:  # only now: `send` must not write while they are sent
-            self._unsent.popleft()
-        self._unsent_bytes -= size
+        """What the socket accepts now, and a little more: the lease is not checked while that waits."""
+        parts = [self._unsent.popleft()]
+        size = len(parts[0])
+        while self._unsent and size + len(self._unsent[0]) <= _SEND_BYTES:
+            parts.append(self._unsent.popleft())
+            size += len(parts[-1])
+        data = memoryview(parts[0] if len(parts) == 1 else b"".join(parts))
+        self._unsent.appendleft(data)  # `send` must not write meanwhile
+        self._unsent_bytes -= MESSAGE_OVERHEAD * (len(parts) - 1)
+        done = self.direct.write(data[:_SEND_BYTES])
+        waiting = data[done : done + _WAITING_BYTES]
+        await self.stream.send_all(waiting)
+        done += len(waiting)
+        self._unsent.popleft()
+        self._unsent_bytes -= done + MESSAGE_OVERHEAD
+        if done < size:
+            self._unsent.appendleft(data[done:])
+            self._unsent_bytes += MESSAGE_OVERHEAD
         self.count_buffers()
 
-    async def aclose(self) -> None:
-        """Waits for the last responses to leave, and frees buffers and socket."""
+    async def aclose(self, linger_ms: int) -> None:
+        """Waits so long for the last responses to leave, and frees buffers and socket.
+
+        A reset drops what is left, also in the kernel. It would otherwise go on to tell a client that it is connected.
+        """
         try:
-            self.is_closing, self._lingering.deadline = True, trio.current_time() + _LINGER_S
+            self.is_closing, self._lingering.deadline = True, trio.current_time() + linger_ms / 1000
             with self._lingering:
                 while self._unsent:
                     await self._progress.park()
+                while system.unsent_bytes(self._tcp.socket.fileno()):  # noqa: ASYNC110  the kernel has no event
+                    await trio.sleep(_LINGER_POLL_S)
         finally:
+            if self._unsent or system.unsent_bytes(self._tcp.socket.fileno()):
+                with contextlib.suppress(OSError, trio.ClosedResourceError):
+                    self._tcp.setsockopt(SOL_SOCKET, SO_LINGER, _RESET)
             self.abort()
             self.frames.rest()
             self.connection.link = _ClosedLink()

@@ -21,11 +21,13 @@ from typing import Final
 with contextlib.suppress(ImportError):  # on an unsupported system
     import fcntl
     import resource
+    import termios
 
 _SUPPORTED: Final = ("linux", "darwin")
 _NO_FULL_FSYNC: Final = (errno.EINVAL, errno.ENOTTY, errno.ENOTSUP, errno.EOPNOTSUPP)
 _NO_FALLOCATE: Final = (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP)
 _ZEROS_AT_ONCE: Final = 256 * 1024
+_SIOCOUTQNSD: Final = 0x894B
 _M_ARENA_MAX: Final = -8
 _PR_SET_PDEATHSIG: Final = 1
 _OWN_DESCRIPTORS: Final = "/proc/self/fd"
@@ -241,6 +243,23 @@ class Epoll:
 def can_listen_on_bound_port() -> bool:
     """Whether SO_REUSEADDR lets a socket listen on the address of a socket that is only bound. macOS does not."""
     return _is_linux()
+
+
+def unread_bytes(fd: int) -> int:
+    """What a socket has received, and nobody has read."""
+    return _socket_count(fd, termios.FIONREAD)
+
+
+def unsent_bytes(fd: int) -> int:
+    """What a TCP socket has accepted, and has not put on the wire. Only Linux tells; 0 elsewhere."""
+    return _socket_count(fd, _SIOCOUTQNSD) if _is_linux() else 0
+
+
+def _socket_count(fd: int, request: int) -> int:
+    try:
+        return int.from_bytes(fcntl.ioctl(fd, request, bytes(4)), sys.byteorder)
+    except (OSError, ValueError):  # it is closed
+        return 0
 
 
 # --- the process

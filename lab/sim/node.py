@@ -91,7 +91,9 @@ class SimNode:
         self.up = False
         self.paused = False
         self._held: deque[Callable[[], None]] = deque()
-        """What has arrived during a pause."""
+        """What has arrived during a pause, or while it was busy."""
+        self._is_busy = False
+        self._owed_ms = 0
         self.flush_ms = options.flush_ms
         self.replay_ms = 0
         """How long loading the state takes after each start."""
@@ -214,7 +216,8 @@ class SimNode:
     def _die(self) -> None:
         self.incarnation += 1
         self.up = False
-        self.paused = False
+        self.paused = self._is_busy = False
+        self._owed_ms = 0
         self.network.died(self)
 
     def pause(self) -> None:
@@ -230,10 +233,35 @@ class SimNode:
         self.trace.fault(self.name, f"goes on, {len(self._held)} events wait")
         self.trace.state(self)
         incarnation = self.incarnation
-        while self._held and self.incarnation == incarnation:
-            self.run(self._held.popleft())
+        self._take_held()
         if self.incarnation == incarnation:
             self.run(self.replica.turn_soon)  # for its timers: requests in its sockets may come first
+
+    def _take_held(self) -> None:
+        incarnation = self.incarnation
+        while self._held and self.incarnation == incarnation and not self.is_halted:
+            self.run(self._held.popleft())
+
+    @property
+    def is_halted(self) -> bool:
+        """Whether events must wait."""
+        return self.paused or self._is_busy
+
+    def spend(self, duration_ms: int) -> None:
+        """The node is busy for so long after the present action."""
+        self._owed_ms += duration_ms
+
+    def _become_busy(self) -> None:
+        def end() -> None:
+            if self.incarnation == incarnation:
+                self._is_busy = False
+                self._take_held()
+
+        incarnation, self._is_busy = self.incarnation, True
+        self.trace.act(self.name, f"is busy for {self._owed_ms} ms")
+        self.schedule.after(self._owed_ms, end)
+        self._owed_ms = 0
+        self.replica.turn_later()  # for its timers
 
     # ---- input -------------------------------------------------------------------------------------------
 
@@ -250,10 +278,12 @@ class SimNode:
         except Exit:
             self.exit()
             self.on_exit(self)
+        if self._owed_ms and not self._is_busy:
+            self._become_busy()
 
     def when_running(self, action: Callable[[], None]) -> None:
         """Runs it now, or after the pause."""
-        if self.paused:
+        if self.is_halted:
             self._held.append(action)
         elif self.up:
             self.run(action)

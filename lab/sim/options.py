@@ -109,6 +109,10 @@ class WorldOptions:
     """Above 0 every node is a member of an ensemble. `think_ms` and `small_batches` apply too."""
     zookeeper_timeout_ms: tuple[int, int] = (2000, 6000)
     """The range of the sessions' timeouts."""
+    work_ms: int = 0
+    """What a member spends on one change. Above 0, clients have the habits of `ensemble.habits`."""
+    is_undisturbed: bool = False
+    """There are no faults, so the laws of `ensemble.timeliness` apply."""
 
     # ---- voters ------------------------------------------------------------------------------------------
     spares: int = 0
@@ -168,6 +172,8 @@ class WorldOptions:
     @property
     def steps(self) -> int:
         """The number of events in the safety phase. A whole cluster needs more to start up."""
+        if self.work_ms:
+            return 3000
         return 2500 if self.is_whole or self.zookeeper_clients else 1200
 
 
@@ -253,7 +259,29 @@ def draw_whole(seed: int) -> WorldOptions:
 
 
 def draw_ensemble(seed: int) -> WorldOptions:
-    """A ZooKeeper ensemble with clients."""
+    """A ZooKeeper ensemble with clients. Every third is overloaded."""
+    return draw_overload(seed) if seed % 3 == 0 else draw_idle_ensemble(seed)
+
+
+def draw_overload(seed: int) -> WorldOptions:
+    """An ensemble whose work takes time, with greedy and slow clients. Half of them have faults too."""
+    rng = random.Random(f"overload {seed}")
+    quiet = WorldOptions(voters=rng.choice([1, 3, 3, 3]), delay_ms=(1, 5), flush_ms=(0, rng.choice([1, 20])))
+    return attrs.evolve(
+        rng.choice([_calm, _calm, _deposed_leaders])(rng) if seed % 2 else quiet,
+        is_undisturbed=seed % 2 == 0,
+        work_ms=rng.choice([2, 3]),
+        propose_every_ms=None,
+        zookeeper_clients=rng.choice([3, 4, 6]),
+        zookeeper_timeout_ms=(4000, 5000),
+        think_ms=rng.choice([200, 500]),
+        small_slices=True,
+        records_at_once=0,
+    )
+
+
+def draw_idle_ensemble(seed: int) -> WorldOptions:
+    """An ensemble under faults, whose work takes no time."""
     rng = random.Random(f"ensemble {seed}")
     options = rng.choice([_mixture, _mixture, _deposed_leaders, _calm])(rng)
     options = with_small_limits(_with_changes(_with_disks(options, seed), seed), seed)
@@ -611,5 +639,6 @@ KINDS: Final[Mapping[str, Callable[[int], WorldOptions]]] = {
     "eligible": draw_eligible,
     "steady": steady_brokers,
     "ensemble": draw_ensemble,
+    "overload": draw_overload,
 }
 """The option generators that `--kind` selects. The default is "any"."""

@@ -49,10 +49,12 @@ class Process(Protocol):
     rng: random.Random
     disk: Disk
     incarnation: int
-    paused: bool
     bad_disk: bool
     flush_ms: tuple[int, int]
     replay_ms: int
+
+    @property
+    def is_halted(self) -> bool: ...
 
     @property
     def name(self) -> str: ...
@@ -178,7 +180,7 @@ class SimReplica(Replica):
             self._again = True
         elif self._turn_planned:
             return
-        elif self._process.paused or (laziness and self._rng.random() < laziness):
+        elif self._process.is_halted or (laziness and self._rng.random() < laziness):
             self._plan_turn(self._rng.choice([0, 0, 1, 3, 20]))
         else:
             self._take_turn()
@@ -241,7 +243,7 @@ class SimReplica(Replica):
         if self._timer_at != due:
             return
         self._timer_at = None
-        if self._turn_planned or self._process.paused:
+        if self._turn_planned or self._process.is_halted:
             return
         deadline = self.next_deadline()
         if deadline is not None and deadline <= self.now_ms():

@@ -41,12 +41,12 @@ class DirectSocket:
     def __init__(self, stream: trio.abc.Stream) -> None:
         self._stream = stream
         self._socket = stream.socket if isinstance(stream, trio.SocketStream) else None
-        self._write: Callable[[bytes], int] | None = getattr(stream, "write", None)
+        self._write: Callable[[bytes | memoryview], int] | None = getattr(stream, "write", None)
         self._feed: Callable[[Callable[[bytes], bool]], Awaitable[bool]] | None = getattr(
             stream, "feed", None
         )
 
-    def write(self, data: bytes) -> int:
+    def write(self, data: bytes | memoryview) -> int:
         """How many bytes the socket accepted now; 0 has no reason."""
         if self._socket is None:
             return 0 if self._write is None else self._write(data)

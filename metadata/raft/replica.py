@@ -122,7 +122,7 @@ class Replica(ABC):
         """The call that the replica waits for, and the effects after it."""
         self._responders: dict[Token, Respond] = {}
         self._last_token = 0
-        self._reads: dict[ReadId, Callable[[bool], None]] = {}
+        self._reads: dict[ReadId, tuple[Callable[[bool], None], bool]] = {}
         self._last_read_id = 0
         self._confirmed: list[tuple[Offset, Callable[[bool], None]]] = []  # wait until this offset is applied
         self._reported_leader = LeaderAndEpoch(Epoch(-1))
@@ -209,15 +209,17 @@ class Replica(ABC):
         else:
             self.turn_later()
 
-    def confirm_read(self, done: Callable[[bool], None]) -> None:
+    def confirm_read(self, done: Callable[[bool], None], *, needs_state: bool = True) -> None:
         """Calls `done(True)` once the state has everything that was acknowledged before this call, on any node;
-        `done(False)` if this node is not the leader, or was deposed meanwhile."""
+        `done(False)` if this node is not the leader, or was deposed meanwhile.
+
+        Without `needs_state` it is enough that the high watermark covers all that."""
         if self.is_stalled:
             done(False)
             return
         self._last_read_id += 1
         read_id = ReadId(self._last_read_id)
-        self._reads[read_id] = done
+        self._reads[read_id] = done, needs_state
         self.submit(ReadRequested(read_id))
 
     def await_commit(self) -> None:
@@ -458,11 +460,11 @@ class Replica(ABC):
         self._applier.committed = high_watermark
 
     def finish_read(self, result: ReadResult) -> None:
-        done = self._reads.pop(result.read_id)
+        done, needs_state = self._reads.pop(result.read_id)
         if result.index is None:
             done(False)
         else:
-            self._confirmed.append((result.index, done))
+            self._confirmed.append((result.index if needs_state else self.applied, done))
 
     def superseded(self, recovery_id: uuid.UUID) -> None:
         raise Superseded(recovery_id)

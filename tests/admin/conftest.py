@@ -44,8 +44,8 @@ def run(capsys):
 def ask(run, bootstrap):
     """Runs a command against the cluster; returns (exit code, its JSON document)."""
 
-    def ask_one(line, *more):
-        ran = run(*line.split(), *more, "--bootstrap", bootstrap, "--output", "json")
+    def ask_one(line, *more, node=bootstrap):
+        ran = run(*line.split(), *more, "--bootstrap", node, "--output", "json")
         assert "Traceback" not in ran.err
         return ran.code, json.loads(ran.out)
 
@@ -53,18 +53,21 @@ def ask(run, bootstrap):
 
 
 @pytest.fixture
-def settled(ask):
-    """Repeats a command until its document is as expected, and returns it. Fails with the last one otherwise."""
+def settled(ask, bootstrap):
+    """Repeats a command until its document is as expected, and returns it. Fails with the last one otherwise.
 
-    def ask_until(line, expected):
+    It asks every node, because the next command may reach one that is further behind.
+    """
+
+    def ask_until(line, expected, node):
         deadline = time.monotonic() + _WITHIN_S
         while time.monotonic() < deadline:
-            code, document = ask(line)
+            code, document = ask(line, node=node)
             if code == 0 and expected(document):
                 return document
         raise AssertionError(f"{line}: {code} {document}")
 
-    return ask_until
+    return lambda line, expected: [ask_until(line, expected, node) for node in bootstrap.split(",")][-1]
 
 
 @pytest.fixture

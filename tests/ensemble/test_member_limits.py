@@ -295,6 +295,7 @@ def test_events_that_wait_for_a_lease_close_their_connection_at_the_limit() -> N
     rig = Rig(client_queue_bytes=1000, response_bytes=1000)
     rig.request(add_watch("/d", RECURSIVE))
     rig.wait(TIMEOUT_MS // 2)
+    rig.client.link.unread_bytes = 1
     writer = rig.connect()
     writer.write_all([set_data("/d")] * 5)
     assert (rig.client.events(), rig.client.connection.is_closed) == ([], False)
@@ -386,7 +387,7 @@ def test_connection_with_too_many_unanswered_requests_is_full_until_they_are_ans
     assert rig.client.connection.is_full
 
     rig.client.link.is_behind = False
-    rig.member.on_drained(rig.client.connection)
+    rig.member.on_writable(rig.client.connection)
     assert (len(rig.client.ask()), rig.client.connection.is_full) == (3, False)
 
 
@@ -397,7 +398,7 @@ def test_full_connection_goes_on_when_its_client_reads_after_its_lease_has_lapse
     rig.client.ask(*[kazoo.Exists("/d", None)] * 3)
     rig.wait(TIMEOUT_MS // 2)
     rig.client.link.is_behind = False
-    rig.member.on_drained(rig.client.connection)
+    rig.member.on_writable(rig.client.connection)
     rig.wait(1)
 
     assert len(rig.client.replies()) == 3
@@ -410,5 +411,5 @@ def test_pings_and_writes_of_a_client_that_does_not_read_wait_like_its_reads(mes
     assert (rig.client.ask(*[message] * 3), rig.client.connection.is_full) == ([], True)
 
     rig.client.link.is_behind = False
-    rig.member.on_drained(rig.client.connection)
+    rig.member.on_writable(rig.client.connection)
     assert len(rig.client.ask()) == 3

@@ -17,7 +17,7 @@ from kazoo.security import CREATOR_ALL_ACL
 from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.verify import verify_directory
 from quorate.ensemble import metrics, snapshot
-from quorate.ensemble.forward import Forward, Handshake, Writes, write_forward
+from quorate.ensemble.forward import Forward, Handshake, Touch, Writes, write_forward
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import open_client
@@ -180,7 +180,7 @@ async def test_forwards_with_absurd_values_do_not_end_the_leader(tmp_path):
             {"last_zxid": -1},
         ):
             await send(write_forward(Forward(0, [usual._replace(**odd)])))
-        await send(write_forward(Forward(0, touches=[(0, 0), (-1, 2**63 - 1)] * 5000)))
+        await send(write_forward(Forward(0, touches=[Touch(0, 0), Touch(-1, 2**63 - 1, 2**31 - 1)] * 5000)))
 
         frames = [
             b"",

@@ -202,11 +202,11 @@ async def test_stalled_flush_stops_all_writes_at_the_limits(tmp_path) -> None:
                 writes = [encoded(xid, set_data("/large", bytes(LARGE))) for xid in range(3)]
                 nursery.start_soon(client.pipeline, writes)
             await until(lambda: sum(one.is_full for one in rig.member.connections.all()) == 12)
-            await until(lambda: leader._queued_bytes > 512 * KIB)
+            await until(lambda: leader.intake.size_bytes > 512 * KIB)
             await turns()
 
             assert leader.overlay.size_bytes < 512 * KIB + LARGE + KIB
-            assert leader._queued_bytes < 512 * KIB + 2 * LARGE + KIB
+            assert leader.intake.size_bytes < 512 * KIB + 2 * LARGE + KIB
             assert {one.requests for one in rig.member.connections.all()} == {1}
             disk.running.set()
         for client in clients:

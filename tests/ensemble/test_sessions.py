@@ -30,13 +30,14 @@ def test_session_timeout_is_clamped_to_2_to_20_ticks(asked: int, granted: int) -
 def test_session_expires_after_its_timeout_and_the_grace_and_messages_extend_it() -> None:
     rig = MemoryRig()
     silent, other = rig.client, rig.connect()
-    rig.wait(LIFE_MS - 1)
+    rig.wait(TIMEOUT_MS)
     other.ask(PING)
+    rig.wait(LIFE_MS - TIMEOUT_MS - 1)
     assert list(rig.state.sessions) == [silent.session, other.session]
 
     rig.wait(1)
     assert (list(rig.state.sessions), silent.connection.is_closed) == ([other.session], True)
-    rig.wait(LIFE_MS - 2)
+    rig.wait(TIMEOUT_MS - 1)
     assert list(rig.state.sessions) == [other.session]
     rig.wait(1)
     assert (rig.state.sessions, rig.host.next_deadline()) == ({}, None)
@@ -50,7 +51,7 @@ def test_session_does_not_expire_while_its_requests_keep_its_connection_full() -
     client.send(*[kazoo.Exists("/", None)] * 2)
     for _ in range(8):
         rig.wait(TIMEOUT_MS // 4)
-        rig.member.on_drained(client.connection)
+        rig.member.on_writable(client.connection)
 
     assert (client.connection.is_full, silent.connection.is_closed) == (True, True)
     assert list(rig.state.sessions) == [client.session]

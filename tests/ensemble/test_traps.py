@@ -170,6 +170,7 @@ def test_ping_is_answered_although_an_event_waits() -> None:
     rig = MemoryRig()
     rig.client.request(kazoo.Exists("/a", True))
     rig.wait(TIMEOUT_MS // 2)
+    rig.client.link.unread_bytes = len(PING)
     rig.connect().request(create("/a"))
 
     assert [one.xid for one in rig.client.ask(PING)] == [WATCH_XID, PING_XID]

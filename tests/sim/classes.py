@@ -299,6 +299,20 @@ CLASSES: Final = (
         "ZOOKEEPER-3145",
         ("read_inside_transaction", "fuzzy_snapshot"),
     ),
+    BugClass(
+        32,
+        "load ends a session, keeps one, or delays another client",
+        "our own",
+        (
+            "handshake_behind_writes",
+            "back_pressure_counted_as_silence",
+            "queued_bytes_ignore_the_lease",
+            "reads_starve_applying",
+            "event_waits_for_a_ping",
+            "event_extends_a_session",
+            "clients_take_no_turns",
+        ),
+    ),
 )
 
 _HEAD: Final = """# Bug classes

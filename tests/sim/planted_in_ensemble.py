@@ -4,12 +4,13 @@ from unittest.mock import patch
 
 import attrs
 
-from quorate.ensemble import connections, snapshot
+from quorate.ensemble import connections, leases, snapshot
 from quorate.ensemble.connections import Connections
 from quorate.ensemble.forwarder import Forwarder
 from quorate.ensemble.leader import Leader
 from quorate.ensemble.member import Member
 from quorate.ensemble.overlay import Overlay
+from quorate.ensemble.reads import Reads
 from quorate.lab.sim import options
 from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.messages import Kind
@@ -69,8 +70,8 @@ def sliced_ensembles(seed):
 )
 def member_answers_without_lease():
     with (
-        patch.object(Connections, "_has_lease", staticmethod(lambda connection, now_ms: True)),
-        patch("quorate.ensemble.leases._MIN_PATIENCE_MS", 10**6),
+        patch.object(connections, "may_send", lambda connection, now_ms: True),
+        patch.object(leases, "_closes_ms", lambda connection: 10**12),
     ):
         yield
 
@@ -160,7 +161,7 @@ def former_attachment_writes():
 )
 def writes_have_gaps():
     def on_leader_change(self, new_leader, _connections):
-        self._leader, self._in_flight = new_leader, None
+        self._leader, self._handshakes.in_flight, self._writes.in_flight = new_leader, None, None
 
     with (
         patch.object(Forwarder, "on_leader_change", on_leader_change),
@@ -204,18 +205,18 @@ def read_inside_transaction():
 
 @planted("a sync is answered without a majority (ZOOKEEPER-1675)", within=120, worlds=options.draw_ensemble)
 def sync_answered_locally():
-    honest = Connections._answer_here
+    honest = Reads.answer
 
     def answer(self, connection, request):
         if request.kind is not Kind.SYNC:
             return (yield from honest(self, connection, request))
-        return self.send(connection, messages.write_path(request.xid, self._state.last_zxid, "/"))
+        return self._output.send(connection, messages.write_path(request.xid, self._state.last_zxid, "/"))
 
     without = messages.THROUGH_LOG - {Kind.SYNC}
     with (
         patch.object(connections, "THROUGH_LOG", without),
         patch("quorate.lab.sim.ensemble.clients.THROUGH_LOG", without),
-        patch.object(Connections, "_answer_here", answer),
+        patch.object(Reads, "answer", answer),
     ):
         yield
 
@@ -256,7 +257,7 @@ def overlay_emptied_early():
 
     def remove_applied(self, zxid):
         for proposal in self._proposals:
-            for path in proposal.nodes if proposal.zxid <= zxid else ():
+            for path in proposal.nodes if proposal.entry.transaction.zxid <= zxid else ():
                 self.nodes.pop(path, None)
         return honest(self, zxid)
 

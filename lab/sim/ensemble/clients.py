@@ -1,20 +1,23 @@
 """A simulated ZooKeeper client, which checks all that it receives against the laws' reference tree.
 
 As real clients do, it pings after a third of its timeout, gives a connection up after two thirds of silence, resumes
-its session at any member, and sets its watches again. Sometimes it closes its session, or forgets it.
+its session at any member, and sets its watches again. Sometimes it closes its session, or forgets it. Its `Habit` may
+change the pace, the link and the requests.
 """
 
 import random
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
+from quorate.ensemble.leases import grace_ms
+from quorate.lab.sim.ensemble.habits import Habit
 from quorate.lab.sim.ensemble.laws import EnsembleLaws
-from quorate.lab.sim.ensemble.members import Pipe
+from quorate.lab.sim.ensemble.pipes import Pipe
 from quorate.lab.sim.ensemble.requests import Op, draw_ops, ephemeral, set_watches
+from quorate.lab.sim.ensemble.timeliness import Timeliness
 from quorate.lab.sim.node import SimNode
-from quorate.lab.sim.options import WorldOptions
 from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId
 from quorate.metadata.zookeeper.jute import Reader, Writer
@@ -37,16 +40,17 @@ class _Pending(NamedTuple):
     number: int
     seen_zxid: int
     """The highest that any client had seen when it was sent."""
+    sent_ms: int
 
 
 class Client:
     def __init__(
         self,
         client_id: NodeId,
+        habit: Habit,
         nodes: Sequence[SimNode],
-        options: WorldOptions,
         laws: EnsembleLaws,
-        marks: Counter[str],
+        timeliness: Timeliness,
         rng: random.Random,
     ) -> None:
         self.id: Final = client_id
@@ -57,38 +61,57 @@ class Client:
         """Whether it leaves connections and sessions of its own accord."""
         self.acknowledged: Final[list[int]] = []
         """The zxids of its writes."""
-        self._nodes, self._options, self._laws, self._marks, self._rng = nodes, options, laws, marks, rng
+        self._habit, self._nodes, self._laws, self._timeliness, self._rng = (
+            habit,
+            nodes,
+            laws,
+            timeliness,
+            rng,
+        )
+        self._options, self._marks = nodes[0].options, nodes[0].marks
         self._schedule, self._trace, self._name = nodes[0].schedule, nodes[0].trace, f"c{client_id}"
-        self._timeout_ms = rng.randint(*options.zookeeper_timeout_ms)
+        self._timeout_ms = rng.randint(*self._options.zookeeper_timeout_ms)
         self._password = b""
         self._last_zxid = self._xid = self._heard_ms = self._sent_ms = 0
         self._pending: deque[_Pending] = deque()
         self._writes: list[bytes] = []
         self._watches: dict[tuple[WatchKind, str], int] = {}
         """Each with the zxid up to which it cannot have fired."""
-        self._is_stopped = False
+        self.is_stopped = self._was_misled = False
         self._schedule.after(rng.randint(0, 50), self._connect)
+
+    @property
+    def is_sure_to_notice(self) -> bool:
+        """Whether the docs promise that it gives up its connection before its session expires."""
+        return self._habit.has_usual_pace and not self._was_misled
+
+    def calm_down(self) -> None:
+        """It gives up its habit, and what it has asked for by that."""
+        self.is_erratic = False
+        if self._habit.draw_ops is not None and self.pipe is not None:
+            self._disconnect("leaves with requests under way")
 
     def stop(self) -> None:
         """Dies, without closing its connection."""
-        self._is_stopped, self.is_connected, self.pipe = True, False, None
+        self.is_stopped, self.is_connected, self.pipe = True, False, None
 
     # ---- connections ---------------------------------------------------------------------------------
 
     def _connect(self) -> None:
-        if self._is_stopped:
+        if self.is_stopped:
             return
-        pipe = self.pipe = Pipe(self.id, self._rng.choice(self._nodes), self._rng, self._receive)
+        node = self._rng.choice(self._nodes)
+        pipe = self.pipe = Pipe(self.id, node, self._habit.bytes_per_s, self._rng, self._receive)
         self._trace.act(self._name, f"connects to {pipe.node.name}, session {self.session:#x}")
         self._heard_ms, self._writes = self._schedule.now_ms, []
         request = Writer().i32(0).i64(self._last_zxid).i32(self._timeout_ms).i64(self.session)
         self._write(pipe, request.buffer(self._password).done())
         self._watch_clock(pipe)
 
-    def _disconnect(self, why: str) -> None:
+    def _disconnect(self, why: str, *, closes: bool = True) -> None:
         self._trace.line(self._name, why)
         self._marks[f"client {why}"] += self.is_connected
-        if self.pipe is not None:
+        if self.pipe is not None and closes:
             self.pipe.write(None)
         self.pipe, self.is_connected = None, False
         self._pending.clear()
@@ -102,14 +125,17 @@ class Client:
         if pipe is not self.pipe:
             return
         now_ms, third_ms = self._schedule.now_ms, self._timeout_ms // 3
-        if now_ms >= self._heard_ms + 2 * third_ms:
+        pace_ms = int(self._habit.pace * self._timeout_ms)
+        patience_ms = third_ms + (pace_ms if self.is_connected else third_ms)
+        if now_ms >= self._heard_ms + patience_ms:
+            self._timeliness.on_disconnect(self._name, was_connected=self.is_connected)
             self._disconnect("hears nothing")
             return
-        if now_ms >= self._sent_ms + third_ms:
+        if now_ms >= self._sent_ms + pace_ms:
             self._sent_ms = now_ms
             if self.is_connected:
                 pipe.write(_PING)
-        due_ms = min(self._heard_ms + 2 * third_ms, self._sent_ms + third_ms)
+        due_ms = min(self._heard_ms + patience_ms, self._sent_ms + pace_ms)
         self._schedule.at(due_ms, partial(self._watch_clock, pipe))
 
     def _write(self, pipe: Pipe, frame: bytes) -> None:
@@ -119,29 +145,41 @@ class Client:
     # ---- requests ------------------------------------------------------------------------------------
 
     def _think(self, pipe: Pipe) -> None:
-        longest_ms = 2 * self._options.think_ms if self._rng.random() < 0.97 else 2 * self._timeout_ms
+        think_ms = int(self._options.think_ms * (self._habit.thinks if self.is_erratic else 1))
+        longest_ms = 2 * think_ms if self._rng.random() < 0.97 else 2 * self._timeout_ms
         self._schedule.after(self._rng.randint(0, longest_ms), partial(self._act, pipe))
 
     def _act(self, pipe: Pipe) -> None:
         if pipe is not self.pipe:
             return
+        if self.is_erratic and self._habit.draw_ops is not None:
+            for op in self._habit.draw_ops(self._rng):
+                self._ask(pipe, op)
+            return
         chance = self._rng.random() if self.is_erratic else 1.0
-        ops = draw_ops(self._rng, b"%d.%d" % (self.id, self._xid))
+        ops = draw_ops(self._rng, b"%d.%d" % (self.id, self._xid), has_cost=self._options.work_ms > 0)
         if chance < 0.05:
             ops += [ephemeral(self._rng), Op(Kind.CLOSE)]
         for op in ops:
             self._ask(pipe, op)
-        if chance < 0.06:
+        if 0.05 <= chance < 0.06 or (self._options.work_ms and 0.1 <= chance < 0.14):
+            self._timeliness.on_death(self._name, self.session, self._timeout_ms)
             self._forget_session()
-        if 0.025 < chance < 0.1:
-            self._disconnect("leaves with requests under way")
+            self._disconnect("dies", closes=chance < 0.1)
+        elif chance < 0.1:
+            if chance < 0.05:
+                self._forget_session()
+            if chance > 0.025:
+                self._disconnect("leaves with requests under way")
 
     def _ask(self, pipe: Pipe, op: Op) -> None:
         self._xid += 1
         frame = Writer().i32(self._xid).i32(op.kind).raw(op.body).done()
         if op.kind in THROUGH_LOG:
             self._writes.append(frame)
-        self._pending.append(_Pending(self._xid, op, len(self._writes), self._laws.seen_zxid))
+        self._pending.append(
+            _Pending(self._xid, op, len(self._writes), self._laws.seen_zxid, self._schedule.now_ms)
+        )
         self._write(pipe, frame)
 
     # ---- responses -----------------------------------------------------------------------------------
@@ -150,7 +188,9 @@ class Client:
         if pipe is not self.pipe:
             return
         self._heard_ms = self._schedule.now_ms
+        self._was_misled = pipe.delay_ms > grace_ms(self._timeout_ms) // 2
         if message is None:
+            self._timeliness.on_disconnect(self._name, was_connected=self.is_connected and self.session != 0)
             self._disconnect("loses its connection")
             return
         reader = Reader(message)
@@ -159,6 +199,8 @@ class Client:
             return
         xid, zxid, error = reader.i32(), reader.i64(), ErrorCode(reader.i32())
         if xid == WATCH_XID and self.session:
+            if self._habit.is_light and not self._pending:
+                self._timeliness.on_event(self._name, zxid)
             self._on_event(EventType(reader.i32()), reader.i32(), reader.text())
         elif xid > 0:
             check(
@@ -169,6 +211,10 @@ class Client:
             self._trace.act(
                 self._name, f"{pending.op.kind.name} {pending.op.path}: {error.name} at {zxid:#x}"
             )
+            if self._habit.is_light:
+                self._timeliness.on_response(self._name, pending.sent_ms)
+            if self._pending:
+                self._pending[0] = self._pending[0]._replace(sent_ms=self._heard_ms)
             self._on_response(pipe, pending, zxid, error, reader)
             if not self._pending and pending.op.kind is not Kind.CLOSE:
                 self._think(pipe)
@@ -226,7 +272,7 @@ class Client:
             self.acknowledged.append(zxid)
         elif op.kind is Kind.SET_WATCHES:
             self._on_watches_restored(zxid)
-        else:
+        elif op.kind is not Kind.MULTI_READ:
             self._check_read(op, zxid, error, body)
         for (kind, path), since in self._watches.items():
             check(

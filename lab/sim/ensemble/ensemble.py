@@ -8,8 +8,10 @@ from typing import Final
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.settings import MemberSettings
 from quorate.lab.sim.ensemble.clients import Client
+from quorate.lab.sim.ensemble.habits import draw_habits
 from quorate.lab.sim.ensemble.laws import EnsembleLaws
 from quorate.lab.sim.ensemble.members import SimMember
+from quorate.lab.sim.ensemble.timeliness import Timeliness
 from quorate.lab.sim.network import Network
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
@@ -23,8 +25,12 @@ MAX_DRIFT: Final = 0.02
 """Leases hold while the rates of clocks differ by no more than this."""
 _WITHIN_MS: Final = 60_000
 _SMALL_LIMITS: Final = ServerLimits(
-    forward_requests=2, turn_requests=1, client_requests=3, uncommitted_bytes=1000
+    forward_requests=2, turn_requests=1, client_requests=3, uncommitted_bytes=1000, uncommitted_changes=3
 )
+_LOADED_LIMITS: Final = ServerLimits(
+    forward_requests=32, turn_requests=16, client_requests=100, uncommitted_changes=48
+)
+"""A change takes a hundred times as long as on a real member, so these stand for the defaults."""
 
 
 class Ensemble:
@@ -40,10 +46,12 @@ class Ensemble:
         self.clients: list[Client] = []
         self._options, self._marks, self._rng = options, marks, rng
         self._wires = Wires(network, schedule, marks, random.Random(rng.getrandbits(64)))
+        self.timeliness: Final = Timeliness(self.laws, schedule, marks, applies=options.is_undisturbed)
+        limits = _LOADED_LIMITS if options.work_ms else ServerLimits()
         self._settings = MemberSettings(
             min_timeout_ms=1,
             lifetime_check_ms=rng.choice([20, 300]),
-            limits=_SMALL_LIMITS if options.small_batches else ServerLimits(),
+            limits=_SMALL_LIMITS if options.small_batches else limits,
         )
         self._client_ids = network.clients = [
             NodeId(FIRST_CLIENT + n) for n in range(options.zookeeper_clients)
@@ -55,9 +63,10 @@ class Ensemble:
         return SimMember(node, self._settings, self.laws, self._wires, self._fork())
 
     def begin(self, nodes: Sequence[SimNode]) -> None:
+        habits = draw_habits(self._options, self._rng)
         self.clients = [
-            Client(one, nodes, self._options, self.laws, self._marks, self._fork())
-            for one in self._client_ids
+            Client(one, habit, nodes, self.laws, self.timeliness, self._fork())
+            for one, habit in zip(self._client_ids, habits, strict=True)
         ]
 
     @property
@@ -71,18 +80,20 @@ class Ensemble:
         self._wires.died(node_id)
         for client in self.clients:
             if client.pipe is not None and client.pipe.node.id == node_id:
-                client.pipe.close()
+                client.pipe.reset()
 
     def _check_expiry(self, session: int) -> None:
         for client in self.clients if self._options.drift <= MAX_DRIFT else ():
-            believes = client.session == session and client.is_connected
-            check(not believes, f"the session of c{client.id} expires while that client believes in it")
+            if client.session == session and not client.is_stopped:
+                believes = client.is_connected and client.is_sure_to_notice
+                check(not believes, f"the session of c{client.id} expires while that client believes in it")
+                self.timeliness.on_expiry(f"c{client.id}")
 
     def check_liveness(self, run_while: Callable[[Callable[[], bool], int, str], object]) -> None:
         """Every client writes again. Then all die, and nothing of their sessions may stay."""
         before = {client: len(client.acknowledged) for client in self.clients}
         for client in self.clients:
-            client.is_erratic = False
+            client.calm_down()
         run_while(
             lambda: any(len(client.acknowledged) == count for client, count in before.items()),
             _WITHIN_MS,

@@ -25,8 +25,8 @@ class Op(NamedTuple):
     watch: bool = False
 
 
-def draw_ops(rng: random.Random, value: bytes) -> list[Op]:
-    """What a client sends without waiting for a response."""
+def draw_ops(rng: random.Random, value: bytes, *, has_cost: bool) -> list[Op]:
+    """What a client sends without waiting for a response. With costs, one step of 256 ops would stand for a pause."""
     ops: list[Op] = []
     for _ in range(rng.choice([1, 1, 2, 3, 6])):
         chance = rng.random()
@@ -34,7 +34,7 @@ def draw_ops(rng: random.Random, value: bytes) -> list[Op]:
             ops.append(_write(rng, value))
         elif chance < 0.53:
             ops.append(_multi([_write(rng, value) for _ in range(rng.randint(0, 3))]))
-        elif chance < 0.54:  # it is applied in two steps
+        elif chance < 0.54 and not has_cost:  # it is applied in two steps
             filler = [Op(Kind.CHECK, Writer().text("/").i32(-1).done())] * STEP_ITEMS
             ops.append(_multi([_set("/", value, -1), *filler, _write(rng, value)]))
         elif chance < 0.64:
@@ -42,6 +42,27 @@ def draw_ops(rng: random.Random, value: bytes) -> list[Op]:
         else:
             ops.append(_read(rng))
     return ops
+
+
+def burst(rng: random.Random) -> list[Op]:
+    """Seconds of work for the leader."""
+    ops = [_multi([Op(Kind.CHECK, Writer().text("/").i32(-1).done())] * rng.choice([10, 30]))]
+    return ops * rng.choice([20, 120])
+
+
+def long_read(rng: random.Random) -> Op:
+    """It has the tree to itself for many steps, as a long list of children does."""
+    ops = [Op(Kind.GET_DATA, Writer().text("/none").flag(False).done())] * rng.choice([200, 400])
+    return _multi(ops)._replace(kind=Kind.MULTI_READ)
+
+
+def many_reads(rng: random.Random) -> list[Op]:
+    return [Op(Kind.GET_DATA, Writer().text("/").flag(False).done(), "/")] * rng.choice([50, 150])
+
+
+def watch(rng: random.Random) -> Op:
+    path = rng.choice(_PATHS)
+    return Op(Kind.EXISTS, Writer().text(path).flag(True).done(), path, watch=True)
 
 
 def ephemeral(rng: random.Random) -> Op:

@@ -85,7 +85,7 @@ class TlsStream(trio.abc.Stream):
 
     # ---- writing
 
-    def write(self, data: bytes) -> int:
+    def write(self, data: bytes | memoryview) -> int:
         """How many bytes were accepted now: all or none, as `DirectSocket.write`."""
         if self._socket is None or self._left or self._flushing.locked() or len(data) > _RECORD_BYTES:
             return 0

@@ -590,6 +590,7 @@ def test_a_password_that_saslprep_changes_is_set_with_a_warning(run, cluster, to
 def test_users_create_refuses_an_existing_user_and_delete_removes_it(ask, settled, topic):
     create = ("users create", "--user", topic, "--password", "x],[y")
     assert ask(*create) == (0, {"users": [{"name": topic, "error": None}]})
+    settled(f"users describe --user {topic}", lambda document: len(document["users"][0]["credentials"]) == 2)
     listed = settled("users list", lambda document: topic in [one["name"] for one in document["users"]])
     (found,) = (one for one in listed["users"] if one["name"] == topic)
     assert [one["mechanism"] for one in found["credentials"]] == ["SCRAM-SHA-256", "SCRAM-SHA-512"]

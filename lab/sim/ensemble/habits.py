@@ -1,0 +1,43 @@
+"""What distinguishes the clients of an overloaded ensemble: their requests, their links, the pace of their pings."""
+
+import random
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import attrs
+
+from quorate.lab.sim.ensemble.requests import Op, burst, long_read, many_reads, watch
+from quorate.lab.sim.options import WorldOptions
+
+_USUAL_PACE: Final = 1 / 3
+
+
+@attrs.frozen(kw_only=True)
+class Habit:
+    draw_ops: Callable[[random.Random], Sequence[Op]] | None = None
+    """None: a few requests of any kind."""
+    thinks: float = 1.0
+    """A factor of `think_ms`."""
+    pace: float = _USUAL_PACE
+    """It pings after this part of its timeout."""
+    bytes_per_s: int = 0
+    is_light: bool = True
+    """It asks for little, so it must get it soon."""
+
+    @property
+    def has_usual_pace(self) -> bool:
+        return self.pace <= _USUAL_PACE
+
+
+def draw_habits(options: WorldOptions, rng: random.Random) -> list[Habit]:
+    """The first two clients are ordinary ones."""
+    if not options.work_ms:
+        return [Habit()] * options.zookeeper_clients
+    bursts = Habit(draw_ops=burst, thinks=0, is_light=False)
+    lists = Habit(draw_ops=lambda rng: [long_read(rng)] * 2, thinks=0, is_light=False)
+    slow_link = Habit(draw_ops=many_reads, bytes_per_s=rng.choice([1000, 3000]), is_light=False)
+    idle = Habit(
+        draw_ops=lambda rng: [watch(rng)], thinks=10_000 / options.think_ms, pace=rng.uniform(0.5, 0.95)
+    )
+    others = rng.sample([bursts, lists, slow_link, idle], rng.randint(1, 3))
+    return [Habit() if number < 2 else rng.choice(others) for number in range(options.zookeeper_clients)]

@@ -1,0 +1,52 @@
+"""The laws of an ensemble that has load and no faults: whatever other clients ask, each is served in time."""
+
+from collections import Counter
+from typing import Final
+
+from quorate.ensemble.leases import grace_ms
+from quorate.lab.sim.ensemble.laws import EnsembleLaws
+from quorate.lab.sim.schedule import Schedule
+from quorate.metadata.errors import check
+
+LATE_MS: Final = 1000
+"""The work that a member may have before it: one long read, and the records that the leader has under way."""
+RESPONSE_MS: Final = 3500
+"""A write also waits for two Forwards of each member."""
+
+
+class Timeliness:
+    def __init__(self, laws: EnsembleLaws, schedule: Schedule, marks: Counter[str], *, applies: bool) -> None:
+        self._laws, self._schedule, self._marks, self._applies = laws, schedule, marks, applies
+        self._committed_ms: dict[int, int] = {}
+        laws.on_commit = lambda zxid: self._committed_ms.__setitem__(zxid, schedule.now_ms)
+
+    def on_expiry(self, client: str) -> None:
+        """Of the session that a client has, or tries to resume."""
+        check(not self._applies, f"the session of {client} expires, although it lives and its link works")
+
+    def on_disconnect(self, client: str, *, was_connected: bool) -> None:
+        check(not (self._applies and was_connected), f"{client} loses its connection without a fault")
+
+    def on_death(self, client: str, session: int, timeout_ms: int) -> None:
+        def check_end() -> None:
+            self._marks["dead client's session ends in time"] += 1
+            check(
+                session not in self._laws.reference.sessions,
+                f"the session of the dead {client} outlasts its bound",
+            )
+
+        if self._applies:
+            self._schedule.after(timeout_ms + grace_ms(timeout_ms) + LATE_MS, check_end)
+
+    def on_response(self, client: str, since_ms: int) -> None:
+        waited_ms = self._schedule.now_ms - since_ms
+        check(
+            not self._applies or waited_ms <= RESPONSE_MS,
+            f"{client} waits {waited_ms} ms behind other clients",
+        )
+
+    def on_event(self, client: str, zxid: int) -> None:
+        if self._applies and zxid in self._committed_ms:
+            late_ms = self._schedule.now_ms - self._committed_ms[zxid]
+            self._marks["event in time"] += 1
+            check(late_ms <= LATE_MS, f"{client} gets an event {late_ms} ms after its change")
