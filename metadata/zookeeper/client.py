@@ -7,11 +7,12 @@ once, and the caller decides. kazoo reconnects, and opens a new session after an
 
 import contextlib
 import logging
+import math
 import socket
 import ssl
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 import trio
@@ -31,11 +32,6 @@ from kazoo.protocol.serialization import (
     Exists,
     GetChildren,
     GetData,
-    MultiHeader,
-    int_struct,
-    read_buffer,
-    stat_struct,
-    write_string,
 )
 from kazoo.protocol.serialization import Create as KazooCreate
 from kazoo.protocol.serialization import Delete as KazooDelete
@@ -49,7 +45,8 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.security.tls import TlsConfigError, make_context, read_stores
 from quorate.metadata.network.supervision import surviving
 from quorate.metadata.zookeeper.acls import OPEN, Acl
-from quorate.metadata.zookeeper.interface import READS_PER_REQUEST, ConnectSettings, Watcher
+from quorate.metadata.zookeeper.interface import ConnectSettings, Watcher
+from quorate.metadata.zookeeper.multi_read import MultiRead, batches
 from quorate.metadata.zookeeper.paths import CONFIG, parent_of
 from quorate.metadata.zookeeper.tls_settings import tls_settings
 from quorate.metadata.zookeeper.tree_loading import ensure_path
@@ -69,7 +66,6 @@ from quorate.metadata.zookeeper.znodes import (
     WatchEvent,
     Znode,
     ZooKeeperError,
-    path_bytes,
 )
 
 if TYPE_CHECKING:
@@ -87,8 +83,8 @@ _EVENTS: Final = {
     KazooEventType.CHILD: EventType.CHILDREN_CHANGED,
 }
 _SHORTEST_ATTEMPT_S: Final = 0.5
+_MAX_DOUBLINGS: Final = 16
 _UNKNOWN_SESSION: Final = -12
-_PATH_BYTES_PER_REQUEST: Final = 500_000
 
 _logger = logging.getLogger("kazoo.client")
 _logger.addHandler(logging.NullHandler())  # silent unless logging is configured
@@ -134,12 +130,18 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is no
         self._connect_s = min(settings.session_timeout_ms, settings.connect_timeout_ms) / 1000
         self.address_count = 1
         """Of all servers' names together."""
+        self.longest_attempt_s = math.inf
+        """It doubles with each further round through the addresses, since all servers may be slow."""
+        self.rounds = 0
+        """Begun since the last connection."""
 
     def limit_attempt(self, timeout_s: float) -> float:
         """kazoo tries the addresses in turn, and would give a silent one the time of all."""
         if self.address_count < 2:
             return timeout_s
-        return min(timeout_s, max(_SHORTEST_ATTEMPT_S, self._connect_s / self.address_count))
+        longest_s = self.longest_attempt_s * 2.0 ** min(max(self.rounds - 1, 0), _MAX_DOUBLINGS)
+        share_s = min(self._connect_s / self.address_count, longest_s)
+        return min(timeout_s, max(_SHORTEST_ATTEMPT_S, share_s))
 
     def tls_context(self) -> ssl.SSLContext | None:
         """For the next connection; None: it is not encrypted. Raises TlsConfigError."""
@@ -195,11 +197,14 @@ class _Client(KazooClient):  # type: ignore[misc]
         super().__init__(handler=handler, **options)
         self.granted_timeout_ms = 0
         """kazoo does not keep it, but derives its read timeout from it."""
+        self._latest: tuple[str, str, int] | None = None
+        """The address of the latest attempt."""
         connect = self._connection._connect
 
         def connect_and_note(host: str, hostip: str, port: int) -> Any:
+            self._latest = (host, hostip, port)
             read_ms, connect_ms = connect(host, hostip, port)
-            self.granted_timeout_ms = round(read_ms * 3 / 2)
+            self.granted_timeout_ms, handler.rounds = round(read_ms * 3 / 2), 0
             return read_ms, connect_ms
 
         self._connection._connect = connect_and_note
@@ -207,13 +212,19 @@ class _Client(KazooClient):  # type: ignore[misc]
 
         def expand_and_count() -> Any:
             addresses = expand()
-            handler.address_count = len(addresses)
-            return addresses
+            handler.address_count, handler.rounds = len(addresses), handler.rounds + 1
+            return sorted(addresses, key=lambda one: one == self._latest)  # it has just failed
 
         def invoke_in_time(timeout: float, request: Any, xid: int | None = None) -> Any:
             return invoke(handler.limit_attempt(timeout) if xid is None else timeout, request, xid)
 
         self._connection._expand_client_hosts, self._connection._invoke = expand_and_count, invoke_in_time
+
+    def drop_connection(self) -> None:
+        """kazoo's thread then reads the end of the stream. `SSLSocket.shutdown` would take its TLS state away."""
+        if (connection := self._connection._socket) is not None:
+            with contextlib.suppress(OSError):
+                socket.socket.shutdown(connection, socket.SHUT_RDWR)
 
     def prefixed(self, path: str) -> str:
         """Prepends the chroot, without kazoo's normalization, which would repair invalid paths."""
@@ -224,54 +235,6 @@ class _Client(KazooClient):  # type: ignore[misc]
         pending = self.handler.async_result()
         self._call(request, pending)
         return pending
-
-
-class MultiRead(NamedTuple):
-    """Reads of one kind, in one request (ZOOKEEPER-1416), with the interface of kazoo's requests."""
-
-    kind: int
-    paths: list[str]
-
-    @property
-    def type(self) -> int:
-        return 22
-
-    def serialize(self) -> bytes:
-        head = MultiHeader(self.kind, False, -1).serialize()
-        parts = [head + write_string(path) + b"\0" for path in self.paths]
-        return b"".join(parts) + bytes(MultiHeader(-1, True, -1).serialize())
-
-    def deserialize(self, data: bytes, offset: int) -> list[Any]:
-        """kazoo's result for each, or an error code."""
-        results: list[Any] = []
-        header, offset = MultiHeader.deserialize(data, offset)
-        while not header.done:
-            if header.type == GetData.type:
-                content, offset = read_buffer(data, offset)
-                results.append((content, stat_struct.unpack_from(data, offset)))
-                offset += stat_struct.size
-            elif header.type == GetChildren.type:
-                results.append(GetChildren.deserialize(data, offset))
-                offset += 4 + sum(4 + len(name.encode()) for name in results[-1])
-            else:
-                results.append(int_struct.unpack_from(data, offset)[0])
-                offset += int_struct.size
-            header, offset = MultiHeader.deserialize(data, offset)
-        return results
-
-
-def _batches(paths: Sequence[str]) -> Iterator[list[str]]:
-    """The paths for each request: few and short enough for a server's limit."""
-    batch: list[str] = []
-    size = 0
-    for path in paths:
-        if batch and (len(batch) == READS_PER_REQUEST or size + path_bytes(path) > _PATH_BYTES_PER_REQUEST):
-            yield batch
-            batch, size = [], 0
-        batch.append(path)
-        size += path_bytes(path)
-    if batch:
-        yield batch
 
 
 def _flags(ephemeral: bool, sequential: bool) -> int:
@@ -379,6 +342,23 @@ class KazooZooKeeper:
         if chroot and await self.exists("/") is None:
             async with connected(attrs.evolve(self._settings, hosts=servers), self._tls) as whole:
                 await ensure_path(whole, f"/{chroot}")
+
+    @contextlib.contextmanager
+    def leaving_silent_server(self, patience_s: float) -> Iterator[None]:
+        """Moves the session to another server if the block takes longer. kazoo would wait for 2/3 of the timeout.
+
+        From now on, an attempt to connect gets no more time either.
+
+        Raises:
+            ZooKeeperError: OPERATION_TIMEOUT.
+        """
+        self._handler.longest_attempt_s = patience_s
+        with trio.move_on_after(patience_s) as waiting:
+            yield
+        if waiting.cancelled_caught:
+            if self._state is SessionState.CONNECTED:
+                self._client.drop_connection()
+            raise ZooKeeperError(ErrorCode.OPERATION_TIMEOUT, "")
 
     async def close(self) -> None:
         await trio.to_thread.run_sync(self._stop)
@@ -504,7 +484,7 @@ class KazooZooKeeper:
         """In order; None: no such znode. Uses multi-reads if the ensemble supports them (since 3.6), otherwise
         pipelined single reads."""
         found: list[Any] = []
-        for batch in _batches(paths):
+        for batch in batches(paths):
             if self._multi_reads:
                 try:
                     found += await self._multi_read(kind, batch)

@@ -22,9 +22,10 @@ import trio
 
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.paths import ROOT, child_of, parent_of
+from quorate.metadata.zookeeper.sequence import NUMBER, oldest_first
 from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState, WatchEvent, ZooKeeperError
 
-_CANDIDATE: Final = re.compile(r".*-n-(-?\d{10})")
+_CANDIDATE: Final = re.compile(f"-n-{NUMBER}")
 _PAUSE_S: Final = 0.1
 """Backoff after a retriable error."""
 
@@ -139,7 +140,7 @@ class Candidacy:
         return created.rpartition("/")[2]
 
     async def _candidates(self) -> list[str]:
-        """Names in order of their sequence numbers, since prefixes differ."""
+        """Names, the oldest first."""
         try:
             names = await self._zookeeper.children(self._queue)
         except ZooKeeperError as e:
@@ -147,8 +148,7 @@ class Candidacy:
                 raise
             await self._create_path(self._queue)
             return []
-        numbered = [(int(found[1]), name) for name in names if (found := _CANDIDATE.fullmatch(name))]
-        return [name for _, name in sorted(numbered)]
+        return await oldest_first(self._zookeeper, self._queue, names, _CANDIDATE)
 
     async def _create_path(self, path: str) -> None:
         if path == ROOT:

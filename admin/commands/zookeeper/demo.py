@@ -195,7 +195,7 @@ class _Demo:
             found = await zookeeper.get_many(
                 [child_of(ELECTION, one) for one in await zookeeper.children(ELECTION)]
             )
-        return sorted(filter(None, found), key=lambda znode: znode.path[-10:])
+        return sorted(filter(None, found), key=lambda znode: znode.stat.czxid)
 
     async def _stop_workers(self) -> None:
         with trio.CancelScope(shield=True):

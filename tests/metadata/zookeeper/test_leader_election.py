@@ -87,6 +87,34 @@ def is_enqueue(call: Call) -> bool:
     return call.name == "create" and "-n-" in call.paths[0]
 
 
+@pytest.mark.parametrize(
+    "numbers",
+    [
+        (2**31 - 1, -(2**31), 1 - 2**31),
+        (-1_000_000_000, -999_999_999, -999_999_998),
+        (-2, -1, 0),
+        (2**31 - 1, 2**31 - 1, 2**31 - 1),
+        (2**31 - 1, -(2**31), 2**31 - 1),
+    ],
+    ids=["overflow", "nine digits", "back at zero", "apache repeats", "apache overlaps"],
+)
+async def test_candidates_lead_in_turn_after_the_counter_overflows(
+    rig: ElectionRig, numbers: tuple[int, ...]
+) -> None:
+    [first] = await rig.queue("x")
+    first.scope.cancel()
+    await quiet()
+    members = []
+    for name, number in zip("cba", numbers, strict=True):
+        rig.server.state.tree.nodes[QUEUE].creates = number
+        members += await rig.queue(name)
+
+    for member in members:
+        assert leaders(members) == [member.name]
+        member.scope.cancel()
+        await quiet()
+
+
 async def test_lowest_candidate_leads_and_the_next_takes_over(rig: ElectionRig) -> None:
     members = a, b, _ = await rig.queue("a", "b", "c")
     assert leaders(members) == ["a"]

@@ -1,0 +1,29 @@
+"""The order of sequential znodes, also after their parent's counter has overflowed (shell, over `interface.ZooKeeper`).
+
+The counter is a signed 32-bit number. After 2147483647 a member goes on with -2147483648, up to -000000001. Apache's
+server repeats 2147483647, and gives negative numbers to creates that overlap. There only the czxid shows the order.
+"""
+
+import re
+from collections.abc import Iterable
+from typing import Final
+
+from quorate.metadata.zookeeper.interface import ZooKeeper
+from quorate.metadata.zookeeper.paths import child_of
+
+NUMBER: Final = r"([0-9]{10}|-[0-9]{9,10})\Z"
+"""The end of a sequential znode's name, as a regular expression."""
+_LAST: Final = 2**31 - 1
+
+
+async def oldest_first(
+    zookeeper: ZooKeeper, parent: str, names: Iterable[str], pattern: re.Pattern[str]
+) -> list[str]:
+    """The children that `pattern` finds, in the order of their creation. The pattern's only group is `NUMBER`."""
+    numbered = sorted((int(found[1]), name) for name in names if (found := pattern.search(name)))
+    ordered = [name for _, name in numbered]
+    if len(numbered) < 2 or (numbered[0][0] >= 0 and numbered[-1][0] < _LAST):
+        return ordered
+    znodes = await zookeeper.get_many([child_of(parent, name) for name in ordered])
+    czxids = {name: one.stat.czxid for name, one in zip(ordered, znodes, strict=True) if one is not None}
+    return sorted(czxids, key=czxids.__getitem__)
