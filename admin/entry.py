@@ -35,6 +35,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         _collect_garbage_less_often()
     try:
         if arguments is None:
+            _die_by_sigint_if_wrapper(words)
             _prepare_if_long_running(words)
         from quorate.admin.app import run  # slow, so not for --version
 
@@ -72,6 +73,15 @@ def _collect_garbage_less_often() -> None:
     """At Python's default, collections take a quarter of a start; without any, imports leave megabytes of garbage."""
     gc.set_threshold(_YOUNG_OBJECTS)
     atexit.register(gc.freeze)
+
+
+def _die_by_sigint_if_wrapper(words: list[str]) -> None:
+    """After Ctrl-C, a shell goes on with its script unless the step has died by SIGINT. This covers the imports."""
+    if words[:2] == ["zookeeper", "lock"]:
+        import signal
+
+        if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
+            signal.signal(signal.SIGINT, signal.SIG_DFL)
 
 
 def _prepare_if_long_running(words: list[str]) -> None:

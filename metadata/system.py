@@ -14,8 +14,8 @@ import signal
 import struct
 import sys
 import threading
-from collections.abc import Iterator, Sequence
-from typing import Final
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from typing import Final, NamedTuple
 
 # pyright: reportPossiblyUnboundVariable=false
 with contextlib.suppress(ImportError):  # on an unsupported system
@@ -30,6 +30,9 @@ _ZEROS_AT_ONCE: Final = 256 * 1024
 _SIOCOUTQNSD: Final = 0x894B
 _M_ARENA_MAX: Final = -8
 _PR_SET_PDEATHSIG: Final = 1
+_PR_SET_CHILD_SUBREAPER: Final = 36
+_COERCED_LOCALES: Final = (b"C.UTF-8", b"C.utf8", b"UTF-8")
+_PS_TIMEOUT_S: Final = 10
 _OWN_DESCRIPTORS: Final = "/proc/self/fd"
 
 
@@ -295,11 +298,38 @@ def use_one_malloc_arena() -> None:
 
 def die_with_parent() -> None:
     """This process gets SIGKILL when the thread that started it ends, also after exec. Only Linux offers that."""
+    _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+
+
+def adopt_orphans() -> None:
+    """A descendant whose parent exits becomes a child of this process, not of init. Only Linux offers that."""
+    _prctl(_PR_SET_CHILD_SUBREAPER, 1)
+
+
+def _prctl(option: int, value: int) -> None:
     if _is_linux():
         with contextlib.suppress(ImportError, OSError, AttributeError):
             import ctypes
 
-            ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+            ctypes.CDLL(None).prctl(option, value, 0, 0, 0)
+
+
+def callers_environment() -> dict[bytes, bytes]:
+    """The environment without the LC_CTYPE that Python sets at its start if the locale is C (PEP 538).
+
+    The fallback cannot restore an LC_CTYPE that Python has replaced, such as `C`: it removes the variable.
+    """
+    environment = {name: value for name, value in os.environb.items() if name}
+    if environment.get(b"LC_CTYPE") not in _COERCED_LOCALES:
+        return environment
+    if (initial := _read_proc("self/environ")) is not None:
+        given = [one.partition(b"=")[2] for one in initial.split(b"\0") if one.startswith(b"LC_CTYPE=")]
+        if given:
+            return environment | {b"LC_CTYPE": given[0]}
+    elif not sys.flags.utf8_mode or environment.keys() & {b"PYTHONUTF8", b"LC_ALL"}:
+        return environment  # the C locale also turns on the UTF-8 mode
+    del environment[b"LC_CTYPE"]
+    return environment
 
 
 def signal_name(number: int) -> str:
@@ -307,3 +337,102 @@ def signal_name(number: int) -> str:
         return signal.Signals(number).name
     except ValueError:
         return f"SIGRTMIN+{number - signal.SIGRTMIN}" if hasattr(signal, "SIGRTMIN") else f"signal {number}"
+
+
+# --- other processes
+
+
+class Process(NamedTuple):
+    pid: int
+    group: int
+    depth: int
+    """1 for a child, 2 for a grandchild."""
+
+
+class _Entry(NamedTuple):
+    parent: int
+    group: int
+
+
+def descendants(mark: str, spared: Collection[int] = ()) -> Iterator[Process]:
+    """The processes below this one, except the `spared` children and theirs. On Linux zombies are among them.
+
+    The newest come first, each as soon as it is found: a process that forks and exits in a loop is soon gone.
+    The fallback asks ps(1). Without `adopt_orphans`, it takes a process for a child if its environment shows `mark`.
+    """
+    if _has_proc():
+        return _below(_newest_first(), _proc_entry, spared)
+    table = _ps_entries(os.fsencode(mark))
+    return _below(sorted(table, reverse=True), table.get, spared)
+
+
+def _below(
+    pids: Iterable[int], entry_of: Callable[[int], _Entry | None], spared: Collection[int]
+) -> Iterator[Process]:
+    own = os.getpid()
+    depths: dict[int, int | None] = {0: None, **dict.fromkeys(spared), own: 0}
+    for pid in pids:
+        line: list[tuple[int, int]] = []
+        ancestor = pid
+        while ancestor not in depths:
+            depths[ancestor] = None
+            if (entry := entry_of(ancestor)) is not None:
+                line.append((ancestor, entry.group))
+                ancestor = entry.parent
+        if (depth := depths[ancestor]) is not None:
+            for generation, (one, group) in enumerate(reversed(line), depth + 1):
+                depths[one] = generation
+                yield Process(one, group, generation)
+        elif line and ancestor not in spared and (again := entry_of(pid)) and again.parent == own:
+            depths[pid] = 1  # its parent has exited meanwhile
+            yield Process(pid, again.group, 1)
+
+
+def _has_proc() -> bool:
+    """A /proc of another PID namespace has other numbers."""
+    return (_read_proc("self/stat") or b"").startswith(b"%d " % os.getpid())
+
+
+def _read_proc(name: str) -> bytes | None:
+    if _is_linux():
+        with contextlib.suppress(OSError), open(f"/proc/{name}", "rb", buffering=0) as file:
+            return file.read()
+    return None
+
+
+def _newest_first() -> Iterator[int]:
+    """A thread has a number of the same series, but only processes are listed."""
+    listed = sorted((int(name) for name in os.listdir("/proc") if name.isdigit()), reverse=True)
+    last = int((_read_proc("loadavg") or b"0").split()[-1])
+    if b"\nTgid:\t%d\n" % last in (_read_proc(f"{last}/status") or b""):
+        yield last
+    yield from listed
+
+
+def _proc_entry(pid: int) -> _Entry | None:
+    fields = (_read_proc(f"{pid}/stat") or b"").rpartition(b")")[2].split()  # the name may hold anything
+    return _Entry(int(fields[1]), int(fields[2])) if fields else None
+
+
+def _ps_entries(mark: bytes) -> dict[int, _Entry]:
+    """Without zombies. Empty if ps fails."""
+    import subprocess  # slow, and every command imports this module
+
+    words = ["/bin/ps", "axeww", *(f"-o{field}=" for field in ("pid", "ppid", "pgid", "stat", "command"))]
+    try:
+        with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, env={}) as ps:
+            try:
+                listing = ps.communicate(timeout=_PS_TIMEOUT_S)[0]
+            finally:
+                ps.kill()
+    except (OSError, subprocess.TimeoutExpired):
+        return {}
+    rows = [row for line in listing.splitlines() if len(row := line.split(None, 4)) == 5]
+    rows = [row for row in rows if b"".join(row[:3]).isdigit() and not row[3].startswith(b"Z")]
+    marked = {row[0] for row in rows if mark in row[4]}
+    table = {
+        int(pid): _Entry(os.getpid() if pid in marked and parent not in marked else int(parent), int(group))
+        for pid, parent, group, _, _ in rows
+    }
+    table.pop(ps.pid, None)
+    return table

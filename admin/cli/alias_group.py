@@ -197,6 +197,7 @@ def wants_json(args: Sequence[str]) -> bool:
 def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
     """The words after a command, with our option names."""
     known = _takes_value(command)
+    _reject_options_of_program(ctx, command, args, known)
     aliases = {alias: known[name] for alias, name in _ALIASES.items() if name in known and alias not in known}
     takes_config = any((param.metavar or "").startswith("CONFIG") for param in _arguments(command)[:1])
     if takes_config:
@@ -228,6 +229,23 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
     if are_all_known and not _arguments(command):
         tokens = _with_subject(ctx, command, tokens)
     return [word for token in tokens for word in token.words]
+
+
+def _reject_options_of_program(
+    ctx: Any, command: Any, args: Sequence[str], known: Mapping[str, bool]
+) -> None:
+    """`lock PATH sh -c …`: a program's options need a "--". Our own may follow the program, but -h is often its own."""
+    arguments = _arguments(command)
+    if not arguments or arguments[-1].metavar != "COMMAND":
+        return
+    words = 0
+    for token in _tokens(args, known):
+        words += not token.name
+        if words >= len(arguments) and (token.name == "-h" or token.name not in ("", "--", *known)):
+            remedy = (
+                f"if it belongs to COMMAND, put -- first: `{ctx.command_path} {command.name} PATH -- COMMAND`"
+            )
+            raise UsageErrorWithRemedy(f"Unexpected option after COMMAND: {token.name}", remedy, ctx)
 
 
 def _arguments(command: Any) -> list[Any]:

@@ -1,30 +1,39 @@
 """The parent of a command that runs under a lock. It ends the command when the lock's holder falls silent (shell).
 
-It is a process of its own, so it also acts when the holder is killed or paused. Both talk over a socket:
+It is a process in a session of its own, so it also acts when the holder or the holder's process group is killed or
+stopped. The command stays in that group, as under flock(1): the terminal and the shell treat both as one job.
 
-    holder ─▶ guard    DEADLINES, again and again. The end of the stream means: now
-    guard ─▶ holder    the command's process group as a line; then a line ENDED, if the guard has ended it
+    holder ─▶ guard    what to run (`launch`). Then DEADLINES, again and again; the first start the command.
+                       The end of the stream means: now
+    guard ─▶ holder    lines: the command's pid; STARTED; EXITED or ENDED; DONE
 
-The command has a process group of its own. What it leaves there is ended too, before the guard exits with its code.
+All descendants are ended before the guard exits with the command's code.
 """
 
 import contextlib
+import errno
+import marshal
 import os
-import select
+import selectors
 import signal
-import stat
+import socket
 import struct
-import subprocess
 import sys
 import time
-from collections.abc import Iterator, Sequence
-from typing import Final
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import Final, NoReturn
 
 from quorate.metadata import system
 
 DEADLINES: Final = struct.Struct("dd")
 """For SIGTERM and for SIGKILL, in the seconds of `time.monotonic`."""
+STARTED: Final = b"started"
+EXITED: Final = b"exited"
+"""The command has ended by itself."""
 ENDED: Final = b"ended"
+"""The guard ends the command, or does not start it."""
+DONE: Final = b"done"
+"""The guard has dealt with all descendants."""
 FORWARDED: Final = (
     signal.SIGHUP,
     signal.SIGINT,
@@ -33,41 +42,118 @@ FORWARDED: Final = (
     signal.SIGUSR1,
     signal.SIGUSR2,
 )
+"""The guard is started with these blocked, and never receives them."""
 NOT_EXECUTABLE: Final = 126
 NOT_FOUND: Final = 127
-_POLL_S: Final = 0.01
-_STDIN, _STDOUT = 0, 1
+SHELL: Final = "/bin/sh"
+_POLL_S: Final = 0.02
+_LONGEST_PAUSE_S: Final = 0.5
+_KILL_PATIENCE_S: Final = 5.0
+_REAPED_AT_ONCE: Final = 10_000
 
 
-def signal_group(group: int, number: int) -> bool:
-    """Whether the group has a process left."""
-    try:
-        os.killpg(group, number)
-    except (ProcessLookupError, PermissionError):  # macOS reports zombies by the second
-        return False
-    return True
+def launch(
+    command: Sequence[str], environment: Mapping[bytes, bytes], mask: Iterable[int], mark: str
+) -> bytes:
+    """The holder's first message. `mask`: the command's blocked signals. `mark`: see `system.descendants`."""
+    return marshal.dumps((list(map(os.fsencode, command)), dict(environment), list(map(int, mask)), mark))
 
 
-def shell_code(code: int) -> int:
-    """Of `Popen.returncode`."""
-    return code if code >= 0 else 128 - code
+def send_signal(pid: int, number: int) -> None:
+    with contextlib.suppress(ProcessLookupError, PermissionError):
+        os.kill(pid, number)
+
+
+class Descendants:
+    """The processes below this one, except the `spared` children and theirs."""
+
+    def __init__(self, mark: str, spared: Collection[int] = ()) -> None:
+        self._mark, self._spared = mark, spared
+        self.command: int | None = None
+        """Its pid, until it is reaped. It is reached also where processes cannot be listed."""
+        self.code: int | None = None
+        """Of the command, as a shell reports it."""
+
+    def find(self) -> list[system.Process]:
+        """In the order for signals: a script before its step, and the end of a pipeline before its beginning.
+
+        Otherwise a script could begin its next step, or a reader take half of its input for the whole.
+        """
+        return sorted(system.descendants(self._mark, self._spared), key=lambda one: (one.depth, -one.pid))
+
+    def send(self, *numbers: int) -> None:
+        pids = [one.pid for one in self.find()]
+        if self.command is not None and self.command not in pids:
+            pids.insert(0, self.command)
+        for number in numbers:
+            for pid in pids:
+                send_signal(pid, number)
+
+    def reap(self) -> bool:
+        """Whether a child is left that is surely not spared."""
+        for _ in range(_REAPED_AT_ONCE):
+            try:
+                pid, status = os.waitpid(-1, os.WNOHANG)
+            except ChildProcessError:
+                return False
+            if pid == 0:
+                break
+            if pid == self.command:
+                code = os.waitstatus_to_exitcode(status)
+                self.command, self.code = None, code if code >= 0 else 128 - code
+        return not self._spared
+
+    def end(self, sigkill_at: float, is_held: Callable[[], bool]) -> None:
+        self.send(signal.SIGTERM, signal.SIGCONT)
+        while self.reap() or self.find():
+            if time.monotonic() + _POLL_S >= sigkill_at:
+                self.kill(is_held)
+                return
+            time.sleep(_POLL_S)
+
+    def kill(self, is_held: Callable[[], bool]) -> None:
+        """Until none is left. One that survives, as another user's does, is waited for while the lock `is_held`."""
+        began, has_warned = time.monotonic(), False
+        self.send(signal.SIGKILL)
+        while True:
+            has_children, left = self.reap(), []
+            for one in system.descendants(self._mark, self._spared):  # at once: it may be about to fork
+                send_signal(one.pid, signal.SIGKILL)
+                left.append(one.pid)
+            if not left and not has_children:
+                return
+            spent_s = time.monotonic() - began
+            if spent_s >= _KILL_PATIENCE_S:
+                if not has_warned:
+                    has_warned = True
+                    pids = ", ".join(map(str, left[:10])) or "hidden from this user"
+                    _say(
+                        f"warning: processes of the command survive SIGKILL ({pids}); the lock waits for them"
+                    )
+                if not is_held():
+                    return
+            time.sleep(min(spent_s / 100, _LONGEST_PAUSE_S))
 
 
 class _Holder:
     """The socket to the lock's holder."""
 
-    def __init__(self, descriptor: int) -> None:
-        self.descriptor: Final = descriptor
+    def __init__(self, connection: socket.socket) -> None:
+        self._connection = connection
         self.sigterm_at = self.sigkill_at = 0.0
-        self.is_gone = False
+        self._is_gone = False
         self._unread = b""
+        self._children_changed = _sigchld_pipe()
+        self._selector = selectors.DefaultSelector()
+        self._selector.register(connection, selectors.EVENT_READ)
+        self._selector.register(self._children_changed, selectors.EVENT_READ)
 
     def read(self) -> None:
         try:
-            data = os.read(self.descriptor, 64 * 1024)
+            data = self._connection.recv(64 * 1024)
         except OSError:
             data = b""
-        self.is_gone, self._unread = not data, self._unread + data
+        self._is_gone, self._unread = not data, self._unread + data
         whole = len(self._unread) - len(self._unread) % DEADLINES.size
         if whole:
             self.sigterm_at, self.sigkill_at = DEADLINES.unpack_from(self._unread, whole - DEADLINES.size)
@@ -75,97 +161,112 @@ class _Holder:
 
     def tell(self, line: bytes) -> None:
         with contextlib.suppress(OSError):
-            os.write(self.descriptor, line + b"\n")
+            self._connection.sendall(line + b"\n")
 
-    def wait(self, other: int, *, at_once: bool = False) -> bool:
+    def wait(self) -> bool:
         """Until something happens. Returns whether the command may still run."""
-        within_s = 0.0 if at_once else max(0.0, self.sigterm_at - time.monotonic())
-        ready = select.select([self.descriptor, other], [], [], within_s)[0]
-        if self.descriptor in ready:
-            self.read()
-        if other in ready:
-            os.read(other, 4096)
-        return not self.is_gone and time.monotonic() < self.sigterm_at
+        return self.has_lock(within_s=max(0.0, self.sigterm_at - time.monotonic()))
+
+    def has_lock(self, within_s: float = 0.0) -> bool:
+        for key, _ in self._selector.select(within_s):
+            if key.fd == self._children_changed:
+                os.read(key.fd, 4096)
+            else:
+                self.read()
+        return not self._is_gone and time.monotonic() < self.sigterm_at
 
 
-def guard(descriptor: int, holder_group: int, command: Sequence[str]) -> int:
+def guard(connection: socket.socket) -> int:
     """Returns the command's exit code, as a shell reports it."""
-    os.set_inheritable(descriptor, False)
-    holder, signals = _Holder(descriptor), _signal_pipe()
-    if not holder.wait(signals, at_once=True):
-        holder.tell(ENDED)
+    connection.set_inheritable(False)
+    connection.setblocking(True)
+    try:
+        with connection.makefile("rb") as file:
+            command, environment, mask, mark = marshal.load(file)
+    except (EOFError, OSError):  # the holder is gone
         return 1
-    with _terminal(holder_group) as takes_terminal:
-        try:
-            process = subprocess.Popen(
-                command, close_fds=False, preexec_fn=lambda: _prepare(holder, takes_terminal)
-            )
-        except OSError as error:
-            sys.stderr.write(f"Cannot run {command[0]}: {error.strerror}.\n")
-            return NOT_FOUND if isinstance(error, FileNotFoundError) else NOT_EXECUTABLE
-        while process.poll() is None and holder.wait(signals):
+    system.adopt_orphans()
+    descendants = Descendants(mark)
+    descendants.command, start = _fork(command, environment, mask)
+    os.setsid()  # from another group of the same session, it would keep the command's group from being orphaned
+    holder = _Holder(connection)
+    holder.tell(b"%d" % descendants.command)
+    holder.read()
+    if holder.has_lock():
+        holder.tell(STARTED)
+        with contextlib.suppress(BrokenPipeError):  # it was killed
+            os.write(start, b"!")
+        while descendants.reap() and descendants.code is None and holder.wait():
             pass
-        if process.poll() is None:
-            holder.tell(ENDED)
-        _end_group(process, min(holder.sigkill_at, time.monotonic() + holder.sigkill_at - holder.sigterm_at))
-    return shell_code(process.wait())
+    os.close(start)
+    holder.tell(ENDED if descendants.code is None else EXITED)
+    grace_s = holder.sigkill_at - holder.sigterm_at
+    descendants.end(min(holder.sigkill_at, time.monotonic() + grace_s), holder.has_lock)
+    holder.tell(DONE)
+    return 1 if descendants.code is None else descendants.code
 
 
-def _signal_pipe() -> int:
-    """It is readable after SIGCHLD. The holder forwards the other signals, so the guard only survives them."""
+def _sigchld_pipe() -> int:
+    """It is readable after SIGCHLD."""
     reading, writing = os.pipe()
     os.set_blocking(writing, False)
     signal.set_wakeup_fd(writing, warn_on_full_buffer=False)
-    for number in (*FORWARDED, signal.SIGCHLD):
-        if number == signal.SIGCHLD or signal.getsignal(number) is not signal.SIG_IGN:
-            signal.signal(number, lambda *_: None)
+    signal.signal(signal.SIGCHLD, lambda *_: None)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGCHLD])
     return reading
 
 
-def _prepare(holder: _Holder, takes_terminal: bool) -> None:
-    """In the command's process, before exec."""
-    for number in FORWARDED:
-        if signal.getsignal(number) is not signal.SIG_IGN:
-            signal.signal(number, signal.SIG_DFL)
-    os.setpgid(0, 0)
-    system.die_with_parent()
-    if takes_terminal:
-        _give_terminal(os.getpid())
-        signal.signal(signal.SIGTSTP, signal.SIG_IGN)  # no shell would take the terminal back
-    holder.tell(b"%d" % os.getpid())
-
-
-def _end_group(process: subprocess.Popen[bytes], sigkill_at: float) -> None:
-    signal_group(process.pid, signal.SIGTERM)
-    signal_group(process.pid, signal.SIGCONT)
-    while process.poll() is None or signal_group(process.pid, 0):
-        if time.monotonic() + _POLL_S >= sigkill_at:
-            signal_group(process.pid, signal.SIGKILL)
-            process.kill()  # it may have left its group
-            return
-        time.sleep(_POLL_S)
-
-
-@contextlib.contextmanager
-def _terminal(holder_group: int) -> Iterator[bool]:
-    """Whether the command gets the terminal: the holder has it, and feeds no pager. It gets it back afterwards."""
+def _fork(command: list[bytes], environment: dict[bytes, bytes], mask: list[int]) -> tuple[int, int]:
+    """The command's pid, and a pipe in which a byte starts it. Until then signals wait for it."""
+    reading, writing = os.pipe()
+    if pid := os.fork():
+        os.close(reading)
+        return pid, writing
+    code = NOT_EXECUTABLE
     try:
-        is_ours = os.tcgetpgrp(_STDIN) == holder_group and not stat.S_ISFIFO(os.fstat(_STDOUT).st_mode)
-    except OSError:
-        is_ours = False
-    try:
-        yield is_ours
+        os.close(writing)
+        system.die_with_parent()
+        if os.read(reading, 1):
+            _restore_signals(mask)
+            _execute(command, environment)
+    except OSError as error:
+        code = NOT_FOUND if isinstance(error, FileNotFoundError) else NOT_EXECUTABLE
+        _say(f"Cannot run {os.fsdecode(command[0])}: {error.strerror}.")
     finally:
-        if is_ours:
-            _give_terminal(holder_group)
+        os._exit(code)
 
 
-def _give_terminal(group: int) -> None:
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTTOU])
-    with contextlib.suppress(OSError):
-        os.tcsetpgrp(_STDIN, group)
-    signal.pthread_sigmask(signal.SIG_SETMASK, before)
+def _restore_signals(mask: list[int]) -> None:
+    """Undoes what Python did at its start. It does not record whether SIGPIPE and SIGXFSZ were ignored before."""
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)
+    signal.signal(signal.SIGXFSZ, signal.SIG_DFL)
+    if signal.getsignal(signal.SIGINT) is not signal.SIG_IGN:
+        signal.signal(signal.SIGINT, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+
+def _execute(command: list[bytes], environment: dict[bytes, bytes]) -> NoReturn:
+    """As execvp(3) does. `os.execvpe` does not give a file without `#!` to the shell."""
+    name = command[0]
+    folders = environment.get(b"PATH", os.fsencode(os.defpath)).split(b":")
+    failure = OSError(errno.ENOENT, os.strerror(errno.ENOENT))
+    for file in [name] if b"/" in name else [os.path.join(one or b".", name) for one in folders if name]:
+        try:
+            os.execve(file, command, environment)
+        except OSError as error:
+            if error.errno == errno.ENOEXEC:
+                os.execve(SHELL, [os.fsencode(SHELL), file, *command[1:]], environment)
+            if error.errno not in (errno.ENOENT, errno.ENOTDIR) or file == name:
+                failure = error
+    raise failure
+
+
+def _say(line: str) -> None:
+    if sys.stderr is not None:  # None: the caller has closed it
+        with contextlib.suppress(OSError):
+            sys.stderr.write(f"{line}\n")
+            sys.stderr.flush()
 
 
 if __name__ == "__main__":
-    sys.exit(guard(int(sys.argv[1]), int(sys.argv[2]), sys.argv[3:]))
+    sys.exit(guard(socket.socket(fileno=int(sys.argv[1]))))

@@ -1,6 +1,6 @@
 """A place in the queue of a lock, by the recipe and with the names of kazoo's `Lock` (shell).
 
-Each contender has an ephemeral sequential znode. The lowest holds the lock; each other watches the one before it.
+Each contender has an ephemeral sequential znode. The oldest holds the lock; each other watches the one before it.
 """
 
 import contextlib
@@ -13,10 +13,11 @@ import trio
 
 from quorate.metadata.zookeeper.client import KazooZooKeeper
 from quorate.metadata.zookeeper.paths import child_of
+from quorate.metadata.zookeeper.sequence import NUMBER, oldest_first
 from quorate.metadata.zookeeper.tree_loading import ensure_path
 from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState, ZooKeeperError
 
-_CONTENDER: Final = re.compile(r"__r?lock__(-?\d{10})$")
+_CONTENDER: Final = re.compile(f"__r?lock__{NUMBER}")
 """Of kazoo's Lock, Election, WriteLock and ReadLock."""
 _RETRY_S: Final = 0.05
 
@@ -35,11 +36,13 @@ class Contender:
         self._prefix = _new_prefix()
         self._changed = trio.Event()
         self.behind: str | None = None
-        """The first znode of the queue, while it waits. None: it has not seen the queue."""
+        """The first znode of the queue, while it waits. None: its latest look at the queue got no response."""
         zookeeper.on_state(self._on_state)
 
-    async def acquire(self, *, deadline: float, patience_s: float) -> Held | None:
-        """None: the deadline has passed. A request that is under way then gets `patience_s` more.
+    async def acquire(self, *, deadline: float, patience_s: float, silence_s: float) -> Held | None:
+        """None: the deadline has passed. A last look at the queue then gets `patience_s` more.
+
+        A server that is silent for `silence_s` is left for another. That time doubles, since all may be slow.
 
         Raises:
             ZooKeeperError: the ensemble refused.
@@ -47,21 +50,21 @@ class Contender:
         with trio.move_on_at(deadline + patience_s):
             while True:
                 changed = self._changed = trio.Event()
+                self.behind, is_last = None, trio.current_time() >= deadline
                 try:
-                    held = await self._look()
+                    with self._zookeeper.leaving_silent_server(silence_s):
+                        held = await self._look()
                 except ZooKeeperError as error:
                     if not error.outcome_unknown:
                         raise
-                    self.behind = None
+                    if error.code is ErrorCode.OPERATION_TIMEOUT:
+                        silence_s *= 2
                     await trio.sleep(_RETRY_S)
                     continue
-                if held is not None:
+                if held is not None or (is_last and self.behind is not None):
                     return held
-                if not changed.is_set():
-                    with trio.move_on_at(deadline) as waiting:
-                        await changed.wait()
-                    if waiting.cancelled_caught:
-                        break
+                with trio.move_on_at(deadline):
+                    await changed.wait()
         return None
 
     async def _look(self) -> Held | None:
@@ -78,9 +81,9 @@ class Contender:
             if stat is not None and prefix == self._prefix:
                 return Held(znode, stat.czxid)
         else:
-            self.behind = child_of(self._path, queue[0])
             with _unless_missing():
                 await zookeeper.get(child_of(self._path, queue[place - 1]), self._on_event)
+                self.behind = child_of(self._path, queue[0])
                 return None
         self._changed.set()
         return None
@@ -89,8 +92,7 @@ class Contender:
         names: list[str] = []
         with _unless_missing():
             names = await self._zookeeper.children(self._path)
-        numbered = [(found[1], name) for name in names if (found := _CONTENDER.search(name))]
-        return [name for _, name in sorted(numbered)]
+        return await oldest_first(self._zookeeper, self._path, names, _CONTENDER)
 
     async def _join(self, prefix: str) -> None:
         await self._zookeeper.ensure_chroot()

@@ -1,19 +1,15 @@
 """`quorate zookeeper lock` with a real server, real commands and real signals."""
 
-import contextlib
 import os
-import pty
 import re
-import select
 import signal
-import subprocess
-import sys
 import threading
 
 import pytest
 
 from quorate.testing import ensemble
-from tests.admin.command import environment, quorate
+from tests.admin.command import quorate
+from tests.admin.commands.zookeeper.locking import locking, until_queued, words
 from tests.testing.test_local_ensemble import WITHIN_S, client_of
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
@@ -37,44 +33,6 @@ def client(server):
 @pytest.fixture
 def path(request):
     return "/locks/" + re.sub(r"\W", "_", request.node.name)
-
-
-def words(server, path, *rest):
-    return ["zookeeper", "lock", path, "--zookeeper", server.hosts, *rest]
-
-
-@contextlib.contextmanager
-def locking(server, path, script, *options):
-    """The end of its stdout shows that every process of the command is gone."""
-    with subprocess.Popen(
-        [
-            sys.executable,
-            "-P",
-            "-m",
-            "quorate.admin",
-            *words(server, path, *options, "--", "sh", "-c", script),
-        ],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
-        env=environment(),
-    ) as process:
-        watchdog = threading.Timer(WITHIN_S, process.kill)
-        watchdog.start()
-        try:
-            yield process
-        finally:
-            watchdog.cancel()
-            process.kill()
-
-
-def until_queued(client, path, count):
-    while True:
-        changed = threading.Event()
-        if len(client.get_children(path, lambda _, changed=changed: changed.set())) == count:
-            return
-        assert changed.wait(WITHIN_S)
 
 
 def test_lock_gives_the_czxid_excludes_kazoo_and_returns_the_exit_code(server, client, path):
@@ -186,37 +144,16 @@ def test_the_command_outlasts_a_restart_of_the_server_and_its_first_deadline(tmp
         assert quorate(*words(own, "/a", "--session-timeout", "5", "--", "sleep", "4")).code == 0
 
 
-def test_the_command_reads_the_terminal_and_the_shell_gets_it_back(server, path):
-    lock = [
-        sys.executable,
-        "-P",
-        "-m",
-        "quorate.admin",
-        *words(server, path, "--", "sh", "-c", "read a; echo 1=$a"),
-    ]
-    shell = "import os, sys; os.login_tty(0); os.execvp('sh', sys.argv[1:])"
-    ours, theirs = pty.openpty()
-    command = [sys.executable, "-c", shell, "sh", "-c", '"$@"; read b; echo 2=$b', "sh", *lock]
-    with (
-        subprocess.Popen(command, stdin=theirs, env=environment()) as process,
-        open(ours, "r+b", 0) as terminal,
-    ):
-        os.close(theirs)
-        terminal.write(b"one\ntwo\n")
-        shown = b""
-        while not re.search(rb"2=.*\n", shown):
-            assert select.select([terminal], [], [], WITHIN_S)[0], shown
-            shown += terminal.read(1000)
-
-    assert b"1=one\r\n2=two" in shown
-    assert process.returncode == 0
-
-
 @pytest.mark.parametrize(
     ("rest", "code", "text"),
     [
         (["/a", "--", "no-such-program"], 127, "Cannot run no-such-program: No such file"),
         (["/a", "--", os.devnull], 126, "Permission denied"),
+        (["/a", "--", ""], 127, "No such file"),
+        (["/a", "sh", "-c", "true"], 2, "`quorate zookeeper lock PATH -- COMMAND`"),
+        (["/a", "echo", "-y"], 2, "PATH -- COMMAND"),
+        (["/a", "df", "-h"], 2, "PATH -- COMMAND"),
+        (["/a", "--conflict-exit-code", "256", "--", "true"], 2, "--conflict-exit-code"),
         (["a", "--", "true"], 2, "must start with /"),
         (["/a", "--wait", "nan", "--", "true"], 2, "--wait"),
         (["/a"], 2, "Missing argument"),

@@ -1,0 +1,84 @@
+"""Tells a signal for this process's whole group, such as Ctrl-C, from one for this process alone (shell).
+
+A command in the same group has the first kind already, and many take a second SIGINT or SIGTERM as an order to skip
+their cleanup. No system call tells the two apart. So a witness waits in the group, and reports what it gets. It is a
+shell, because `pkill python` or `pkill -f quorate` must not reach it.
+"""
+
+import contextlib
+import signal
+import subprocess
+from collections import Counter
+from collections.abc import AsyncIterator, Sequence
+from typing import Final
+
+import trio
+
+from quorate.admin.commands.zookeeper.guard import SHELL
+
+_WITNESS: Final = """\
+for number; do trap "echo $number; trapped=1" "$number"; done
+while trapped=; if read -r line; then echo; else [ "$trapped" ]; fi; do :; done"""
+"""It prints the number of each signal, and answers each line with an empty one. A signal interrupts `read`."""
+_PATIENCE_S: Final = 10.0
+
+
+class GroupSignals:
+    def __init__(self, witness: trio.Process | None) -> None:
+        self._witness = witness
+        self._counts: Counter[int] = Counter()
+        self._claimed: Counter[int] = Counter()
+        self._asking = trio.Lock()
+
+    async def claim(self, number: int) -> bool:
+        """Whether the group got the signal that this process has just received. False if that is unknown."""
+        before, self._claimed[number] = self._claimed[number], await self.count(number)
+        return self._claimed[number] > before
+
+    async def count(self, number: int) -> int:
+        """How often the group got it so far. The witness reports a signal before it answers a later question."""
+        async with self._asking:
+            if self._witness is not None:
+                with trio.move_on_after(_PATIENCE_S, shield=True):
+                    with contextlib.suppress(trio.BrokenResourceError):
+                        await self._ask(self._witness)
+                    return self._counts[number]
+        return self._counts[number]
+
+    async def _ask(self, witness: trio.Process) -> None:
+        assert witness.stdio is not None
+        witness.send_signal(
+            signal.SIGCONT
+        )  # the group may have been stopped, and only this process continued
+        await witness.stdio.send_all(b"\n")
+        told = b"\n"
+        while b"\n\n" not in told or not told.endswith(b"\n"):
+            if not (data := await witness.stdio.receive_some()):
+                break
+            told += data
+        self._counts.update(map(int, told.split()))
+
+
+@contextlib.asynccontextmanager
+async def group_signals(numbers: Sequence[int]) -> AsyncIterator[GroupSignals]:
+    """On a system without a shell, every signal counts as one for this process alone."""
+    try:
+        witness = await trio.lowlevel.open_process(
+            [SHELL, "-c", _WITNESS, "witness", *(str(int(number)) for number in numbers)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            env={},
+        )
+    except OSError:
+        witness = None
+    try:
+        signals = GroupSignals(witness)
+        await signals.count(0)  # its traps are set when it answers
+        yield signals
+    finally:
+        if witness is not None and witness.stdio is not None:
+            witness.kill()
+            with trio.CancelScope(shield=True):
+                await witness.stdio.aclose()
+                await witness.wait()

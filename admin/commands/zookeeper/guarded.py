@@ -1,0 +1,129 @@
+"""A command under its `guard`, as the lock's holder sees it (shell).
+
+The holder adopts orphans too. So if the guard is killed, the holder ends what the command has started.
+"""
+
+import contextlib
+import os
+import signal
+import sys
+import time
+from collections.abc import AsyncIterator, Mapping, Sequence
+from functools import partial
+
+import trio
+
+from quorate.admin.cli.errors import Refused
+from quorate.admin.commands.zookeeper import guard
+from quorate.metadata import system
+
+
+class Guarded:
+    def __init__(self, process: trio.Process, stream: trio.SocketStream, below: guard.Descendants) -> None:
+        self._process, self._stream, self._descendants = process, stream, below
+        self._told = b""
+        self._allowed_until = 0.0
+
+    @property
+    def has_started(self) -> bool:
+        return guard.STARTED in self._told
+
+    @property
+    def was_ended(self) -> bool:
+        """Whether the guard has ended the command, or has not started it."""
+        return guard.ENDED in self._told
+
+    async def launch(self, message: bytes) -> None:
+        """Returns when the command's process waits for the first `allow`."""
+        await self._send(message)
+        await self._listen(b"\n")
+        if (pid := self._told.partition(b"\n")[0]).isdigit():
+            self._descendants.command = int(pid)
+
+    async def allow(self, sigterm_at: float, sigkill_at: float) -> None:
+        self._allowed_until = sigterm_at
+        await self._send(guard.DEADLINES.pack(sigterm_at, sigkill_at))
+
+    async def end(self) -> None:
+        self._allowed_until = 0.0
+        with contextlib.suppress(trio.BrokenResourceError):
+            await self._stream.send_eof()
+
+    async def forward(self, number: int, *, group_has_it: bool) -> None:
+        """To the command, and to those descendants that have not made a process group of their own."""
+        found = await trio.to_thread.run_sync(self._descendants.find)
+        if (command := self._descendants.command) is None:
+            return
+        ours, groups = os.getpgrp(), {one.pid: one.group for one in found if one.pid != self._process.pid}
+        if command not in groups:  # processes cannot be listed here
+            groups = {command: ours} | groups
+        reached = {ours, groups[command]} - ({ours} if group_has_it else set())
+        for pid, group in groups.items():
+            if group in reached:
+                guard.send_signal(pid, number)
+
+    async def until_over(self) -> None:
+        """Until the command has exited, or the guard has begun to end it, or is gone."""
+        await self._listen(guard.EXITED, guard.ENDED)
+        if guard.EXITED in self._told:
+            self._descendants.command = None
+
+    async def until_all_are_gone(self) -> int:
+        """The command's exit code, as a shell reports it.
+
+        Raises:
+            Refused: the guard has died.
+        """
+        await self._listen(guard.DONE)
+        code = await self._process.wait()
+        if guard.DONE in self._told:
+            self._descendants.command = None
+            return code
+        await trio.to_thread.run_sync(self._descendants.kill, lambda: time.monotonic() < self._allowed_until)
+        how = f"got signal {-code}" if code < 0 else f"exited with {code}"
+        raise Refused("The command was killed.", why=f"the process that guards it {how}")
+
+    async def _send(self, data: bytes) -> None:
+        with contextlib.suppress(trio.BrokenResourceError):  # the guard has exited
+            await self._stream.send_all(data)
+
+    async def _listen(self, *words: bytes) -> None:
+        """Until the guard has told one of them, or is gone."""
+        with contextlib.suppress(trio.BrokenResourceError):  # it has not read the last deadlines
+            while not any(word in self._told for word in words) and (
+                data := await self._stream.receive_some()
+            ):
+                self._told += data
+
+
+@contextlib.asynccontextmanager
+async def guarded(command: Sequence[str], variables: Mapping[str, str], mark: str) -> AsyncIterator[Guarded]:
+    """The command inherits what this process has inherited, and `variables`. Leaving the block ends it.
+
+    `mark`: a text that only the command's environment has.
+    """
+    environment = system.callers_environment()
+    environment |= {os.fsencode(name): os.fsencode(value) for name, value in variables.items()}
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, [])
+    system.adopt_orphans()
+    earlier = [
+        one.pid for one in system.descendants(mark) if one.depth == 1
+    ]  # such as a shell's `2> >(logger)`
+    ours, theirs = trio.socket.socketpair()
+    stream = trio.SocketStream(ours)
+    with ours:
+        with theirs:
+            theirs.set_inheritable(True)
+            process = await trio.lowlevel.open_process(
+                [sys.executable, "-P", guard.__file__, str(theirs.fileno())],
+                close_fds=False,
+                preexec_fn=partial(signal.pthread_sigmask, signal.SIG_BLOCK, guard.FORWARDED),
+            )
+        try:
+            running = Guarded(process, stream, guard.Descendants(mark, earlier))
+            await running.launch(guard.launch(command, environment, mask, mark))
+            yield running
+        finally:
+            ours.close()
+            with trio.CancelScope(shield=True):
+                await process.wait()
