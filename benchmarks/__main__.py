@@ -103,6 +103,9 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument(
         "--sizes", nargs="+", type=int, default=offline.SIZES, help="offline: partitions (10000 100000)"
     )
+    parser.add_argument(
+        "--without-kafka", action="store_true", help="offline: only the steps that need no JVM"
+    )
     parser.add_argument("--acls", type=int, default=10_000, help="acls: number of ACLs")
     parser.add_argument(
         "--directory", type=pathlib.Path, help="the directory for the logs, on the disk to measure"
@@ -155,7 +158,9 @@ _WORK: dict[str, Callable[[argparse.Namespace], Work]] = {
     "snapshots": lambda arguments: functools.partial(
         snapshots.run, partitions=arguments.partitions, times=arguments.times or 5
     ),
-    "offline": lambda arguments: functools.partial(offline.run, sizes=arguments.sizes),
+    "offline": lambda arguments: functools.partial(
+        offline.run, sizes=arguments.sizes, with_kafka=not arguments.without_kafka
+    ),
     "peers": _peers,
     "acls": lambda arguments: functools.partial(acls.run, acls=arguments.acls),
     "zookeeper": lambda arguments: zookeeper.run,

@@ -62,14 +62,16 @@ class _Cluster:
     """Their addresses, by id."""
 
 
-async def run(directory: pathlib.Path, sizes: Sequence[int]) -> dict[str, Any]:
+async def run(directory: pathlib.Path, sizes: Sequence[int], *, with_kafka: bool) -> dict[str, Any]:
     """Seconds and MB, by number of partitions and step."""
-    kafka = Release(_KAFKA, kafka_distribution.from_maven(_KAFKA))
+    kafka = Release(_KAFKA, kafka_distribution.from_maven(_KAFKA)) if with_kafka else None
     baseline = await machine.measure(directory)
     steps = {}
     for size in sizes:
         async with _stopped_cluster(directory / str(size), size, brokers=2) as cluster:
             steps[size] = _measured_steps(cluster, _steps_there(cluster) | _steps_back(cluster))
+        if kafka is None:
+            continue
         async with _stopped_cluster(directory / f"{size}-started", size, brokers=8) as cluster:
             _measured_steps(cluster, _steps_there(cluster))
             steps[size] |= _steps_after_start(cluster, kafka)

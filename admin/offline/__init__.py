@@ -4,6 +4,7 @@
     convert   once               znodes and inventories     -> manifest and backup
     prepare   each broker host   manifest                   -> identity files, a KRaft server.properties
     verify    once               manifest and new cluster   -> differences
+    undelete  each broker host   if retention has differed  -> the segments that it has removed
     revert    the way back
 
 `formats` has the files that travel between hosts. No step writes to a segment, and every step can be repeated.

@@ -6,12 +6,12 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from quorate.admin.offline.config_rules import VENDORS_TIERING, block_tiered_storage
+from quorate.admin.offline.coordinator_logs import release_text
 from quorate.admin.offline.effective import OldConfig, is_true
 from quorate.admin.offline.formats import Inventory
 from quorate.admin.offline.lost_brokers import check_lost, declare
 from quorate.admin.offline.survey import Survey
 from quorate.metadata.acls.permissions import Operation, Permission, Resource
-from quorate.metadata.records import DelegationTokenRecord
 from quorate.metadata.records.security import AccessControlEntryRecord
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
@@ -39,7 +39,8 @@ def check_brokers(
         check_settings(where, old, reading, issues, knows_file=inventory.config is not None)
         _check_directories(inventory, issues)
     _check_directory_ids(inventories, issues)
-    _check_tokens(reading, inventories, issues)
+    if found.has_tokens and inventories:
+        _check_tokens(inventories, issues)
 
 
 def last_activity_ms(tree: Tree) -> int:
@@ -65,7 +66,7 @@ def oldest_release(inventories: Sequence[Inventory]) -> str:
             return max(protocol, (3, 7, 0))
         return max(protocol, (2, 0, 0) if inventory.cluster_id is None else (2, 4, 0))
 
-    return ".".join(map(str, min(map(at_least, inventories), default=(0, 0, 0))))
+    return release_text(min(map(at_least, inventories), default=(0, 0, 0)))
 
 
 def place(broker_id: int, path: str) -> str:
@@ -117,7 +118,7 @@ def check_settings(
         for key in filter(is_password, old.dynamic):
             words = f"It has no password.encoder.secret, so it ignored its dynamic {key}; the new broker would use it"
             remedy = (
-                "Remove that config from /config/brokers/ID with `quorate zookeeper set`. If it is meant to apply, "
+                "Remove that config from /config/brokers/ID with Kafka's zookeeper-shell. If it is meant to apply, "
                 "add the secret to the file, and inspect again"
             )
             issues.block(Category.BROKER_CONFIGS, where, "password-ignored", words, remedy)
@@ -196,9 +197,7 @@ def _check_directory_ids(inventories: Sequence[Inventory], issues: IssueCollecto
                 issues.block(Category.BROKERS, where, "directory-id-twice", words, remedy)
 
 
-def _check_tokens(reading: Reading, inventories: Sequence[Inventory], issues: IssueCollector) -> None:
-    if not inventories or not any(isinstance(record, DelegationTokenRecord) for record in reading.records()):
-        return
+def _check_tokens(inventories: Sequence[Inventory], issues: IssueCollector) -> None:
     first = inventories[0]
     for one in inventories:
         if one.token_secret != first.token_secret:

@@ -69,7 +69,7 @@ def converted_configs(
     for why in _rejections(kind, name, kept, target):
         remedy = (
             "Change or delete the config with kafka-configs while the old cluster runs, or with "
-            "`quorate zookeeper set`. A broker's read-only key belongs in its server.properties"
+            "Kafka's zookeeper-shell. A broker's read-only key belongs in its server.properties"
         )
         issues.block(category, path, "invalid-config", f"Kafka {target} rejects it: {why}", remedy)
     for key in ("remote.storage.enable", VENDORS_TIERING) if kind == TOPIC else ():

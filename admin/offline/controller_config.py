@@ -44,6 +44,8 @@ OWN_KEYS: Final = ("node.id", "process.roles", "listeners", "metadata.log.dir", 
 """They differ between the controllers, so the operator cannot set them for all."""
 LISTENER_NAMES: Final = "controller.listener.names"
 DIRECTORY: Final = "/var/lib/quorate"
+INCOMPLETE: Final = ("controller-secret", "controller-login")
+"""The codes of blockers that concern only these files. An operator may have files of their own."""
 
 _SECRET: Final = "delegation.token.secret.key"
 _BUILDER: Final = "principal.builder.class"
@@ -114,6 +116,8 @@ def controller_settings(
     choices: ControllerChoices,
     count: int,
     issues: IssueCollector,
+    *,
+    has_tokens: bool,
 ) -> dict[str, str | None]:
     """What the files of `count` controllers have in common. None: the value is missing."""
     if not any(one.is_complete for one in brokers) and brokers:
@@ -130,15 +134,15 @@ def controller_settings(
     if of is ControllersOf.KAFKA and new:
         settings |= _of_kafka(new[0], brokers[0].config, issues)
     nodes = _listener(settings, {**(new[0] if new else {}), **choices.settings}, of, issues)
+    if has_tokens and new:
+        settings.setdefault(_SECRET, None)
     settings |= choices.settings
     if settings.get(AUTHORIZER):
         _super_users(settings, nodes if count > 1 and SUPER_USERS not in choices.settings else None, issues)
     if any("${" in value for value in known(settings).values()) and new:
         providers = {key: value for key, value in new[0].items() if key.startswith("config.providers")}
         settings = providers | settings
-    if missing := [key for key, value in settings.items() if value is None]:
-        words = f"They lack {', '.join(missing)}: inventories have no secrets, and no JAAS file is read"
-        issues.warn(Category.CLUSTER, _WHERE, "controller-secret", words, _GIVE_FILE)
+    _check_complete(settings, of, issues)
     return {key: value for key, value in settings.items() if value != "" or key.endswith(".algorithm")}
 
 
@@ -190,6 +194,21 @@ def controller_file(own: Controller, voters: Sequence[Controller], directory: st
         *(server_properties.comment(f"MISSING: {key!a}") for key, value in common.items() if value is None),
     ]
     return server_properties.with_checksum("".join(lines).encode(), "convert")
+
+
+def _check_complete(settings: Configs, of: ControllersOf, issues: IssueCollector) -> None:
+    missing = [key for key, value in settings.items() if value is None]
+    in_jaas_file = [key for key in missing if of is ControllersOf.KAFKA and key.endswith(".jaas.config")]
+    if in_jaas_file:
+        words, remedy = (
+            f"They lack {', '.join(in_jaas_file)}",
+            f"Start them with a JAAS file. Or: {_GIVE_FILE}",
+        )
+        issues.warn(Category.CLUSTER, _WHERE, "controller-jaas", words, remedy)
+    if lacking := [key for key in missing if key not in in_jaas_file]:
+        words = f"They lack {', '.join(lacking)}: secrets come only from a broker's file, not from JAAS or --override"
+        remedy = f"{_GIVE_FILE}. An empty value leaves a key out"
+        issues.block(Category.CLUSTER, _WHERE, "controller-secret", words, remedy)
 
 
 def _is_of(file: Mapping[str, str], inventory: Inventory) -> bool:
@@ -271,23 +290,37 @@ def _listener(
         words += ", as PKCS12 or PEM" * (of is ControllersOf.QUORATE)
         issues.warn(Category.CLUSTER, _WHERE, "controller-tls", words, "Or name others with --controller-set")
     if protocol.startswith("SASL"):
-        return _logins(settings, prefix, broker.get(_MECHANISM) or "GSSAPI", of, issues)
+        mechanism = broker.get(_MECHANISM) or "GSSAPI"
+        if of is ControllersOf.QUORATE:
+            _check_login(broker, prefix, mechanism, issues)
+        return _logins(settings, prefix, mechanism)
     client_auth = settings.get(f"{prefix}ssl.client.auth") or settings.get("ssl.client.auth") or "none"
     return _ANONYMOUS if client_auth.lower() == "none" else None
 
 
-def _logins(
-    settings: dict[str, str | None], prefix: str, mechanism: str, of: ControllersOf, issues: IssueCollector
-) -> str | None:
+def _has_users(mechanism: str) -> bool:
+    return mechanism == "PLAIN" or mechanism.startswith("SCRAM-")
+
+
+def _check_login(broker: Configs, prefix: str, mechanism: str, issues: IssueCollector) -> None:
+    handler = f"{prefix}{mechanism.lower()}.sasl.server.callback.handler.class"
+    if not _has_users(mechanism):
+        how = mechanism
+    elif broker.get(handler, "") != "":
+        how = f"a Java class ({handler})"
+    else:
+        return
+    words = f"The brokers log in to each other with {how}, which Quorate's controllers do not have"
+    remedy = (
+        "Use Kafka's controllers with --controllers-of kafka; or do without SASL: --controller-security SSL"
+    )
+    issues.block(Category.CLUSTER, _WHERE, "controller-login", words, remedy)
+
+
+def _logins(settings: dict[str, str | None], prefix: str, mechanism: str) -> str | None:
     settings.pop(f"{prefix}sasl.enabled.mechanisms", None)
     settings |= {"sasl.enabled.mechanisms": mechanism, _MECHANISM: mechanism}
-    if mechanism != "PLAIN" and not mechanism.startswith("SCRAM-"):
-        if of is ControllersOf.QUORATE:
-            words = (
-                f"The brokers log in to each other with {mechanism}, which Quorate's controllers do not have"
-            )
-            remedy = "Choose another protocol with --controller-security, or use --controllers-of kafka"
-            issues.warn(Category.CLUSTER, _WHERE, "controller-login", words, remedy)
+    if not _has_users(mechanism):
         return None
     login = settings.get(f"{prefix}{mechanism.lower()}.sasl.jaas.config")
     if mechanism != "PLAIN":

@@ -11,7 +11,12 @@ import attrs
 
 from quorate.admin.offline import claims
 from quorate.admin.offline.broker_rules import check_brokers, last_activity_ms, oldest_release, place
-from quorate.admin.offline.controller_config import ControllerChoices, controller_settings, old_brokers
+from quorate.admin.offline.controller_config import (
+    INCOMPLETE,
+    ControllerChoices,
+    controller_settings,
+    old_brokers,
+)
 from quorate.admin.offline.effective import UNCLEAN_ELECTION, is_true
 from quorate.admin.offline.formats import (
     NONE,
@@ -113,8 +118,9 @@ def convert(tree: Tree, order: Order) -> Conversion:
         order.choices,
         len(order.controllers),
         issues,
+        has_tokens=found.has_tokens,
     )
-    ordered = in_order(dict.fromkeys(issues.found))
+    ordered = in_order(dict.fromkeys(map(_after_the_stop, issues.found)))
     if any(one.severity is Severity.BLOCKER for one in ordered):
         return Conversion(issues=ordered)
     image = attrs.evolve(
@@ -136,6 +142,11 @@ def convert(tree: Tree, order: Order) -> Conversion:
     return Conversion(
         issues=ordered, image=image, manifest=_with_settings(manifest, image), of_controllers=of_controllers
     )
+
+
+def _after_the_stop(issue: Issue) -> Issue:
+    """The metadata can move without the controllers' files, so only those are withheld."""
+    return attrs.evolve(issue, severity=Severity.WARNING) if issue.code in INCOMPLETE else issue
 
 
 def _check_tree(
@@ -295,7 +306,7 @@ class _Converter:
             if end < choice.end_offset and (source := self._unclean_source(key[0])):
                 words = f"Broker {broker} is behind, and would lead if it started first: {source}"
                 remedy = (
-                    "Set it to false until all brokers have started: in ZooKeeper with `quorate zookeeper set`; in "
+                    "Set it to false until all brokers have started: in ZooKeeper with Kafka's zookeeper-shell; in "
                     "server.properties on every broker, and inspect again"
                 )
                 self._issues.block(Category.PARTITIONS, paths.state(*key), "unclean-election", words, remedy)

@@ -13,7 +13,7 @@ from typing import Final
 import attrs
 
 from quorate.admin.cli.errors import Refused
-from quorate.admin.directories.restore import backup_bytes, read_backup
+from quorate.admin.directories.restore import Backup, backup_bytes, read_backup
 from quorate.admin.offline import controller_config, conversion, server_properties
 from quorate.admin.offline.claims import Claim, claim_in
 from quorate.admin.offline.formats import (
@@ -37,6 +37,9 @@ EXPORT_FILE: Final = "export.properties"
 """For Kafka's controllers: the configuration with which the backup is restored, to be exported."""
 EXPORT_DIRECTORY: Final = "restored"
 
+WITHHELD: Final = ".incomplete"
+"""The end of the names of controllers' files that lack something: no step finds them under their usual names."""
+
 _PENDING: Final = ".pending"
 _OWNER_ONLY: Final = 0o600
 
@@ -50,6 +53,11 @@ class Converted:
     backup: bytes = attrs.field(default=b"", repr=False)
     files: Mapping[str, bytes] = attrs.field(factory=dict, repr=False)
     """The controllers' configurations, by name."""
+
+    @property
+    def suffix(self) -> str:
+        """Of the names of the controllers' files."""
+        return WITHHELD * any(one.code in controller_config.INCOMPLETE for one in self.issues)
 
 
 def converted(
@@ -83,8 +91,14 @@ def converted(
         raise _occupied(path)
     if (path := directory / BACKUP_FILE).exists() and path.read_bytes() != backup:
         raise _occupied(path)
-    files = dict(_controller_files(manifest, made.of_controllers, directory, metadata_dir))
-    return Converted(issues=made.issues, manifest=manifest, backup=backup, files=files)
+    done = Converted(issues=made.issues, manifest=manifest, backup=backup)
+    files = _controller_files(manifest, made.of_controllers, directory, metadata_dir, done.suffix)
+    return attrs.evolve(done, files=dict(files))
+
+
+def is_converted(backup: Backup) -> bool:
+    """Whether `convert` wrote it. The snapshot of a quorum is past the first offset of its log."""
+    return backup.image.offset == 0 and not backup.image.recoveries
 
 
 def write_controller_files(files: Mapping[str, bytes], directory: pathlib.Path) -> list[pathlib.Path]:
@@ -97,6 +111,7 @@ def write_controller_files(files: Mapping[str, bytes], directory: pathlib.Path) 
             continue
         _write_secret(directory / (name + _PENDING), content)
         os.replace(directory / (name + _PENDING), path)
+        (directory / (name + WITHHELD)).unlink(missing_ok=True)
     RealFiles().sync_directory(directory)
     return edited
 
@@ -111,13 +126,13 @@ def _earlier_form(path: pathlib.Path, manifest: Manifest) -> Manifest:
 
 
 def _controller_files(
-    manifest: Manifest, common: Mapping[str, str | None], out: pathlib.Path, metadata_dir: str
+    manifest: Manifest, common: Mapping[str, str | None], out: pathlib.Path, metadata_dir: str, suffix: str
 ) -> Iterator[tuple[str, bytes]]:
     voters = manifest.controllers
     for one in voters:
         directory = os.path.join(metadata_dir, f"controller-{one.id}")
         yield (
-            controller_config.file_name(one),
+            controller_config.file_name(one) + suffix,
             controller_config.controller_file(one, voters, directory, common),
         )
     if manifest.controllers_of is ControllersOf.KAFKA:
@@ -141,7 +156,8 @@ async def publish(
     write_manifest(directory / (MANIFEST_FILE + _PENDING), manifest)
     is_new = claim_in(tree) is None
     if is_new:
-        data = Claim(content_digest(manifest)).encode(manifest.controllers[0].id)
+        claim = Claim(content_digest(manifest), backup_sha256=manifest.backup_sha256)
+        data = claim.encode(manifest.controllers[0].id)
         fence = Check(paths.CONTROLLER_EPOCH, tree[paths.CONTROLLER_EPOCH].stat.version)
         try:
             await zookeeper.multi([fence, Create(paths.CONTROLLER, data)])

@@ -105,3 +105,7 @@ def _varint(data: bytes, at: int) -> tuple[int, int]:
         if data[at - 1] < 0x80:
             return (value >> 1) ^ -(value & 1), at
     raise ValueError("a number does not end")
+
+
+def release_text(release: Release) -> str:
+    return ".".join(map(str, release))

@@ -4,25 +4,33 @@ Before the first start it undoes `prepare`, byte for byte. Afterwards the replic
 with their topic ids; only the broker's copy of the metadata log is deleted. The journal stays under another name, so
 that `prepare` can undo this step if ZooKeeper's step refuses.
 
+The disks are compared with ZooKeeper first, and reported to its claim last (`way_back`). If ZooKeeper does not answer,
+the step goes on: the claim then stays, and no old broker serves.
+
 The new server.properties goes first, and meta.properties returns last: in between no broker starts in either mode.
 """
 
+import contextlib
 import os
 import pathlib
 import re
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from typing import Protocol, TypeVar
 
 import attrs
 
-from quorate.admin.offline import coordinator_logs, host_files, log_dirs, server_properties
-from quorate.admin.offline.coordinator_logs import OFFSETS, TOLERANT, TRANSACTIONS, Release
+from quorate.admin.offline import coordinator_logs, host_files, log_dirs, segments, server_properties
+from quorate.admin.offline.claims import Claim
+from quorate.admin.offline.coordinator_logs import OFFSETS, TOLERANT, TRANSACTIONS, Release, release_text
 from quorate.admin.offline.host_blockers import Blocker, raise_if_any
 from quorate.admin.offline.inspection import started_unprepared
 from quorate.admin.offline.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
 from quorate.admin.offline.log_dirs import META, METADATA_LOG, Broker, Progress
 from quorate.admin.offline.segments import TOPIC_ID_FILE, Unreadable
-from quorate.admin.offline.way_back_rules import unfit
+from quorate.admin.offline.way_back import compare_disks, report_reverted
+from quorate.admin.offline.way_back_rules import OwnDisks, unfit
+from quorate.metadata.zookeeper.interface import ZooKeeper
 
 _RELEASE = re.compile(r"([0-9]{1,2})\.([0-9]{1,2})(?:\.([0-9]{1,2}))?")
 _OLDEST: Release = (2, 0, 0)
@@ -30,6 +38,13 @@ _WRITES_CLUSTER_ID: Release = (2, 4, 0)
 _WRITES_DIRECTORY_ID: Release = (3, 7, 0)
 _KNOWS_STRAYS: Release = (3, 7, 0)
 """An older broker does not start with a directory of such a name."""
+_T = TypeVar("_T")
+
+
+class Ask(Protocol):
+    """Runs a function in a session of the broker's ZooKeeper. None: that has failed."""
+
+    def __call__(self, work: Callable[[ZooKeeper], Awaitable[_T]], /) -> _T | None: ...
 
 
 @attrs.frozen(kw_only=True)
@@ -45,6 +60,10 @@ class Reversal:
     config_path: pathlib.Path
     kept_config: pathlib.Path | None
     """Where the new server.properties goes if it was edited."""
+    has_reported: bool = False
+    """ZooKeeper was compared with the disks, and its claim knows of them."""
+    claim: Claim | None = None
+    """As this step has left it."""
 
 
 def parse_release(text: str) -> Release:
@@ -56,12 +75,8 @@ def parse_release(text: str) -> Release:
     return release
 
 
-def release_text(release: Release) -> str:
-    return ".".join(map(str, release))
-
-
 def revert_broker(
-    config: pathlib.Path, release: Release | None, *, dry_run: bool, progress: Progress
+    config: pathlib.Path, release: Release | None, *, ask: Ask, dry_run: bool, progress: Progress
 ) -> Reversal:
     """`release`: the one that the broker will run in ZooKeeper mode.
 
@@ -73,9 +88,38 @@ def revert_broker(
     with host_files.locked(log_dirs.read_broker(config, settings), dry_run=dry_run):
         broker = log_dirs.read_broker(config, settings)
         reversal = _decide(broker, release, progress)
+        compared = ask(lambda session: compare_disks(session, _own_disks(broker, reversal)))
         if not dry_run:
             _apply(broker, reversal, progress)
-    return reversal
+    if compared is None:
+        return reversal
+    claim, report = compared
+    if claim is None or dry_run:
+        return attrs.evolve(reversal, has_reported=claim is None, claim=claim)
+
+    async def reported(session: ZooKeeper) -> Reversal:
+        left = await report_reverted(session, claim.conversion, broker.id, report)
+        return attrs.evolve(reversal, has_reported=True, claim=left)
+
+    return ask(reported) or attrs.evolve(reversal, claim=claim)
+
+
+def _own_disks(broker: Broker, reversal: Reversal) -> OwnDisks:
+    epochs: dict[str, int] = {}
+    for one in broker.directories if reversal.after_start or not reversal.journals else ():
+        kept = one.journal or one.reverted
+        for name in sorted(set(one.replicas).difference(kept.strays if kept else ())):
+            with contextlib.suppress(Unreadable):  # the old broker reports it
+                found = segments.read_epochs(f"{one.path}/{name}")
+                epochs[f"{one.path}/{name}"] = max((epoch for epoch, _ in found), default=-1)
+    return OwnDisks(
+        broker_id=broker.id,
+        cluster_id=broker.cluster_id,
+        has_started=broker.has_started,
+        reverted_from=broker.reverted_from,
+        metadata_end=log_dirs.metadata_end(broker),
+        epochs=epochs,
+    )
 
 
 def _decide(broker: Broker, given: Release | None, progress: Progress) -> Reversal:

@@ -27,8 +27,12 @@ HOLD: Final = {
 """The keys that `prepare` raises to `HOLD_MS`.
 
 The cleaner's first pass finds nothing, because high watermarks are not loaded yet; then it backs off. Only
-log.initial.task.delay.ms would delay the first retention check, and it delays flushes and checkpoints too.
+log.initial.task.delay.ms would delay the first retention check, and it delays flushes and checkpoints too. So retention
+runs, and `undeletion` brings back what it has renamed.
 """
+
+UNSEEN: Final = "a JAAS file, and --override or environment variables with which the old brokers were started"
+"""What a broker may have run with besides, and no step reads."""
 
 CHOSEN: Final = "quorate.chosen."
 """The new file has CHOSEN + KEY for each `prepare --set KEY`. Brokers list unknown keys, so `verify` sees it."""

@@ -20,9 +20,6 @@ from quorate.admin.offline.log_dirs import Broker, Fingerprint, LogDir, Progress
 from quorate.admin.offline.segments import Unreadable
 from quorate.metadata.ids import uuid_to_text
 
-_RECOVERY_POINTS = "recovery-point-offset-checkpoint"
-_START_OFFSETS = "log-start-offset-checkpoint"
-
 
 @attrs.frozen(kw_only=True)
 class Inspection:
@@ -64,7 +61,7 @@ def inspect_broker(config: pathlib.Path, *, host: str, now_ms: int, progress: Pr
         token_secret=secret_mark(secret) if secret else None,
         directories=tuple(directories),
         after_start=broker.has_started,
-        reverted_from=next((one.reverted.manifest for one in broker.directories if one.reverted), None),
+        reverted_from=broker.reverted_from,
         metadata_end=log_dirs.metadata_end(broker),
     )
     return Inspection(inventory=inventory, warnings=tuple(reader.warnings))
@@ -89,15 +86,6 @@ def started_unprepared(broker: Broker) -> list[Blocker]:
     ]
 
 
-def _checkpoint(directory: LogDir, name: str) -> dict[str, int]:
-    """Offsets by replica. Kafka takes them for 0 if it cannot read the file."""
-    try:
-        rows = segments.read_checkpoint(f"{directory.path}/{name}", 3)
-    except Unreadable:
-        return {}
-    return {f"{topic}-{partition}": int(offset) for topic, partition, offset in rows}
-
-
 @attrs.define
 class _Reader:
     progress: Progress
@@ -108,7 +96,7 @@ class _Reader:
     def directory(self, directory: LogDir) -> DirectoryInventory:
         points = None if directory.clean_shutdown else self._recovery_points(directory)
         fingerprint, replicas = Fingerprint(directory), []
-        deleted_to, starts = _checkpoint(directory, _START_OFFSETS), {}
+        deleted_to, starts = log_dirs.checkpoint(directory, log_dirs.START_OFFSETS), {}
         with self.progress(f"Reading {directory.path}", len(directory.replicas)) as advance:
             for done, name in enumerate(directory.replicas):
                 point = None if points is None else points.get(name, 0)
@@ -139,7 +127,7 @@ class _Reader:
         self.warnings.append(
             f"{directory.path} was not shut down cleanly. The new broker will recover its logs, which takes time"
         )
-        return _checkpoint(directory, _RECOVERY_POINTS)
+        return log_dirs.checkpoint(directory, log_dirs.RECOVERY_POINTS)
 
     def _replica(
         self, directory: LogDir, name: str, files: list[str], epoch: int, recovery_point: int | None

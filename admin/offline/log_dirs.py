@@ -34,6 +34,8 @@ META: Final = "meta.properties"
 METADATA_LOG: Final = f"{METADATA_TOPIC}-0"
 LOCK: Final = ".lock"
 CLEAN_SHUTDOWN: Final = ".kafka_cleanshutdown"
+RECOVERY_POINTS: Final = "recovery-point-offset-checkpoint"
+START_OFFSETS: Final = "log-start-offset-checkpoint"
 
 Progress = Callable[[str, int], contextlib.AbstractContextManager[Callable[[int], None]]]
 """Takes a title and a total; the block reports how much is done."""
@@ -89,6 +91,11 @@ class Broker:
     def has_started(self) -> bool:
         """Whether a broker in KRaft mode has used the directories."""
         return any(one.has_metadata_log or (one.journal and one.journal.started) for one in self.directories)
+
+    @property
+    def reverted_from(self) -> str | None:
+        """The digest of a manifest under which it ran in KRaft mode before `revert`."""
+        return next((one.reverted.manifest for one in self.directories if one.reverted), None)
 
 
 def kraft_config_path(config: pathlib.Path) -> pathlib.Path:
@@ -224,6 +231,15 @@ def unreadable(error: Unreadable) -> Blocker:
         "broker has this partition in sync, move the replica's directory out of the log directory"
     )
     return Blocker(code="unreadable", path=error.path, words=error.why, remedy=remedy)
+
+
+def checkpoint(directory: LogDir, name: str) -> dict[str, int]:
+    """Offsets by replica. Kafka takes them for 0 if it cannot read the file."""
+    try:
+        rows = segments.read_checkpoint(f"{directory.path}/{name}", 3)
+    except Unreadable:
+        return {}
+    return {f"{topic}-{partition}": int(offset) for topic, partition, offset in rows}
 
 
 def replica_of(set_aside: str) -> str:

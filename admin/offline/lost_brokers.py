@@ -60,7 +60,10 @@ def check_absent(reading: Reading, lost: Collection[int], issues: IssueCollector
         path = f"{paths.BROKER_IDS}/{id}"
         if needed[id]:
             words = f"Broker {id} does not run, and no running broker is in sync for {needed[id]:,} of its partitions"
-            issues.block(Category.BROKERS, path, "missing-broker", words, f"Start it. {declare(id)}")
+            remedy = (
+                f"Start it, or make sure before the stop that `inspect` can read its disks. {declare(id)}"
+            )
+            issues.block(Category.BROKERS, path, "missing-broker", words, remedy)
         else:
             words = f"Broker {id} has replicas and does not run: `convert` needs its inventory too"
             issues.warn(Category.BROKERS, path, "missing-broker", words, declare(id))

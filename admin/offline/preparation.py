@@ -11,14 +11,14 @@ Each stage is durable before the next begins. A disk that was reverted after a s
 import os
 import pathlib
 import stat
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 import attrs
 
 from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.restore import read_backup
 from quorate.admin.offline import host_files, log_dirs, segments, server_properties
-from quorate.admin.offline.effective import HOLD, OldConfig, ran_with
+from quorate.admin.offline.effective import HOLD, Configs, OldConfig, ran_with
 from quorate.admin.offline.formats import BACKUP_FILE, BrokerPlan, DirectoryPlan, Manifest, content_digest
 from quorate.admin.offline.host_blockers import Blocked, Blocker, raise_if_any
 from quorate.admin.offline.inspection import relevant, started_unprepared
@@ -26,9 +26,16 @@ from quorate.admin.offline.journal import ABSENT, JOURNAL, REVERTED, Journal, jo
 from quorate.admin.offline.log_dirs import META, Broker, LogDir, Progress
 from quorate.admin.offline.segments import TOPIC_ID_FILE, Unreadable
 from quorate.admin.offline.server_properties import Choices, NewConfig
+from quorate.admin.offline.survey import survey
+from quorate.admin.offline.way_back import read_claim, require_claim
 from quorate.metadata.ids import uuid_from_text
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.server.config import files as config_files
+from quorate.metadata.zookeeper.interface import ZooKeeper
+from quorate.metadata.zookeeper.kafka_znodes import paths
+
+Passwords = Callable[[int], Configs | None]
+"""The dynamic values of a broker, with those that the manifest hides. None: they cannot be read."""
 
 _AGAIN = (
     "put back what the inventory saw. Or release this conversion with `revert --zookeeper`, and begin again with "
@@ -61,11 +68,11 @@ def prepare_broker(
     manifest: Manifest,
     choices: Choices,
     *,
-    backup: pathlib.Path | None = None,
+    passwords: Passwords,
     dry_run: bool,
     progress: Progress,
 ) -> Preparation:
-    """`backup`: that of `convert`. It is read only if the broker has dynamic passwords.
+    """`passwords` is called only if the broker has dynamic passwords.
 
     Raises:
         Blocked, InvalidSettings, Refused
@@ -73,14 +80,41 @@ def prepare_broker(
     settings = log_dirs.read_settings(config)
     log_dirs.require_old_config(config, settings)
     with host_files.locked(log_dirs.read_broker(config, settings), dry_run=dry_run):
-        preparation = _decide(log_dirs.read_broker(config, settings), manifest, choices, backup, progress)
+        preparation = _decide(log_dirs.read_broker(config, settings), manifest, choices, passwords, progress)
         if not dry_run:
             _apply(preparation, manifest.cluster_id, config, progress)
     return preparation
 
 
+def passwords_in_backup(backup: pathlib.Path, manifest: Manifest, broker_id: int) -> Configs:
+    """Raises: Refused"""
+    read = read_backup(backup)
+    if read.sha256 != manifest.backup_sha256:
+        remedy = f"use the {BACKUP_FILE} that `convert` wrote beside this manifest"
+        raise Refused("The backup is not the manifest's.", where=str(backup), remedy=remedy)
+    stored = {name: read.image.configs.of(BROKER, name) for name in ("", str(broker_id))}
+    return ran_with(broker_id, {}, stored).dynamic
+
+
+async def passwords_in_zookeeper(
+    zookeeper: ZooKeeper, manifest: Manifest, broker_id: int, secrets: tuple[str, ...]
+) -> Configs:
+    """Those that `convert` has read, and that `secrets` decrypt.
+
+    Raises:
+        Refused, ZooKeeperError
+    """
+    wanted = [paths.broker_config(name) for name in ("", str(broker_id))]
+    tree = await read_claim(zookeeper, paths.parent(wanted[0]), *wanted)
+    require_claim(tree, manifest)
+    for path in wanted:
+        if path in tree and tree[path].stat.mzxid > tree[paths.CONTROLLER].stat.czxid:
+            raise Refused(f"{path} has changed since `convert`.")
+    return survey(tree, manifest.target, secrets, ()).old_config(broker_id, {}).dynamic
+
+
 def _decide(
-    broker: Broker, manifest: Manifest, choices: Choices, backup: pathlib.Path | None, progress: Progress
+    broker: Broker, manifest: Manifest, choices: Choices, passwords: Passwords, progress: Progress
 ) -> Preparation:
     plan, digest = manifest.broker(broker.id), content_digest(manifest)
     raise_if_any(broker.id, started_unprepared(broker))
@@ -93,7 +127,7 @@ def _decide(
     )
     works = [one for one in found if one is not None]
     statements = config_files.read_statements(broker.config)
-    old = _old_config(broker, plan, manifest, choices, backup)
+    old = _old_config(broker, plan, manifest, choices, passwords)
     new = server_properties.rewrite(str(broker.config), statements, old, broker.id, manifest, choices)
     existing = path.read_bytes() if path.exists() else None
     is_edited = existing is not None and not server_properties.is_unedited(existing)
@@ -173,26 +207,21 @@ def _is_complete(directory: LogDir, fingerprint: str, manifest: Manifest) -> boo
 
 
 def _old_config(
-    broker: Broker, plan: BrokerPlan, manifest: Manifest, choices: Choices, backup: pathlib.Path | None
+    broker: Broker, plan: BrokerPlan, manifest: Manifest, choices: Choices, passwords: Passwords
 ) -> OldConfig:
     """The manifest hides passwords, and the values of plugins."""
     old = manifest.old_config(plan, broker.settings)
     hidden = [key for key, value in old.dynamic.items() if value is None and key not in choices.settings]
     if not hidden:
         return old
-    if backup is None:
-        words = f"the broker ran with dynamic values that the manifest hides: {', '.join(hidden)}"
+    clear = passwords(broker.id) or {}
+    if lacking := [key for key in hidden if clear.get(key) is None]:
+        words = f"the broker ran with dynamic values that the manifest hides: {', '.join(lacking)}"
         remedy = f"copy {BACKUP_FILE} of `convert` beside the manifest, or name it with --backup; delete it afterwards"
         raise Blocked(
             broker.id, [Blocker(code="dynamic-password", path=str(broker.config), words=words, remedy=remedy)]
         )
-    read = read_backup(backup)
-    if read.sha256 != manifest.backup_sha256:
-        remedy = f"use the {BACKUP_FILE} that `convert` wrote beside this manifest"
-        raise Refused("The backup is not the manifest's.", where=str(backup), remedy=remedy)
-    stored = {name: read.image.configs.of(BROKER, name) for name in ("", str(broker.id))}
-    clear = ran_with(broker.id, {}, stored).dynamic
-    return ran_with(broker.id, broker.settings, {"": {**old.dynamic, **clear}})
+    return ran_with(broker.id, broker.settings, {"": {**old.dynamic, **{key: clear[key] for key in hidden}}})
 
 
 def _lacks_dynamic_values(path: pathlib.Path, new: NewConfig) -> Iterator[Blocker]:

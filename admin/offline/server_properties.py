@@ -453,6 +453,14 @@ def _notices(draft: _Draft, manifest: Manifest, secrets: Sequence[str]) -> Itera
         yield "Messages of the formats v0 and v1 stay readable. New ones get v2, which needs clients from 0.11 on."
     if values.get(_AUTHORIZER):
         yield "The broker's principal on the controllers' listener must be a super user, or have CLUSTER_ACTION."
+    own = values["controller.listener.names"].partition(",")[0].strip().lower()
+    login = (
+        f"listener.name.{own}.{values.get('sasl.mechanism.controller.protocol', '').lower()}.sasl.jaas.config"
+    )
+    if f"{own}:sasl" in values.get(_MAP, "").lower() and login not in values:
+        yield f"The login to the controllers must be in the JAAS file, in KafkaServer or {own}.KafkaServer."
+    if any("file.delete.delay.ms" in topic.configs for topic in manifest.topics.values()):
+        yield "A topic's own file.delete.delay.ms overrides the hold: its deleted segments may not wait for `verify`."
     if values.get("principal.builder.class"):
         yield "The class in principal.builder.class must implement KafkaPrincipalSerde: brokers forward requests."
     if old.keys() & {"quota.producer.default", "quota.consumer.default"}:

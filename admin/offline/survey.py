@@ -14,7 +14,7 @@ from quorate.admin.offline.effective import UNCLEAN_ELECTION, Configs, OldConfig
 from quorate.admin.offline.formats import Inventory, Replica, Target
 from quorate.metadata.ids import FIRST_FREE_UUID, uuid_from_text, uuid_to_text
 from quorate.metadata.image.configs import BROKER, TOPIC, Resource
-from quorate.metadata.records import ConfigRecord
+from quorate.metadata.records import ConfigRecord, DelegationTokenRecord
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
@@ -39,7 +39,7 @@ _BLOCKING: Final = frozenset({
 })  # fmt: skip
 """The reader's warnings about topics that this migration does not understand."""
 _REPAIR: Final = "Repair or delete the topic while the old cluster runs"
-_SECRET: Final = "Add --zookeeper-config FILE, where FILE has the brokers' password.encoder.secret"
+GIVE_SECRET: Final = "Add --zookeeper-config FILE, where FILE has the brokers' password.encoder.secret"
 
 
 @attrs.frozen(kw_only=True)
@@ -53,6 +53,10 @@ class Survey:
     file_configs: Mapping[str, Mapping[str, str]]
     """The brokers' dynamic configs that move only into their files, by id; "" is the default of all."""
     issues: tuple[Issue, ...]
+
+    @property
+    def has_tokens(self) -> bool:
+        return any(isinstance(record, DelegationTokenRecord) for record in self.reading.records())
 
     def old_config(self, broker_id: int | None, file: Configs) -> OldConfig:
         stored = {
@@ -182,7 +186,7 @@ def _clear_passwords(tree: Tree, stored: Mapping[Resource, Mapping[str, str]]) -
 def _adapted(issue: Issue) -> Issue:
     if issue.code in _BLOCKING:
         return attrs.evolve(issue, severity=Severity.BLOCKER, remedy=_REPAIR)
-    return attrs.evolve(issue, remedy=_SECRET) if issue.code in ("no-secret", "wrong-secret") else issue
+    return attrs.evolve(issue, remedy=GIVE_SECRET) if issue.code in ("no-secret", "wrong-secret") else issue
 
 
 def _check_old_consumers(tree: Tree, issues: IssueCollector) -> None:

@@ -21,6 +21,7 @@ from quorate.metadata.errors import ErrorCode
 _STRAY: Final = re.compile(r"(\.[0-9a-f]{32})?-stray$")
 _SUFFIX_LENGTH: Final = 39
 _LONGEST_NAME: Final = 255
+_STARTS: Final = "start offsets"
 _EARLIER: Final = "the inventories are of an earlier release of Quorate"
 
 Strays = Mapping[tuple[int, str], Sequence[str]]
@@ -56,6 +57,11 @@ def is_serving(manifest: Manifest, seen: Placement) -> bool:
 def holding(manifest: Manifest, settings: Settings) -> list[int]:
     """The brokers that still run with the hold of `prepare`."""
     return [id for id, check in _broker_checks(manifest, settings, ()).items() if check.held]
+
+
+def risks_messages(failed: Iterable[Finding]) -> bool:
+    """Whether retention has removed what the old brokers kept, or may do so."""
+    return any(one.about == _STARTS or any(map(is_about_retention, one.differences)) for one in failed)
 
 
 def findings(
@@ -152,7 +158,7 @@ def _start_offsets(
             f"retention is as before, and has removed messages of {len(expired):,} partitions, whose age can no longer "
             f"be read; {expired[0]}"
         )
-    return Finding("start offsets", compared, tuple(differences), unchecked)
+    return Finding(_STARTS, compared, tuple(differences), unchecked)
 
 
 def _changes_retention(

@@ -11,18 +11,24 @@ import attrs
 
 from quorate.admin.directories.restore import Backup
 from quorate.admin.offline.broker_rules import parse_release, place
-from quorate.admin.offline.coordinator_logs import Release
+from quorate.admin.offline.claims import UNKNOWN, UNSTARTED, Claim, Wait
+from quorate.admin.offline.coordinator_logs import Release, release_text
 from quorate.admin.offline.effective import Configs
 from quorate.admin.offline.formats import BrokerPlan, Inventory, Manifest, content_digest
+from quorate.admin.offline.host_blockers import Blocker
 from quorate.admin.offline.leaders import Copy, Undecided, choose
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
 
 _FRESH_MS: Final = 3_600_000
-_INSPECT: Final = "Stop it, run `quorate migrate offline inspect` on its host again, and add --inventory FILE"
+_INSPECT: Final = "Stop it. If it is on another host, inspect it there again, or leave out its --inventory"
 _SAVE: Final = (
     "With the controllers of this attempt running and all brokers stopped, write a new file with "
     "`quorate snapshot save`, and give it with --backup"
+)
+_SAVE_FOR_DISK: Final = (
+    "with the controllers of this attempt running and all brokers stopped, write a new file with `quorate snapshot "
+    "save`, and run `revert --zookeeper` with it as --backup. Then run this command again"
 )
 _SIMPLE_AUTHORIZER: Final = "kafka.security.auth.SimpleAclAuthorizer"
 _ACL_AUTHORIZER: Final = "kafka.security.authorizer.AclAuthorizer"
@@ -37,13 +43,29 @@ class Disks:
     """The brokers' disks as they are now."""
 
     inventories: Sequence[Inventory]
+    local: Collection[int] = ()
+    """The brokers whose inventories this command has taken itself. Any other may have run since."""
     lost: Collection[int] = ()
     now_ms: int
 
 
+@attrs.frozen(kw_only=True)
+class OwnDisks:
+    """One stopped broker, as `revert` sees it on its host."""
+
+    broker_id: int
+    cluster_id: str | None
+    has_started: bool
+    reverted_from: str | None
+    """As in an inventory."""
+    metadata_end: int | None
+    epochs: Mapping[str, int]
+    """The last leader epoch of each replica that may have changed since `prepare`, by path."""
+
+
 def unfit(file: Configs, release: Release) -> Iterator[tuple[str, str]]:
     """Why that release would not start with a server.properties, or not serve its clients; and what to change."""
-    kafka = f"Kafka {'.'.join(map(str, release))}"
+    kafka = f"Kafka {release_text(release)}"
     authorizer = file.get("authorizer.class.name")
     for lacking, other in (
         (release >= (3, 0, 0), _SIMPLE_AUTHORIZER),
@@ -73,28 +95,73 @@ def unfit(file: Configs, release: Release) -> Iterator[tuple[str, str]]:
             )
 
 
+def judge_own_disks(
+    disks: OwnDisks, claim: Claim | None, stored: Mapping[str, int]
+) -> tuple[list[Blocker], int]:
+    """The blockers of a broker's `revert`, and its report for the claim. `stored`: ZooKeeper's leader epochs, by path.
+
+    A backup has no leader, so every message that was acknowledged after it has a higher epoch. While ZooKeeper's step
+    is still to come, nothing blocks: that step judges the report.
+    """
+    ahead = [
+        Blocker(
+            code="disk-ahead",
+            path=path,
+            words=f"it has leader epoch {disks.epochs[path]}, and ZooKeeper {epoch}: its newest messages would be cut",
+            remedy=f"{_SAVE_FOR_DISK}. If the topic was deleted and created again, move this directory out of log.dirs",
+        )
+        for path, epoch in stored.items()
+        if disks.epochs[path] > epoch
+    ]
+    if claim is None:
+        return ahead if disks.has_started else [], UNKNOWN
+    has_started = disks.has_started or disks.reverted_from == claim.conversion
+    report = (disks.metadata_end or UNKNOWN) if has_started else UNKNOWN if ahead else UNSTARTED
+    if claim.wait is None or ahead:
+        return [] if claim.wait is None else ahead, report
+    if report == UNKNOWN and claim.wait.backup_end is not None:
+        return [], claim.wait.backup_end  # its epochs vouch for it
+    if claim.wait.covers(report):
+        return [], report
+    code, words = _outrun(report, claim.wait.backup_end)
+    return [Blocker(code=code, path=f"broker {disks.broker_id}", words=words, remedy=_SAVE_FOR_DISK)], report
+
+
+def _outrun(report: int, backup_end: int | None) -> tuple[str, str]:
+    """The code and the words for a broker that knows more than the metadata."""
+    if backup_end is None:
+        return "already-started", "The broker has started in KRaft mode, so ZooKeeper's metadata is outdated"
+    return (
+        "backup-outdated",
+        f"The broker has the metadata up to offset {report}, and the backup up to {backup_end}",
+    )
+
+
 def check_disks(
     manifest: Manifest,
     disks: Disks,
     backup: Backup | None,
     release: Release | None,
+    claim: Claim | None,
     claimed_ms: int,
     issues: IssueCollector,
-) -> None:
-    """`backup`: the metadata that is about to be released; None: that of ZooKeeper."""
+) -> tuple[int, ...]:
+    """Returns the brokers that must compare their disks themselves.
+
+    `backup`: the metadata that is about to be released; None: that of ZooKeeper.
+    """
     taken = {one.broker_id: one for one in sorted(disks.inventories, key=lambda one: one.taken_at_ms)}
     usable: list[tuple[BrokerPlan, Inventory]] = []
+    end = None if backup is None else backup.snapshot_id.offset
     for plan in manifest.brokers:
         inventory, where = taken.get(plan.id), f"broker {plan.id}"
         if inventory is None and plan.id in disks.lost:
             words = "Its disks are not compared: messages that only it has are lost. Never start it"
             issues.warn(Category.BROKERS, where, "lost-broker", words, "")
         elif inventory is None:
-            remedy = f"{_INSPECT}. If its disks are gone for good, add --lost-broker {plan.id}"
-            words = (
-                f"It runs, or its disks are on another host ({plan.host}): they may be ahead of the metadata"
-            )
-            issues.block(Category.BROKERS, where, "inventory-missing", words, remedy)
+            report = UNSTARTED if claim is None else claim.reports.get(plan.id, UNSTARTED)
+            if report != UNSTARTED and (end is None or report > end):
+                issues.block(Category.BROKERS, where, *_outrun(report, end), _SAVE)
         elif why := _unusable(manifest, plan, inventory, max(claimed_ms, disks.now_ms - _FRESH_MS)):
             issues.block(Category.BROKERS, where, "inventory-outdated", why, _INSPECT)
         else:
@@ -108,6 +175,16 @@ def check_disks(
         _check_unstarted(manifest, usable, issues)
     else:
         _check_backup(manifest, backup, usable, disks.lost, issues)
+    # A host that cannot reach ZooKeeper answers with an inventory. One from before the question does not count.
+    wait = None if claim is None else claim.wait
+    answered = {
+        plan.id for plan, inventory in usable if wait is not None and inventory.taken_at_ms >= wait.since_ms
+    }
+    settled = answered | (set(disks.lost) - taken.keys())
+    asked = tuple(plan.id for plan in manifest.brokers if plan.id not in settled)
+    elsewhere = Wait(brokers=tuple(id for id in asked if id not in disks.local), backup_end=end, since_ms=0)
+    # While the claim waits for another host, a broker of this one may run too.
+    return asked if attrs.evolve(claim or Claim(""), wait=elsewhere).waits_for else ()
 
 
 def _unusable(manifest: Manifest, plan: BrokerPlan, inventory: Inventory, since_ms: int) -> str:
@@ -136,8 +213,7 @@ def _check_unstarted(
     longer = {one.where for one in manifest.notices if one.code in ("truncated", "stray")}
     for plan, inventory in usable:
         if inventory.after_start or inventory.reverted_from == digest:
-            words = f"Broker {plan.id} has started in KRaft mode, so ZooKeeper's metadata is outdated"
-            issues.block(Category.BROKERS, f"broker {plan.id}", "already-started", words, _SAVE)
+            issues.block(Category.BROKERS, f"broker {plan.id}", *_outrun(UNKNOWN, None), _SAVE)
             continue
         for where, copy in _copies(inventory):
             topic, index = manifest.topics.get(copy.replica.topic), copy.replica.partition
@@ -161,10 +237,9 @@ def _check_backup(
     for plan, inventory in usable:
         is_of_this_attempt = inventory.after_start or inventory.reverted_from == digest
         if is_of_this_attempt and (end := inventory.metadata_end or 0) > backup.snapshot_id.offset:
-            words = (
-                f"It has the metadata up to offset {end}, and the backup up to {backup.snapshot_id.offset}"
+            issues.block(
+                Category.BROKERS, f"broker {plan.id}", *_outrun(end, backup.snapshot_id.offset), _SAVE
             )
-            issues.block(Category.BROKERS, f"broker {plan.id}", "backup-outdated", words, _SAVE)
     seen = {plan.id for plan, _ in usable}
     for (name, index), copies in _assigned_copies(manifest, backup, usable, issues).items():
         topic = backup.image.topics.by_name(name)

@@ -1,5 +1,6 @@
 """The options that `migrate plan --to` and the steps of `migrate offline` share."""
 
+import pathlib
 from collections.abc import Sequence
 from typing import Annotated
 
@@ -11,6 +12,10 @@ from quorate.admin.offline.controller_config import OWN_KEYS, ControllerChoices
 from quorate.admin.offline.formats import ControllersOf
 from quorate.admin.offline.server_properties import Protocol
 
+ManifestOption = Annotated[
+    pathlib.Path, typer.Option("--manifest", metavar="FILE", help="The manifest that `convert` wrote.")
+]
+DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Check and show everything; write nothing.")]
 ControllersOfOption = Annotated[
     ControllersOf, typer.Option("--controllers-of", help="Whose controllers the cluster gets.")
 ]

@@ -23,6 +23,7 @@ from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_n
 from quorate.admin.offline import log_dirs, server_properties
 from quorate.admin.offline.broker_rules import check_settings
 from quorate.admin.offline.controller_config import ControllerChoices, OldBroker, controller_settings
+from quorate.admin.offline.effective import UNSEEN
 from quorate.admin.offline.formats import ControllersOf, Target
 from quorate.admin.offline.issue_text import issue_lines, issues_document, raise_blockers
 from quorate.admin.offline.lost_brokers import check_absent, check_lost
@@ -191,7 +192,7 @@ def _foreseen(
         check_settings(path, old, found.reading, issues)
         issues.found += server_properties.forecast(path, old, target)
     brokers = [OldBroker(where=path, config=old) for path, old in olds.items()]
-    controller_settings(brokers, target, of, choices, controllers or 3, issues)
+    controller_settings(brokers, target, of, choices, controllers or 3, issues, has_tokens=found.has_tokens)
     if not files:
         words = "No broker's file was checked: plugins and values in them can block the move after the stop"
         issues.note(
@@ -201,6 +202,8 @@ def _foreseen(
             words,
             "Add --server-properties FILE for each broker",
         )
+    remedy = "Write such settings into each server.properties before `inspect`. Keep the JAAS file"
+    issues.note(Category.BROKER_CONFIGS, "server.properties", "unseen", f"Not checked: {UNSEEN}", remedy)
     return issues.found
 
 

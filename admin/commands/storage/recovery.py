@@ -18,6 +18,7 @@ from quorate.admin.cli.make_command import confirm, offline_command
 from quorate.admin.cli.node_files import load_controller
 from quorate.admin.cli.options import YesOption
 from quorate.admin.cli.output import Printer
+from quorate.admin.cli.zookeeper_option import ZooKeeperOption
 from quorate.admin.directories import recover, restore
 from quorate.admin.directories.kraft_import import check_levels
 from quorate.admin.directories.recovery_text import choice_document, choice_lines, done_lines
@@ -116,17 +117,21 @@ def restore_storage(
         typer.Option("--cluster-id", "-t", metavar="ID", help="New cluster id instead of the backup's."),
     ] = None,
     epoch_above: EpochAboveOption = 0,
+    zookeeper: ZooKeeperOption = None,
 ) -> None:
     """Restores a metadata directory from a backup.
 
     The directory is the metadata.log.dir of CONFIG, which must be missing or empty. This controller is the only voter
-    unless --initial-controllers lists several: then use the same list, FILE and options for each of them.
+    unless --initial-controllers lists several: then use the same list, FILE and options for each of them. With
+    --zookeeper it refuses the backup of a `migrate offline convert` that was reverted.
     """
     if cluster_id is not None:
         check_cluster_id(cluster_id)
     node, initial = load_controller(config), initial_voters(initial_controllers)
     found = restore.read_backup(backup)
     check_levels(backup, found.image)  # the backup may be one of Kafka's quorum
+    if zookeeper:
+        _require_current(printer, zookeeper, found)
     done = restore.restore(
         found,
         directory=node.metadata_log_dir,
@@ -144,3 +149,16 @@ def restore_storage(
         "there are two quorums"
         for server in recover.running_controllers(node.bootstrap_servers, done.meta.cluster_id)
     )
+
+
+def _require_current(printer: Printer, zookeeper: str, backup: restore.Backup) -> None:
+    # Only a migration needs ZooKeeper's client.
+    from quorate.admin.commands.migrate.offline.brokers_zookeeper import BrokersZooKeeper
+    from quorate.admin.offline.convert import is_converted
+    from quorate.admin.offline.way_back import read_claim, require_current
+
+    unsure = "ZooKeeper cannot tell whether the backup is of the last attempt"
+    if is_converted(backup) and (
+        tree := BrokersZooKeeper(printer, None, zookeeper, None).ask(unsure, read_claim)
+    ):
+        require_current(tree, backup)

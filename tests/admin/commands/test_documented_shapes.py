@@ -47,7 +47,12 @@ _LINES = {
 _ELSEWHERE = {
     *("tokens create", "tokens renew", "tokens expire", "tokens describe"),
     *("migrate plan", "migrate verify", "migrate status", "migrate rehearse"),
-    *("migrate offline convert", "migrate offline verify", "migrate offline revert"),
+    *(
+        "migrate offline convert",
+        "migrate offline verify",
+        "migrate offline undelete",
+        "migrate offline revert",
+    ),
     *("migrate offline inspect", "migrate offline prepare", "migrate offline revert SERVER_PROPERTIES"),
     *(
         "zookeeper ls",

@@ -17,7 +17,7 @@ from quorate.admin.offline.disk_revert import revert_broker
 from quorate.admin.offline.formats import BrokerPlan, Controller, DirectoryPlan, Manifest, Target, TopicPlan
 from quorate.admin.offline.host_blockers import Blocked
 from quorate.admin.offline.inspection import inspect_broker
-from quorate.admin.offline.preparation import prepare_broker
+from quorate.admin.offline.preparation import passwords_in_backup, prepare_broker
 from quorate.admin.offline.server_properties import Choices
 from quorate.metadata.ids import uuid_to_text
 
@@ -94,7 +94,7 @@ class Host:
             (directory / "meta.properties").write_text(f"#\n#Mon Jan 06\n{cluster}version=0\nbroker.id=1\n")
             (directory / ".kafka_cleanshutdown").touch()
         dirs = ",".join(map(str, host.dirs))
-        host.config.write_text(f"broker.id=1\nlog.dirs={dirs}\nzookeeper.connect=zk:2181\n{settings}")
+        host.config.write_text(f"broker.id=1\nlog.dirs={dirs}\nzookeeper.connect=\n{settings}")
         return host
 
     @property
@@ -163,12 +163,16 @@ class Host:
 
     def prepare(self, manifest=None, *, dry_run=False, backup=None, **choices):
         manifest = manifest or self.manifest()
+
+        def passwords(id):
+            return backup and passwords_in_backup(backup, manifest, id)
+
         return prepare_broker(
-            self.config, manifest, Choices(**choices), backup=backup, dry_run=dry_run, progress=silent
+            self.config, manifest, Choices(**choices), passwords=passwords, dry_run=dry_run, progress=silent
         )
 
-    def revert(self, release=None, *, dry_run=False):
-        return revert_broker(self.config, release, dry_run=dry_run, progress=silent)
+    def revert(self, release=None, *, dry_run=False, ask=lambda work: None):
+        return revert_broker(self.config, release, ask=ask, dry_run=dry_run, progress=silent)
 
     def blocked(self, step, *arguments):
         """The one blocker of a step, which must have changed nothing."""

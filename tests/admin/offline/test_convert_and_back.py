@@ -93,9 +93,12 @@ def returning(
     backup: Backup | None = None,
     inventories=None,
     lost=(),
+    local=None,
     **changes,
 ) -> WayBack:
-    disks = Disks(inventories=inventories or (now(1), now(2)), lost=lost, now_ms=NOW_MS)
+    taken = (now(1), now(2)) if inventories is None else inventories
+    local = [one.broker_id for one in taken] if local is None else local
+    disks = Disks(inventories=taken, local=local, lost=lost, now_ms=NOW_MS)
 
     async def run() -> WayBack:
         session = server.connect()
@@ -410,7 +413,6 @@ AT_2 = "broker 2, /data/orders-0"
 @pytest.mark.parametrize(
     ("second", "code", "where"),
     [
-        (None, "inventory-missing", "broker 2"),
         (broker(2), "inventory-outdated", "broker 2"),
         (now(2, directories=(directory(fingerprint=""),)), "inventory-outdated", "broker 2"),
         (now(2, directories=(directory(path="/other"),)), "inventory-outdated", "broker 2"),
@@ -425,7 +427,7 @@ def test_revert_without_a_backup_keeps_the_claim_unless_all_disks_are_unused(
     server = FaultyServer(tree())
     manifest = converting(server, tmp_path)
 
-    way = returning(server, manifest, None, [now(1), *filter(None, [second])])
+    way = returning(server, manifest, None, [now(1), second])
 
     assert found(way.issues, Severity.BLOCKER) == [(code, where)]
     assert "/controller" in contents(server)

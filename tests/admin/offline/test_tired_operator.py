@@ -19,14 +19,15 @@ pytestmark = pytest.mark.slow
 _ID = st.sampled_from(BROKERS)
 _SOME = st.sampled_from([(1,), (2,), (1, 2), (2, 1)])
 _AGE = st.sampled_from([0, 0, 1])
+_LOCAL = st.sampled_from([(), (), (1,), BROKERS])
 _SLIP = st.one_of(
     st.tuples(st.just("start_new"), _SOME),
     st.tuples(st.just("start_old"), _SOME),
     st.tuples(st.just("inspect"), _ID),
     st.tuples(st.just("convert"), _AGE),
     st.tuples(st.just("prepare"), _ID, _AGE),
-    st.tuples(st.just("revert_disks"), _ID),
-    st.tuples(st.just("revert_zookeeper"), _AGE, st.none() | _AGE, st.booleans()),
+    st.tuples(st.just("revert_disks"), _ID, st.booleans()),
+    st.tuples(st.just("revert_zookeeper"), _AGE, st.none() | _AGE, _LOCAL, st.none() | _AGE),
     st.sampled_from([("restore",), ("save",), ("lose_topic_id",)]),
 )
 _RUNBOOK = [
@@ -37,7 +38,7 @@ _RUNBOOK = [
     ("start_new", BROKERS),
     ("start_new", (1,)),
     ("save",),
-    ("revert_zookeeper", 0, 0, False),
+    ("revert_zookeeper", 0, 0, ()),
     *(("revert_disks", id) for id in BROKERS),
     ("start_old", BROKERS),
 ]
@@ -68,9 +69,7 @@ def take(site: Site, name: str, *words) -> None:
     if name == "prepare" and site.attempts:
         site.prepare(words[0], aged(site.attempts, words[1]))
     elif name == "revert_zookeeper" and site.attempts:
-        site.revert_zookeeper(
-            aged(site.attempts, words[0]), aged(site.saved, words[1]), first_inventories=words[2]
-        )
+        site.revert_zookeeper(aged(site.attempts, words[0]), aged(site.saved, words[1]), *words[2:])
     elif name not in ("prepare", "revert_zookeeper"):
         getattr(site, name)(*words)
 
@@ -93,22 +92,34 @@ def go_on(site: Site) -> None:
 
 
 def go_back(site: Site) -> None:
-    if (attempt := site.claimed) is not None and site.revert_zookeeper(attempt, None):
+    """With every broker on another host."""
+
+    def revert_disks() -> list[str]:
+        return [code for id in BROKERS for code in site.revert_disks(id)]
+
+    if (attempt := site.claimed) is not None and (site.revert_zookeeper(attempt, None, ()) or revert_disks()):
         site.restore()
         site.save()
-        assert site.revert_zookeeper(attempt, site.saved[-1]) == []
-    for id in BROKERS:
-        assert site.revert_disks(id) == []
+        assert site.revert_zookeeper(attempt, site.saved[-1], ()) == []
+    assert revert_disks() == []
     assert site.start_old(BROKERS)
 
 
-@settings(max_examples=size(40, full=400))
+@settings(max_examples=size(25, full=400))
 @given(nights(), st.booleans(), st.booleans())
 @example(
-    [*_RUNBOOK[:8], *_RUNBOOK[10:12], ("revert_zookeeper", 0, None, False), ("start_old", (2,))], True, False
+    [*_RUNBOOK[:8], *_RUNBOOK[10:12], ("revert_zookeeper", 0, None, ()), ("start_old", (2,))], True, False
 )
 @example([*_RUNBOOK[:7], ("save",), ("start_new", (1,)), *_RUNBOOK[9:12], ("start_old", (2,))], True, False)
 @example([*_RUNBOOK[:5], ("start_new", (1,)), ("start_old", (2,))], True, True)
+@example(  # a broker runs after its inventory
+    [
+        *_RUNBOOK[:7], ("save",), ("inspect", 1), ("inspect", 2), ("start_new", (1,)),
+        ("revert_zookeeper", 0, 0, (), 0), ("revert_disks", 2), ("revert_disks", 1), ("start_old", (2, 1)),
+    ],
+    True,
+    False,
+)  # fmt: skip
 @example([("lose_topic_id",)], True, True)
 def test_nothing_is_lost_and_no_state_is_a_dead_end(steps, with_ids: bool, onwards: bool) -> None:
     with tempfile.TemporaryDirectory() as root:

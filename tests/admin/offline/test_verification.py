@@ -6,7 +6,7 @@ import pytest
 from quorate.admin.offline.config_checks import Running
 from quorate.admin.offline.formats import Acl, Quota, Replica
 from quorate.admin.offline.observation import Controllers, Placement, Settings
-from quorate.admin.offline.verification import findings, holding, is_serving
+from quorate.admin.offline.verification import findings, holding, is_serving, risks_messages
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
 from tests.admin.offline.stopped import (
@@ -198,6 +198,17 @@ def test_deleted_messages_that_are_served_again_are_listed() -> None:
 
     (starts,) = (one for one in found if one.about == "start offsets")
     assert starts.unchecked.endswith("orders-0 begins at offset 0 instead of 9")
+
+
+def test_only_a_difference_in_retention_calls_for_undelete() -> None:
+    def risks(placement=PLACEMENT, settings=SETTINGS) -> bool:
+        found = findings(MANIFEST, placement, settings, CONTROLLERS, STRAYS)
+        return risks_messages(one for one in found if one.differences)
+
+    assert risks(settings=first_runs_with({"log.retention.ms": "1000"}))
+    assert risks(settings=attrs.evolve(SETTINGS, topic_configs={"orders": {}}))
+    assert not risks(settings=first_runs_with({"num.io.threads": "1"}))
+    assert not risks(attrs.evolve(PLACEMENT, end_offsets={("orders", 0): 99}))
 
 
 def test_brokers_that_still_hold_are_named() -> None:

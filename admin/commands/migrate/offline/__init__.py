@@ -19,6 +19,11 @@ app = lazy_group(
         ),
         Entry("verify", "Compares the started cluster with the manifest.", "migrate.offline.verify:verify"),
         Entry(
+            "undelete",
+            "Brings back segments that retention removed after the start.",
+            "migrate.offline.undelete:undelete",
+        ),
+        Entry(
             "revert",
             "Returns a broker's disks, or the metadata, to ZooKeeper.",
             "migrate.offline.revert:revert",

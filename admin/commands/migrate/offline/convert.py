@@ -21,6 +21,7 @@ from quorate.admin.commands.migrate.offline_options import (
     ControllerSecurityOption,
     ControllerSetOption,
     ControllersOfOption,
+    DryRunOption,
     LostBrokerOption,
     controller_choices,
 )
@@ -50,7 +51,6 @@ from quorate.admin.offline.formats import (
     read_inventory,
 )
 from quorate.admin.offline.issue_text import issue_lines, issues_document, raise_blockers
-from quorate.admin.offline.server_properties import Choices
 from quorate.admin.offline.survey import derived_id
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.network.addresses import parse_server
@@ -103,7 +103,7 @@ def convert(
     lost: LostBrokerOption = None,
     zookeeper: ZooKeeperOption = None,
     zookeeper_config: ZooKeeperConfigOption = None,
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Check everything, and change nothing.")] = False,
+    dry_run: DryRunOption = False,
     timeout: TimeoutOption = None,
 ) -> None:
     """Converts ZooKeeper's metadata for the new controllers.
@@ -134,13 +134,14 @@ def convert(
         printer.show(document, *issue_lines(done.issues))
         raise_blockers(done.issues)
         return
-    steps = (
-        []
-        if dry_run
-        else list(_next_steps(done.manifest, out, os.path.abspath(metadata_dir), order.choices.for_brokers))
-    )
+    steps = [] if dry_run else list(_next_steps(done.manifest, order, out, os.path.abspath(metadata_dir)))
+    if done.suffix and not dry_run:
+        steps.insert(
+            0,
+            f"the controllers' files end in {done.suffix}: follow the remedies above, and run `convert` again",
+        )
     printer.show(
-        document | _document(done.manifest, out) | {"next": steps},
+        document | _document(done.manifest, out, done.suffix) | {"next": steps},
         *_summary(done.manifest),
         *issue_lines(done.issues),
         "",
@@ -207,14 +208,16 @@ def _voters(manifest: Manifest) -> str:
     )
 
 
-def _document(manifest: Manifest, out: pathlib.Path) -> dict[str, Any]:
+def _document(manifest: Manifest, out: pathlib.Path, suffix: str) -> dict[str, Any]:
     return {
         "cluster_id": manifest.cluster_id,
         "target": manifest.target.value,
         "controllers_of": manifest.controllers_of.value,
         "manifest": str(out / MANIFEST_FILE),
         "backup": str(out / BACKUP_FILE),
-        "controller_configs": [str(out / controller_config.file_name(one)) for one in manifest.controllers],
+        "controller_configs": [
+            f"{out / controller_config.file_name(one)}{suffix}" for one in manifest.controllers
+        ],
         "initial_controllers": _voters(manifest),
         "topics": len(manifest.topics),
         "partitions": sum(len(one.partitions) for one in manifest.topics.values()),
@@ -232,7 +235,7 @@ def _document(manifest: Manifest, out: pathlib.Path) -> dict[str, Any]:
 
 
 def _summary(manifest: Manifest) -> Iterator[str | Table]:
-    facts = _document(manifest, pathlib.Path())
+    facts = _document(manifest, pathlib.Path(), "")
     yield f"Cluster {manifest.cluster_id}, to Kafka {manifest.target}"
     yield (
         f"{plural(facts['topics'], 'topic')}, {plural(facts['partitions'], 'partition')}, "
@@ -254,16 +257,18 @@ def _written(out: pathlib.Path) -> Iterator[str]:
     yield "Next:"
 
 
-def _next_steps(manifest: Manifest, out: pathlib.Path, metadata_dir: str, choices: Choices) -> Iterator[str]:
+def _next_steps(manifest: Manifest, order: Order, out: pathlib.Path, metadata_dir: str) -> Iterator[str]:
     def quoted(name: str) -> str:
         return shlex.quote(str(out / name))
 
     backup, voters = quoted(BACKUP_FILE), _voters(manifest)
+    zookeeper, choices = f"--zookeeper {shlex.quote(order.zookeeper)}", order.choices.for_brokers
     if manifest.controllers_of is ControllersOf.QUORATE:
         config = quoted("controller-ID.properties")
-        yield f"on each controller: quorate storage restore {backup} {config} --initial-controllers {voters}"
+        restore = f"quorate storage restore {backup} {config} {zookeeper}"
+        yield f"on each controller: {restore} --initial-controllers {voters}"
     else:
-        yield f"once, here: quorate storage restore {backup} {quoted(EXPORT_FILE)}"
+        yield f"once, here: quorate storage restore {backup} {quoted(EXPORT_FILE)} {zookeeper}"
         yield (
             f"for each of Kafka's controllers: quorate storage export-kraft {quoted(EXPORT_DIRECTORY)} "
             f"--into {shlex.quote(os.path.join(metadata_dir, 'controller-ID'))} --node-id ID --dynamic {voters}"
@@ -272,5 +277,5 @@ def _next_steps(manifest: Manifest, out: pathlib.Path, metadata_dir: str, choice
     option += (
         "" if choices.controller_security is None else f" --controller-security {choices.controller_security}"
     )
-    options = f"--manifest {quoted(MANIFEST_FILE)}{option}"
+    options = f"--manifest {quoted(MANIFEST_FILE)} {zookeeper}{option}"
     yield f"on each broker host: quorate migrate offline prepare SERVER_PROPERTIES {options}"

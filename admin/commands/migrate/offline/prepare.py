@@ -1,37 +1,45 @@
 """`quorate migrate offline prepare`."""
 
+import functools
 import os
 import pathlib
 import shlex
 from collections.abc import Iterator
-from typing import Annotated, Final
+from typing import Annotated
 
 import attrs
-import trio
 import typer
 
 from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Document, Printer, Table
 from quorate.admin.cli.parsing import one_pair_each
-from quorate.admin.cli.zookeeper_option import ZooKeeperOption, check_hosts
-from quorate.admin.commands.migrate.offline_options import ControllerSecurityOption
-from quorate.admin.offline.formats import BACKUP_FILE, Manifest, read_manifest
-from quorate.admin.offline.preparation import Preparation, prepare_broker
+from quorate.admin.cli.zookeeper_option import ZooKeeperOption
+from quorate.admin.commands.migrate.offline.brokers_zookeeper import BrokersZooKeeper
+from quorate.admin.commands.migrate.offline_options import (
+    ControllerSecurityOption,
+    DryRunOption,
+    ManifestOption,
+)
+from quorate.admin.directories.zookeeper_trees import ZooKeeperConfigOption, encoder_secrets
+from quorate.admin.offline.effective import Configs
+from quorate.admin.offline.formats import BACKUP_FILE, Manifest, content_digest, read_manifest
+from quorate.admin.offline.preparation import (
+    Preparation,
+    passwords_in_backup,
+    passwords_in_zookeeper,
+    prepare_broker,
+)
 from quorate.admin.offline.server_properties import FIXED_KEYS, Choices
-from quorate.admin.offline.way_back import read_claim, require_claim
-from quorate.metadata.zookeeper.client import CannotConnect, connected
-from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.znodes import ZooKeeperError
+from quorate.admin.offline.way_back import read_claim, require_claim, withdraw_report
 
-_CONNECT_MS: Final = 5000
 _BackupOption = Annotated[
     pathlib.Path | None,
     typer.Option(
         "--backup",
         metavar="FILE",
         help=f"The backup that `convert` wrote, if the broker has dynamic passwords. Default: {BACKUP_FILE} "
-        "beside the manifest.",
+        "beside the manifest; without it they are read from ZooKeeper.",
     ),
 ]
 
@@ -43,9 +51,7 @@ def prepare(
         pathlib.Path,
         typer.Argument(metavar="SERVER_PROPERTIES", help="The broker's configuration in ZooKeeper mode."),
     ],
-    manifest: Annotated[
-        pathlib.Path, typer.Option("--manifest", metavar="FILE", help="The manifest that `convert` wrote.")
-    ],
+    manifest: ManifestOption,
     controller_security: ControllerSecurityOption = None,
     settings: Annotated[
         list[str] | None,
@@ -55,9 +61,8 @@ def prepare(
     ] = None,
     backup: _BackupOption = None,
     zookeeper: ZooKeeperOption = None,
-    dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Check and show everything; write nothing.")
-    ] = False,
+    zookeeper_config: ZooKeeperConfigOption = None,
+    dry_run: DryRunOption = False,
 ) -> None:
     """Prepares a broker's disks and configuration for KRaft.
 
@@ -71,12 +76,22 @@ def prepare(
     if fixed := [key for key in FIXED_KEYS if key in choices.settings]:
         raise WrongUsage(f"--set cannot change {fixed[0]}.", why="the prepared directories depend on it")
     config, decided = pathlib.Path(os.path.abspath(server_properties)), read_manifest(manifest)
-    if zookeeper:
-        check_hosts(zookeeper)
-        trio.run(_check_claim, printer, zookeeper, decided)
+    ensemble = BrokersZooKeeper(printer, config, zookeeper, zookeeper_config)
+    unsure = "ZooKeeper cannot tell whether the manifest is of the last attempt"
+    tree = ensemble.ask(unsure, read_claim) if zookeeper else None
+    if tree is not None:
+        require_claim(tree, decided)
     if backup is None and (beside := manifest.with_name(BACKUP_FILE)).exists():
         backup = beside
-    done = prepare_broker(config, decided, choices, backup=backup, dry_run=dry_run, progress=printer.progress)
+    passwords = functools.partial(_passwords, ensemble, decided, backup)
+    done = prepare_broker(
+        config, decided, choices, passwords=passwords, dry_run=dry_run, progress=printer.progress
+    )
+    if tree is not None and not dry_run:
+        ensemble.ask(
+            "The claim still counts this broker as reverted",
+            lambda session: withdraw_report(session, content_digest(decided), done.broker_id),
+        )
     following = (
         "run this command without --dry-run"
         if dry_run
@@ -86,15 +101,16 @@ def prepare(
     printer.show(_document(done, dry_run, following), *_report(done, dry_run), f"Next: {following}.")
 
 
-async def _check_claim(printer: Printer, hosts: str, manifest: Manifest) -> None:
-    """Everybody may read the claim. ZooKeeper is not needed after `convert`, so it may be stopped."""
-    try:
-        async with connected(ConnectSettings(hosts=hosts, connect_timeout_ms=_CONNECT_MS)) as session:
-            tree = await read_claim(session)
-    except (CannotConnect, ZooKeeperError) as error:
-        printer.warn([f"ZooKeeper cannot tell whether the manifest is of the last attempt: {error}"])
-    else:
-        require_claim(tree, manifest)
+def _passwords(
+    ensemble: BrokersZooKeeper, manifest: Manifest, backup: pathlib.Path | None, broker_id: int
+) -> Configs | None:
+    if backup is not None:
+        return passwords_in_backup(backup, manifest, broker_id)
+    secrets = (*encoder_secrets(ensemble.config), *encoder_secrets(ensemble.login))
+    return ensemble.ask(
+        "The dynamic passwords cannot be read from ZooKeeper",
+        lambda session: passwords_in_zookeeper(session, manifest, broker_id, secrets),
+    )
 
 
 def _document(done: Preparation, dry_run: bool, following: str) -> Document:

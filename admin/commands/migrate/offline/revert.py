@@ -1,5 +1,6 @@
 """`quorate migrate offline revert`: the options of its two forms."""
 
+import os
 import pathlib
 from typing import Annotated
 
@@ -10,13 +11,14 @@ from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.options import TimeoutOption
 from quorate.admin.cli.output import Printer
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption
+from quorate.admin.commands.migrate.offline.brokers_zookeeper import BrokersZooKeeper
 from quorate.admin.commands.migrate.offline.revert_disks import (
     ReleaseOption,
     ServerPropertiesArgument,
     revert_disks,
 )
 from quorate.admin.commands.migrate.offline.revert_zookeeper import revert_zookeeper
-from quorate.admin.commands.migrate.offline_options import LostBrokerOption
+from quorate.admin.commands.migrate.offline_options import DryRunOption, LostBrokerOption
 from quorate.admin.directories.zookeeper_trees import ZooKeeperConfigOption
 from quorate.admin.offline.disk_revert import parse_release
 
@@ -25,7 +27,7 @@ _InventoriesOption = Annotated[
     typer.Option(
         "--inventory",
         metavar="FILE",
-        help="With --zookeeper: a new inventory of each stopped broker that is on another host. Repeatable.",
+        help="With --zookeeper: a new inventory of a stopped broker whose host cannot reach ZooKeeper. Repeatable.",
     ),
 ]
 _BackupOption = Annotated[
@@ -54,27 +56,28 @@ def revert(
     lost: LostBrokerOption = None,
     zookeeper_config: ZooKeeperConfigOption = None,
     release: ReleaseOption = None,
-    dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Check and show everything; write nothing.")
-    ] = False,
+    dry_run: DryRunOption = False,
     timeout: TimeoutOption = None,
 ) -> None:
     """Returns a broker's disks, or the metadata, to ZooKeeper.
 
     Run it once with --zookeeper and --manifest, and on each broker host with SERVER_PROPERTIES. Once a broker has
     started in KRaft mode, ZooKeeper is outdated: add --backup. Compares every broker's disks with the metadata, and
-    refuses if messages, group offsets or metadata would be lost. Running it again continues an interrupted run.
+    refuses if messages, group offsets or metadata would be lost. The old cluster serves only after that: the claim
+    waits for the brokers of other hosts. Running it again continues an interrupted run.
     """
-    if server_properties is not None and not any((manifest, backup, zookeeper_config, inventories, lost)):
-        revert_disks(printer, server_properties, release, dry_run=dry_run)
+    with option_value("--release"):
+        parsed = None if release is None else parse_release(release)
+    if server_properties is not None and not any((manifest, backup, inventories, lost)):
+        config = pathlib.Path(os.path.abspath(server_properties))
+        ensemble = BrokersZooKeeper(printer, config, zookeeper, zookeeper_config, timeout)
+        revert_disks(printer, config, ensemble, parsed, dry_run=dry_run)
         return
     if server_properties is not None or manifest is None or not zookeeper:
         raise WrongUsage(
             "Give either SERVER_PROPERTIES, or --zookeeper and --manifest.",
             why="the brokers' disks and ZooKeeper are reverted by separate commands",
         )
-    with option_value("--release"):
-        parsed = None if release is None else parse_release(release)
     revert_zookeeper(
         printer,
         zookeeper,

@@ -1,16 +1,20 @@
 """`quorate migrate offline revert SERVER_PROPERTIES`: the form for a broker's host."""
 
-import os
 import pathlib
 import shlex
-from collections.abc import Iterator
-from typing import Annotated
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Annotated, Final, TypeVar
 
 import typer
 
-from quorate.admin.cli.errors import option_value
 from quorate.admin.cli.output import Printer, plural
-from quorate.admin.offline.disk_revert import Reversal, parse_release, revert_broker
+from quorate.admin.commands.migrate.offline.brokers_zookeeper import BrokersZooKeeper
+from quorate.admin.offline.coordinator_logs import Release
+from quorate.admin.offline.disk_revert import Reversal, revert_broker
+from quorate.metadata.zookeeper.interface import ZooKeeper
+
+_UNREPORTED: Final = "ZooKeeper's claim does not learn of these disks"
+_T = TypeVar("_T")
 
 ServerPropertiesArgument = Annotated[
     pathlib.Path | None,
@@ -29,20 +33,18 @@ ReleaseOption = Annotated[
 
 
 def revert_disks(
-    printer: Printer, server_properties: pathlib.Path, release: str | None, *, dry_run: bool
+    printer: Printer,
+    config: pathlib.Path,
+    ensemble: BrokersZooKeeper,
+    release: Release | None,
+    *,
+    dry_run: bool,
 ) -> None:
-    with option_value("--release"):
-        parsed = None if release is None else parse_release(release)
-    config = pathlib.Path(os.path.abspath(server_properties))
-    done = revert_broker(config, parsed, dry_run=dry_run, progress=printer.progress)
-    backup = " --backup FILE" if done.after_start else ""
-    following = (
-        "check the other brokers too, and revert ZooKeeper; then run this command without --dry-run"
-        if dry_run
-        else f"revert the other brokers. Run `quorate migrate offline revert --zookeeper CONNECT --manifest FILE"
-        f"{backup}` if you have not yet; if that refuses, `prepare` undoes this step. Only then start this broker "
-        f"with {shlex.quote(str(config))}"
-    )
+    def ask(work: Callable[[ZooKeeper], Awaitable[_T]]) -> _T | None:
+        return ensemble.ask(_UNREPORTED, work)
+
+    done = revert_broker(config, release, ask=ask, dry_run=dry_run, progress=printer.progress)
+    following = _following(done, config, dry_run)
     document = {
         "broker": done.broker_id,
         "dry_run": dry_run,
@@ -50,9 +52,33 @@ def revert_disks(
         "after_start": done.after_start,
         "restored_strays": list(done.renames.values()),
         "kept_config": None if done.kept_config is None else str(done.kept_config),
+        "reported": done.has_reported,
+        "waits_for": [] if done.claim is None else list(done.claim.waits_for),
         "next": following,
     }
     printer.show(document, *_report(done, dry_run), f"Next: {following}.")
+
+
+def _following(done: Reversal, config: pathlib.Path, dry_run: bool) -> str:
+    start = f"start this broker with {shlex.quote(str(config))}"
+    backup = " --backup FILE" if done.after_start else ""
+    other_step = f"`quorate migrate offline revert --zookeeper CONNECT --manifest FILE{backup}`"
+    if dry_run:
+        return "check the other brokers too, and revert ZooKeeper; then run this command without --dry-run"
+    if not done.has_reported:
+        return (
+            f"revert the other brokers. Run {other_step} if you have not yet. If the claim waits for this broker, run "
+            "this command again with --zookeeper and --zookeeper-config, or give that one a new --inventory of it. "
+            f"Only then {start}"
+        )
+    if done.claim is None:
+        return f"revert the other brokers, if any is left. The claim is released: {start}"
+    if done.claim.wait is not None:
+        return f"revert brokers {', '.join(map(str, done.claim.waits_for))}: the claim waits for them. Then {start}"
+    return (
+        f"revert the other brokers, and run {other_step}; if that refuses, `prepare` undoes this step. "
+        f"Only then {start}"
+    )
 
 
 def _report(done: Reversal, dry_run: bool) -> Iterator[str]:

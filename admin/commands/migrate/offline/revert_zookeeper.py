@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+import attrs
 import trio
 
 from quorate.admin.cli.errors import Refused
@@ -18,6 +19,7 @@ from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
 from quorate.admin.directories.restore import read_backup
 from quorate.admin.directories.zookeeper_trees import encoder_secrets, read_with_progress
 from quorate.admin.offline import log_dirs
+from quorate.admin.offline.claims import Claim, claim_in
 from quorate.admin.offline.coordinator_logs import Release
 from quorate.admin.offline.formats import Manifest, read_inventory, read_manifest
 from quorate.admin.offline.inspection import inspect_broker
@@ -59,7 +61,7 @@ def revert_zookeeper(
         secrets=encoder_secrets(zookeeper_config),
         entropy=os.urandom,
     )
-    way = trio.run(
+    way, waits_for = trio.run(
         _run, printer, load_zookeeper_settings(zookeeper, zookeeper_config, timeout), asked, dry_run
     )
     document = {
@@ -68,9 +70,10 @@ def revert_zookeeper(
         "after_start": backup is not None,
         "was_done": way.is_done,
         "writes": dict(Counter(write.category.value for write in way.writes)),
+        "waits_for": list(waits_for),
         **issues_document(way.issues),
     }
-    printer.show(document, *_lines(way, dry_run))
+    printer.show(document, *_lines(way, waits_for, dry_run))
     raise_blockers(way.issues)
 
 
@@ -80,25 +83,30 @@ def _disks(printer: Printer, manifest: Manifest, paths: Sequence[pathlib.Path], 
         {one.broker_id: one for one in sorted(map(read_inventory, paths), key=lambda one: one.taken_at_ms)},
         socket.gethostname(),
     )
+    local = []
     for broker in local_brokers(manifest, host):
         taken.pop(broker.id, None)
         if broker.has_started or not any(log_dirs.running(broker)):
             found = inspect_broker(broker.config, host=host, now_ms=wall_ms(), progress=printer.progress)
             taken[broker.id] = found.inventory
-    return Disks(inventories=list(taken.values()), lost=lost, now_ms=wall_ms())
+            local.append(broker.id)
+    return Disks(inventories=list(taken.values()), local=local, lost=lost, now_ms=wall_ms())
 
 
-async def _run(printer: Printer, settings: ConnectSettings, asked: Return, dry_run: bool) -> WayBack:
+async def _run(
+    printer: Printer, settings: ConnectSettings, asked: Return, dry_run: bool
+) -> tuple[WayBack, Sequence[int]]:
+    """With the brokers that the claim waits for."""
     async with connected(settings) as session:
         tree = await (read_claim(session) if asked.backup is None else read_with_progress(printer, session))
         with printer.progress("Comparing"):
             way = plan_way_back(tree, asked)
         if asked.backup is None and not way.is_done:
             await _require_unstarted(asked.manifest)
-        if not (dry_run or way.is_blocked):
-            with printer.progress("Writing ZooKeeper", len(way.writes)) as progress:
-                await go_back(session, tree, asked.manifest, way, progress)
-    return way
+        if dry_run or way.is_blocked:
+            return way, attrs.evolve(claim_in(tree) or Claim(""), wait=way.wait).waits_for
+        with printer.progress("Writing ZooKeeper", len(way.writes)) as progress:
+            return way, await go_back(session, tree, asked.manifest, way, progress)
 
 
 async def _require_unstarted(manifest: Manifest) -> None:
@@ -113,24 +121,30 @@ async def _require_unstarted(manifest: Manifest) -> None:
             )
 
 
-def _lines(way: WayBack, dry_run: bool) -> Iterator[str | Table]:
+def _lines(way: WayBack, waits_for: Sequence[int], dry_run: bool) -> Iterator[str | Table]:
     if way.issues:
         yield from issue_lines(way.issues)
     if way.is_blocked:
         return
     writes = plural(len(way.writes), "write")
+    others = f"the disks of brokers {', '.join(map(str, waits_for))}"
     if way.is_done:
         yield "The conversion has no claim in ZooKeeper: nothing is left to do there."
     elif dry_run:
         yield f"Would release /controller{'' if way.fence is None else f' after {writes} to ZooKeeper'}."
+        yield from [f"It would wait for {others}, which `revert` compares on their hosts."] * bool(waits_for)
         yield "Nothing was changed. Next: run it without --dry-run."
         return
+    elif waits_for:
+        state = "is as it was before `convert`" if way.fence is None else f"equals the backup after {writes}"
+        yield f"ZooKeeper {state}. /controller stays claimed until `revert` has compared {others} on their hosts."
+        yield "Run it there also if they were never prepared. If they are gone for good, add --lost-broker ID here."
     elif way.fence is None:
         yield "Released /controller. ZooKeeper is as it was before `convert`."
     else:
         yield f"ZooKeeper equals the backup after {writes}. Released /controller."
     if not way.is_done:
-        yield "Stop the controllers, and move their directories and the files of `convert` away: they are outdated."
+        yield "Stop the controllers. Once all disks are reverted, move their directories and `convert`'s files away."
     yield ""
     yield "Next, on each broker host where it has not run: quorate migrate offline revert SERVER_PROPERTIES"
     yield "Then start the brokers with their old configuration."

@@ -1,6 +1,7 @@
 """`quorate migrate offline verify`: compares the started cluster with the manifest. It only reads."""
 
 import pathlib
+import shlex
 import socket
 from collections.abc import Iterator, Sequence
 from typing import Annotated, Any, Final
@@ -14,7 +15,8 @@ from quorate.admin.cli.command import Session, cluster_command
 from quorate.admin.cli.errors import Refused, Unhealthy
 from quorate.admin.cli.node_client import RequestOptions
 from quorate.admin.cli.output import Table, plural
-from quorate.admin.offline.effective import HOLD
+from quorate.admin.commands.migrate.offline_options import ManifestOption
+from quorate.admin.offline.effective import HOLD, UNSEEN
 from quorate.admin.offline.formats import Manifest, read_inventory, read_manifest
 from quorate.admin.offline.observation import (
     Placement,
@@ -23,12 +25,17 @@ from quorate.admin.offline.observation import (
     observe_settings,
 )
 from quorate.admin.offline.this_host import local_brokers
-from quorate.admin.offline.verification import Finding, Strays, findings, holding, is_serving
+from quorate.admin.offline.verification import Finding, Strays, findings, holding, is_serving, risks_messages
 from quorate.controller.migration.checks import Outcome
 
 _IN_TEXT: Final = 10
 _IN_JSON: Final = 1000
 _POLL_S: Final = 0.5
+_UNDELETE: Final = """Retention may have removed messages, and they can be brought back:
+1. Stop all brokers now. Removed segments stay for an hour, and a start deletes them: do not restart one.
+2. On each broker host: quorate migrate offline undelete SERVER_PROPERTIES --manifest {manifest}
+3. Mend the retention in the brokers' files, or with `quorate configs alter` at the controllers.
+4. Start the brokers, and verify again."""
 _ControllerConfigOption = Annotated[
     pathlib.Path | None,
     typer.Option(
@@ -56,9 +63,7 @@ _InventoriesOption = Annotated[
 @cluster_command
 async def verify(
     session: Session,
-    manifest_path: Annotated[
-        pathlib.Path, typer.Option("--manifest", metavar="FILE", help="The manifest that `convert` wrote.")
-    ],
+    manifest_path: ManifestOption,
     inventories: _InventoriesOption = None,
     more: Annotated[
         list[pathlib.Path] | None, typer.Argument(metavar="[FILE…]", help="More inventories.")
@@ -95,16 +100,21 @@ async def verify(
         "equal": not failed,
         "complete": not any(one.unchecked for one in found),
         "holding": held,
+        "unseen": UNSEEN,
         "checks": [_document(one) for one in found],
     }
     session.printer.show(document, *_lines(manifest, found, held))
     if failed:
+        remedy = (
+            "Mend what differs, and verify again; --accept KEY allows a change, and `quorate migrate offline revert` "
+            "is the way back"
+        )
+        if risks_messages(failed):
+            remedy = _UNDELETE.format(manifest=shlex.quote(str(manifest_path)))
         raise Unhealthy(
             f"{plural(len(failed), 'check')} failed.",
             why=failed[0].differences[0],
-            remedy="keep the clients stopped, and delete nothing. If retention or a start offset differs, copy "
-            "the *.deleted files of the log directories now, and stop the brokers. Otherwise mend what differs, and "
-            "verify again; --accept KEY allows a change, and `quorate migrate offline revert` is the way back",
+            remedy=f"keep the clients stopped, and delete nothing. {remedy}",
         )
 
 
@@ -175,6 +185,7 @@ def _lines(manifest: Manifest, found: Sequence[Finding], held: Sequence[int]) ->
             yield f"{one.about}: … and {len(one.differences) - _IN_TEXT:,} more"
         if one.unchecked:
             yield f"{one.about}, not checked: {one.unchecked}"
+    yield f"Never checked: {UNSEEN}."
     outcomes = {one.outcome for one in found}
     if Outcome.FAILED not in outcomes:
         yield "Nothing differs." if outcomes == {Outcome.PASSED} else "Nothing differs in what was checked."

@@ -1,6 +1,7 @@
 """The commands of the metadata's side of `migrate offline`, on a ZooKeeper server of the test's own."""
 
 import json
+import re
 import socket
 import threading
 
@@ -16,6 +17,7 @@ from quorate.admin.offline.formats import (
     BrokerPlan,
     Controller,
     Quota,
+    read_inventory,
     write_inventory,
     write_manifest,
 )
@@ -23,8 +25,11 @@ from quorate.metadata.clock import wall_ms
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
+from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
 from quorate.metadata.zookeeper.tree_dump import dump_lines
 from quorate.metadata.zookeeper.tree_loading import load_tree
+from quorate.metadata.zookeeper.znodes import Create, SetData
+from tests import ROOT
 from tests.admin.command import Ran, check_golden, dev_cluster
 from tests.admin.commands.test_documented_shapes import EXAMPLES, members
 from tests.admin.offline.hosts import FIRST, Host, batch
@@ -150,7 +155,7 @@ def test_convert_prints_the_next_steps_and_can_be_repeated(run, convert, zookeep
 
     first, again = run(f"{convert} 1.json 2.json"), run(f"{convert} 2.json 1.json --output json")
 
-    golden("convert", first, {json.loads(again.out)["initial_controllers"]: "VOTERS"})
+    golden("convert", first, {json.loads(again.out)["initial_controllers"]: "VOTERS", zookeeper: "ZOOKEEPER"})
     assert is_documented("migrate offline convert", again)
     assert run(f"zookeeper get /controller --zookeeper {zookeeper}").code == 0
 
@@ -195,33 +200,143 @@ def test_plan_blocks_on_a_broker_that_is_needed_until_it_is_declared_lost(run, t
     assert "lost-tail" in declared.out
 
 
-def test_revert_releases_the_claim_unless_the_new_cluster_has_started(run, convert, zookeeper, tmp_path):
-    host = Host.make(tmp_path / "host", cluster_id=CLUSTER)
+async def store(address: str, *ops) -> None:
+    async with connected(ConnectSettings(hosts=address)) as session:
+        await session.multi(ops)
+
+
+def own_host(run, tmp_path, settings="") -> Host:
+    """Broker 1, with its inventory in 1.json."""
+    host = Host.make(tmp_path / "host", settings, cluster_id=CLUSTER)
     host.replica("orders-0", {FIRST: batch(99, epoch=9)})
     run(f"migrate offline inspect {host.config} --out 1.json")
+    return host
+
+
+def test_revert_releases_the_claim_unless_the_new_cluster_has_started(run, convert, zookeeper, tmp_path):
+    host = own_host(run, tmp_path)
     assert run(f"{convert} 1.json 2.json").code == 0
     revert = f"migrate offline revert --zookeeper {zookeeper} --manifest move/manifest.json"
-    assert "broker 2: It runs, or its disks are on another host" in run(revert).out
-    revert += " --inventory 2.json"
-    assert "older than the conversion" in run(revert).out
-    write_inventory(
-        tmp_path / "2.json", broker(2, taken_at_ms=wall_ms(), directories=(directory(ORDERS, path="data-2"),))
-    )
+    assert "older than the conversion" in run(f"{revert} --inventory 2.json").out
+    revert += " --lost-broker 2"
 
     prepare = f"migrate offline prepare {host.config} --manifest move/manifest.json --zookeeper {zookeeper}"
     assert run(prepare).code == 0
     host.start_in_kraft_mode()
-    assert "Broker 1 has started in KRaft mode" in run(revert).err
-    assert run(f"migrate offline revert {host.config}").code == 0
-    assert "Broker 1 has started in KRaft mode" in run(revert).err
+    assert "has started in KRaft mode" in run(revert).err
+    assert "does not learn of these disks" in run(f"migrate offline revert {host.config}").err
+    assert "has started in KRaft mode" in run(revert).err
     for path in host.root.glob("*/quorate-offline.reverted"):
         path.unlink()
 
-    assert is_documented("migrate offline revert", run(f"{revert} --dry-run --output json"))
     golden("revert", run(revert))
     assert "nothing is left to do" in run(revert).out
+    assert is_documented("migrate offline revert", run(f"{revert} --dry-run --output json"))
     assert "does not have this manifest's claim" in run(prepare).err
     assert run(f"{revert} server.properties").code == run("migrate offline revert").code == 2
+
+
+def test_revert_waits_for_another_host_which_finds_zookeeper_in_its_file(run, convert, zookeeper, tmp_path):
+    host = own_host(run, tmp_path, f"zookeeper.connect={zookeeper}\n")
+    run(f"{convert} 1.json 2.json")
+    run(f"migrate offline prepare {host.config} --manifest move/manifest.json")
+    host.root.rename(tmp_path / "elsewhere")
+    waiting = run(
+        f"migrate offline revert --zookeeper {zookeeper} --manifest move/manifest.json --lost-broker 2"
+    )
+    (tmp_path / "elsewhere").rename(host.root)
+
+    assert (waiting.code, "has compared the disks of brokers 1 on their hosts" in waiting.out) == (0, True)
+    assert run(f"migrate offline revert {host.config} --dry-run").code == 0
+    assert run(f"zookeeper get /controller --zookeeper {zookeeper}").code == 0
+    assert "The claim is released" in run(f"migrate offline revert {host.config}").out
+    assert run(f"zookeeper get /controller --zookeeper {zookeeper}").code == 1
+
+
+def test_prepare_reads_a_dynamic_password_from_zookeeper_unless_it_has_changed(
+    run, convert, zookeeper, tmp_path
+):
+    key, secret = "listener.name.client.ssl.key.password", "password.encoder.secret=s\n"
+    stored = config({key: encode_secret("current", "s", EncoderSettings(), bytes)}).encode()
+
+    trio.run(store, zookeeper, Create("/config/brokers"), Create("/config/brokers/1", stored))
+    host = own_host(run, tmp_path, f"zookeeper.connect={zookeeper}\n{secret}{key}=revoked\n")
+    assert run(f"{convert} 1.json 2.json --zookeeper-config {host.config}").code == 0
+    (tmp_path / "move" / "metadata.backup").unlink()
+    prepare = f"migrate offline prepare {host.config} --manifest move/manifest.json"
+
+    assert (run(prepare).code, f"\n{key}=current\n" in host.new_config.read_text()) == (0, True)
+    trio.run(store, zookeeper, SetData("/config/brokers/1", stored))
+    assert all(part in run(prepare).err for part in ("has changed since `convert`", "copy metadata.backup"))
+
+
+def test_restore_refuses_the_backup_of_an_earlier_attempt(run, convert, zookeeper):
+    there = f"--zookeeper {zookeeper}"
+    restore = f"storage restore move/metadata.backup move/controller-100.properties {there}"
+    run(f"{convert} 1.json 2.json --metadata-dir here")
+    run(f"migrate offline revert {there} --manifest move/manifest.json --lost-broker 1 --lost-broker 2")
+    assert "of an earlier attempt" in run(restore).err
+    trio.run(store, zookeeper, SetData(CONFIG, config({"retention.ms": "5"}).encode()))
+    run(f"{convert} 1.json 2.json --metadata-dir here --out second")
+
+    assert "of an earlier attempt" in run(restore).err
+    assert run(restore.replace("move/", "second/")).code == 0
+
+
+OWN = "listener.name.in.plain.sasl"
+SASL = "listener.security.protocol.map=IN:SASL_PLAINTEXT\ninter.broker.listener.name=IN\n"
+PLAIN = f"{SASL}sasl.mechanism.inter.broker.protocol=PLAIN\n"
+
+
+@pytest.mark.parametrize(
+    ("settings", "code", "remedy"),
+    [
+        (SASL, "controller-login", "--controllers-of kafka"),
+        (SASL, "controller-login", "--controller-security SSL"),
+        (
+            f"{PLAIN}{OWN}.jaas.config=x\n{OWN}.server.callback.handler.class=a.B\n",
+            "controller-login",
+            "--controllers-of kafka",
+        ),
+        (PLAIN, "controller-secret", "--controller-set listener.name.controller.plain.sasl.jaas.config=x"),
+        (PLAIN, "controller-secret", "--controllers-of kafka"),
+    ],
+)
+def test_plan_blocks_on_what_the_controllers_cannot_carry(run, tmp_path, settings, code, remedy):
+    (tmp_path / "dump").write_text("".join(f"{line}\n" for line in dump_lines(tree())))
+    (tmp_path / "file").write_text(f"log.dirs=/data\n{settings}")
+    plan = "migrate plan --dump dump --to 4.4 --server-properties file --output json"
+
+    troubles = json.loads(run(plan).out)["troubles"]
+
+    assert [one["code"] for one in troubles if one["severity"] == "blocker"] == [code]
+    assert run(f"{plan} {remedy}").code == 0
+
+
+def test_convert_withholds_controllers_files_that_lack_a_secret(run, convert, tmp_path):
+    for id in (1, 2):
+        inventory = read_inventory(tmp_path / f"{id}.json")
+        write_inventory(tmp_path / f"{id}.json", attrs.evolve(inventory, token_secret="abcdef"))
+
+    def written(more: str) -> list[str]:
+        named = json.loads(run(f"{convert} 1.json 2.json --output json {more}").out)["controller_configs"]
+        assert named == [str(path.relative_to(tmp_path)) for path in tmp_path.glob("move/controller-*")]
+        return named
+
+    assert written("") == ["move/controller-100.properties.incomplete"]
+    assert written("--controller-set delegation.token.secret.key=s") == ["move/controller-100.properties"]
+
+
+def test_every_command_that_a_remedy_names_exists(run):
+    sources = [
+        *(ROOT / "admin" / "offline").glob("*.py"),
+        *(ROOT / "admin/commands/migrate/offline").glob("*.py"),
+    ]
+    pattern = r"\bquorate ((?:migrate offline|[a-z]+) [a-z][a-z-]+)"
+    named = {command for path in sources for command in re.findall(pattern, path.read_text())}
+
+    assert len(named) > 8
+    assert [command for command in sorted(named) if run(f"{command} --help").code] == []
 
 
 def test_revert_without_a_backup_refuses_while_a_controller_listens(run, convert, zookeeper, controller):

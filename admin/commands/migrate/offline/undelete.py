@@ -1,0 +1,65 @@
+"""`quorate migrate offline undelete`."""
+
+import os
+import pathlib
+from typing import Annotated
+
+import typer
+
+from quorate.admin.cli.errors import Unhealthy
+from quorate.admin.cli.make_command import offline_command
+from quorate.admin.cli.output import Printer, Table, plural
+from quorate.admin.commands.migrate.offline_options import DryRunOption, ManifestOption
+from quorate.admin.offline.formats import read_manifest
+from quorate.admin.offline.undeletion import undelete_broker
+
+
+@offline_command
+def undelete(
+    printer: Printer,
+    server_properties: Annotated[
+        pathlib.Path,
+        typer.Argument(metavar="SERVER_PROPERTIES", help="The broker's configuration, old or new."),
+    ],
+    manifest: ManifestOption,
+    dry_run: DryRunOption = False,
+) -> None:
+    """Brings back segments that retention removed after the start.
+
+    Run it on each broker's host if `verify` says so, within the hour of the hold. The broker must be stopped, and must
+    not have been started again. Each log then begins where it did at the stop. Exit code 10 if one cannot.
+    """
+    config = pathlib.Path(os.path.abspath(server_properties))
+    done = undelete_broker(config, read_manifest(manifest), dry_run=dry_run, progress=printer.progress)
+    replicas = [
+        {
+            "path": one.path,
+            "segments": len(one.bases),
+            "start_offset": one.start_offset,
+            "missing": one.missing,
+        }
+        for one in done.replicas
+    ]
+    following = (
+        "run this command without --dry-run"
+        if dry_run
+        else "do the same on the other brokers, and mend the retention. Then start the brokers, and verify"
+    )
+    count = plural(sum(len(one.bases) for one in done.replicas), "segment")
+    table = Table(
+        ("REPLICA", "SEGMENTS", "START OFFSET", "MISSING"), [tuple(one.values()) for one in replicas]
+    )
+    printer.show(
+        {"broker": done.broker_id, "dry_run": dry_run, "replicas": replicas, "next": following},
+        f"Broker {done.broker_id} {'would get' if dry_run else 'got'} {count} back.",
+        *([table] if replicas else []),
+        f"Next: {following}.",
+    )
+    if short := [one for one in done.replicas if one.missing]:
+        raise Unhealthy(
+            f"Messages stay missing in {plural(len(short), 'replica')}.",
+            where=short[0].path,
+            why="Kafka has deleted the files, or this replica was behind and has skipped them",
+            remedy="if another broker has the partition whole, move this directory out of log.dirs, put a copy of that "
+            "one in its place, and run this command again. Otherwise the snapshot of the disks has the messages",
+        )
