@@ -78,8 +78,8 @@ def prepare(
     config, decided = pathlib.Path(os.path.abspath(server_properties)), read_manifest(manifest)
     ensemble = BrokersZooKeeper(printer, config, zookeeper, zookeeper_config)
     unsure = "ZooKeeper cannot tell whether the manifest is of the last attempt"
-    tree = ensemble.ask(unsure, read_claim) if zookeeper else None
-    if tree is not None:
+    tree = ensemble.ask(unsure, read_claim)
+    if tree is not None and zookeeper:  # the copy of a file may name the original's ZooKeeper
         require_claim(tree, decided)
     if backup is None and (beside := manifest.with_name(BACKUP_FILE)).exists():
         backup = beside

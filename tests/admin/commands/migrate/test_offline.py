@@ -239,7 +239,13 @@ def test_revert_releases_the_claim_unless_the_new_cluster_has_started(run, conve
 def test_revert_waits_for_another_host_which_finds_zookeeper_in_its_file(run, convert, zookeeper, tmp_path):
     host = own_host(run, tmp_path, f"zookeeper.connect={zookeeper}\n")
     run(f"{convert} 1.json 2.json")
-    run(f"migrate offline prepare {host.config} --manifest move/manifest.json")
+    prepare = f"migrate offline prepare {host.config} --manifest move/manifest.json"
+    for line in (
+        prepare,
+        f"migrate offline revert {host.config}",
+        prepare,
+    ):  # the second withdraws the report
+        assert run(line).code == 0
     host.root.rename(tmp_path / "elsewhere")
     waiting = run(
         f"migrate offline revert --zookeeper {zookeeper} --manifest move/manifest.json --lost-broker 2"
