@@ -1,7 +1,8 @@
 """`inspect`: the inventory of a broker's disks. Nothing is written there, and no lock is taken."""
 
+import contextlib
 import pathlib
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 import attrs
 
@@ -10,15 +11,19 @@ from quorate.admin.offline import log_dirs, segments
 from quorate.admin.offline.effective import without_secrets
 from quorate.admin.offline.formats import (
     RELEVANT_SETTINGS,
+    BrokerPlan,
     DirectoryInventory,
     Inventory,
+    Manifest,
     Replica,
+    content_digest,
     secret_mark,
 )
-from quorate.admin.offline.host_blockers import Blocker, raise_if_any
+from quorate.admin.offline.host_blockers import Blocked, Blocker, raise_if_any
 from quorate.admin.offline.log_dirs import Broker, Fingerprint, LogDir, Progress
 from quorate.admin.offline.segments import Unreadable
 from quorate.metadata.ids import uuid_to_text
+from quorate.metadata.server.config.settings import InvalidSettings
 
 
 @attrs.frozen(kw_only=True)
@@ -65,6 +70,31 @@ def inspect_broker(config: pathlib.Path, *, host: str, now_ms: int, progress: Pr
         metadata_end=log_dirs.metadata_end(broker),
     )
     return Inspection(inventory=inventory, warnings=tuple(reader.warnings))
+
+
+def local_brokers(manifest: Manifest, host: str) -> Iterator[Broker]:
+    """The manifest's brokers that are on this host.
+
+    Hosts may share paths, so the disks must have the broker's id, and this manifest's journal or host.
+    """
+    digest = content_digest(manifest)
+    for plan in manifest.brokers:
+        if (
+            (broker := _planned(plan)) is not None
+            and broker.id == plan.id
+            and broker.cluster_id in (None, manifest.cluster_id)
+        ):
+            journals = (kept for one in broker.directories for kept in (one.journal, one.reverted) if kept)
+            if plan.host == host or any(one.manifest == digest for one in journals):
+                yield broker
+
+
+def _planned(plan: BrokerPlan) -> Broker | None:
+    config = pathlib.Path(plan.server_properties)
+    with contextlib.suppress(OSError, ValueError, Blocked, InvalidSettings):
+        if config.is_file():
+            return log_dirs.read_broker(config, log_dirs.read_settings(config))
+    return None
 
 
 def relevant(settings: Mapping[str, str]) -> dict[str, str]:

@@ -153,7 +153,7 @@ def restore_storage(
 
 def _require_current(printer: Printer, zookeeper: str, backup: restore.Backup) -> None:
     # Only a migration needs ZooKeeper's client.
-    from quorate.admin.commands.migrate.offline.brokers_zookeeper import BrokersZooKeeper
+    from quorate.admin.offline.brokers_zookeeper import BrokersZooKeeper
     from quorate.admin.offline.convert import is_converted
     from quorate.admin.offline.way_back import read_claim, require_current
 

@@ -15,13 +15,13 @@ from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Document, Printer, Table
 from quorate.admin.cli.parsing import one_pair_each
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption
-from quorate.admin.commands.migrate.offline.brokers_zookeeper import BrokersZooKeeper
 from quorate.admin.commands.migrate.offline_options import (
     ControllerSecurityOption,
     DryRunOption,
     ManifestOption,
 )
 from quorate.admin.directories.zookeeper_trees import ZooKeeperConfigOption, encoder_secrets
+from quorate.admin.offline.brokers_zookeeper import BrokersZooKeeper
 from quorate.admin.offline.effective import Configs
 from quorate.admin.offline.formats import BACKUP_FILE, Manifest, content_digest, read_manifest
 from quorate.admin.offline.preparation import (

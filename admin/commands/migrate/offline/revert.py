@@ -11,7 +11,6 @@ from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.options import TimeoutOption
 from quorate.admin.cli.output import Printer
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption
-from quorate.admin.commands.migrate.offline.brokers_zookeeper import BrokersZooKeeper
 from quorate.admin.commands.migrate.offline.revert_disks import (
     ReleaseOption,
     ServerPropertiesArgument,
@@ -20,6 +19,7 @@ from quorate.admin.commands.migrate.offline.revert_disks import (
 from quorate.admin.commands.migrate.offline.revert_zookeeper import revert_zookeeper
 from quorate.admin.commands.migrate.offline_options import DryRunOption, LostBrokerOption
 from quorate.admin.directories.zookeeper_trees import ZooKeeperConfigOption
+from quorate.admin.offline.brokers_zookeeper import BrokersZooKeeper
 from quorate.admin.offline.disk_revert import parse_release
 
 _InventoriesOption = Annotated[

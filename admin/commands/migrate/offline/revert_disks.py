@@ -8,7 +8,7 @@ from typing import Annotated, Final, TypeVar
 import typer
 
 from quorate.admin.cli.output import Printer, plural
-from quorate.admin.commands.migrate.offline.brokers_zookeeper import BrokersZooKeeper
+from quorate.admin.offline.brokers_zookeeper import BrokersZooKeeper
 from quorate.admin.offline.coordinator_logs import Release
 from quorate.admin.offline.disk_revert import Reversal, revert_broker
 from quorate.metadata.zookeeper.interface import ZooKeeper

@@ -22,9 +22,8 @@ from quorate.admin.offline import log_dirs
 from quorate.admin.offline.claims import Claim, claim_in
 from quorate.admin.offline.coordinator_logs import Release
 from quorate.admin.offline.formats import Manifest, read_inventory, read_manifest
-from quorate.admin.offline.inspection import inspect_broker
+from quorate.admin.offline.inspection import inspect_broker, local_brokers
 from quorate.admin.offline.issue_text import issue_lines, issues_document, raise_blockers
-from quorate.admin.offline.this_host import local_brokers
 from quorate.admin.offline.way_back import Return, WayBack, go_back, plan_way_back, read_claim
 from quorate.admin.offline.way_back_rules import Disks
 from quorate.metadata.clock import wall_ms

@@ -18,13 +18,13 @@ from quorate.admin.cli.output import Table, plural
 from quorate.admin.commands.migrate.offline_options import ManifestOption
 from quorate.admin.offline.effective import HOLD, UNSEEN
 from quorate.admin.offline.formats import Manifest, read_inventory, read_manifest
+from quorate.admin.offline.inspection import local_brokers
 from quorate.admin.offline.observation import (
     Placement,
     observe_controllers,
     observe_placement,
     observe_settings,
 )
-from quorate.admin.offline.this_host import local_brokers
 from quorate.admin.offline.verification import Finding, Strays, findings, holding, is_serving, risks_messages
 from quorate.controller.migration.checks import Outcome
 
