@@ -66,15 +66,23 @@ class Move:
             await cluster.start_kafka(release(self._drawn.returns_to), cluster.brokers)
             await site.ask("brokers", len(cluster.brokers))
             await site.ask("expired")
-            await self._compare("after the way back", _with_old_configs(between, before), moved=False)
+            expected, is_same = (
+                _with_old_configs(between, before),
+                self._drawn.returns_to == self._drawn.release,
+            )
+            await self._compare(
+                "after the way back", expected, moved=False, only=dict if is_same else judge.across_releases
+            )
 
     async def _look(self) -> View:
         view = await self._site.look()
         return {name: value for name, value in view.items() if not _is_inherited_by_later(name)}
 
-    async def _compare(self, when: str, expected: View, *, moved: bool) -> None:
+    async def _compare(
+        self, when: str, expected: View, *, moved: bool, only: Callable[[View], View] = dict
+    ) -> None:
         for look in range(1, _LOOKS + 1):
-            found = judge.differences(expected, await self._look(), moved=moved)
+            found = judge.differences(only(expected), only(await self._look()), moved=moved)
             if not found or look == _LOOKS or not all(one.startswith(_SETTLING) for one in found):
                 break
             self._say(f"{when}, not yet: {found[0]}")

@@ -36,6 +36,16 @@ def differences(before: View, after: View, *, moved: bool) -> list[str]:
     ]
 
 
+def across_releases(view: View) -> View:
+    """Without what differs between two releases in ZooKeeper mode, by itself or by the runbook's edit."""
+    return {
+        name: value
+        for name, value in view.items()
+        if not name.endswith((" authorizer.class.name", " node.id"))
+        and not (name.endswith(" message.format.version") and value.endswith(_DEFAULT))
+    }
+
+
 def without_broker(view: View, lost: int) -> View:
     """What remains when a broker is declared lost. A partition that it had alone begins empty, on broker 1."""
     left = {name: value for name, value in view.items() if f" broker {lost} " not in name}

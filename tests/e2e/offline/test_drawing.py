@@ -3,7 +3,7 @@
 import pytest
 
 from tests.e2e.offline.drawing import DECK, PLAIN, RELEASES, SCRAM, THREADS, Mishap, Security, WayBack, draw
-from tests.e2e.offline.judge import differences, without_broker
+from tests.e2e.offline.judge import across_releases, differences, without_broker
 
 _VIEW = {
     "messages orders-0": "40 0123456789abcdef",
@@ -105,6 +105,15 @@ def test_the_judge_names_the_fact_that_differs(name: str, value: str | None) -> 
     after = {key: one for key, one in {**_MOVED, name: value}.items() if one is not None}
 
     assert [one.rpartition(": ")[0] for one in differences(_VIEW, after, moved=True)] == [name]
+
+
+def test_a_return_to_another_release_may_change_only_the_default_format() -> None:
+    formats = {
+        "config topic orders on broker 1 message.format.version": "2.0-IV1 (default)",
+        "config topic old on broker 1 message.format.version": "0.10.2",
+    }
+
+    assert (_VIEW | formats).keys() - across_releases(_VIEW | formats).keys() == {next(iter(formats))}
 
 
 def test_a_lost_broker_costs_only_the_partitions_that_it_had_alone() -> None:
