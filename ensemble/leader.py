@@ -1,7 +1,7 @@
 """The leader of an ensemble: turns handshakes and writes into records, expires sessions, deletes containers (pure).
 
 It exists for one epoch, and is dropped with everything uncommitted. It does one job at a time, in the order of the log.
-A long job takes several turns. Expiries and handshakes go before writes, and a handshake extends its session on arrival.
+A long job takes several turns. Expiries and handshakes go before writes; a handshake extends its session on arrival.
 """
 
 import hmac

@@ -4,7 +4,7 @@
     simulator    thousands of fresh seeds; --first-seed repeats a run
     model        half as many fresh histories, on the controller and on its plain model
     fuzzer       every parser under atheris (the extra `fuzz`)
-    ensemble     a ZooKeeper ensemble of real processes under faults
+    ensemble     a ZooKeeper ensemble of real processes under faults, and then with overload too
     offline      drawn clusters of Apache Kafka leave ZooKeeper (JDK 17, Maven)
 
 A failure does not stop the later steps. The exit code is the highest one.
@@ -71,7 +71,7 @@ def matrix(
             )
         ),
         *([fuzzer] if fuzz_seconds else []),
-        *([Run((sys.executable, "-m", *faults))] if fault_minutes else []),
+        *[Run((sys.executable, "-m", *faults, *load)) for load in ((), ("--overload",)) if fault_minutes],
         *([Run((sys.executable, "-m", *offline))] if clusters else []),
     )
 

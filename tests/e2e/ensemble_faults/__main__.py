@@ -29,6 +29,11 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--minutes", type=float, default=10.0, help="how long faults are drawn")
     parser.add_argument("--members", type=int, choices=(3, 5), default=3)
     parser.add_argument("--pause", type=float, default=0.5, help="mean seconds between a client's operations")
+    parser.add_argument(
+        "--overload",
+        action="store_true",
+        help="add bulk writers, a reader of 100,000 children, and lock holders that die or have a slow link",
+    )
     parser.add_argument("--seed", type=int, default=random.randrange(2**31), help="a fresh one unless given")
     return parser.parse_args()
 
@@ -51,6 +56,7 @@ def main() -> int:
         seconds=arguments.minutes * 60,
         members=arguments.members,
         pause_s=arguments.pause,
+        children=100_000 if arguments.overload else 0,
     )
     result = under_faults(directory, plan, say)
     history, took_s = result.history, time.monotonic() - began
@@ -62,6 +68,10 @@ def main() -> int:
     print(f"writes: {_counts(one.outcome for one in history.accesses if one.is_write)}")
     print(f"synced reads: {_counts(one.outcome for one in history.accesses if not one.is_write)}")
     print(f"sessions with an ephemeral znode: {len(history.sessions)}; listings: {len(history.listings)}")
+    if plan.children:
+        silent = [one.ended - one.fell_silent for one in history.tenures if one.fell_silent is not None]
+        print(f"holders: {len(history.tenures)}; seconds until a silent one's znode was gone:", end=" ")
+        print(*[f"{one:.1f}" for one in sorted(silent)])
     found = violations(history)
     for name, texts in found.items():
         print("\n  ".join([f"{'VIOLATED' if texts else 'holds'}: {name}", *texts]))

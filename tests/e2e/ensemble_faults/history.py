@@ -41,6 +41,20 @@ class Access:
 
 
 @attrs.define(kw_only=True)
+class Tenure:
+    """A contender of `overload` has the one ephemeral znode that they all want."""
+
+    began: float
+    bound_s: float
+    """How long the znode may outlast a dead holder."""
+    connected: list[tuple[float, float]] = attrs.Factory(list)
+    """When it believed that it held the znode."""
+    fell_silent: float | None = None
+    ended: float = math.inf
+    """When the next holder had it."""
+
+
+@attrs.define(kw_only=True)
 class Session:
     """It has one ephemeral znode, which is named by its id."""
 
@@ -79,6 +93,11 @@ class History:
     sessions: list[Session] = attrs.Factory(list)
     listings: list[Listing] = attrs.Factory(list)
     finals: dict[int, Final] = attrs.Factory(dict)
+    tenures: list[Tenure] = attrs.Factory(list)
+    expiries: list[float] = attrs.Factory(list)
+    """When a contender that had always pinged and reconnected learned that its session had expired."""
+    fault_rounds: list[tuple[float, float]] = attrs.Factory(list)
+    """From the first fault of each until the ensemble was ready again."""
 
 
 def lost_counts(history: History) -> Iterator[str]:
@@ -175,12 +194,36 @@ def different_members(history: History) -> Iterator[str]:
         yield f"the members end with different trees: {history.finals}"
 
 
+def two_holders(history: History) -> Iterator[str]:
+    tenures = sorted(history.tenures, key=lambda one: one.began)
+    for before, after in itertools.pairwise(tenures):
+        if (until := max((end for _, end in before.connected), default=0)) > after.began:
+            yield f"a holder is connected for {until - after.began:.2f} s after the next began, at {after.began:.1f}"
+
+
+def live_expiries(history: History) -> Iterator[str]:
+    return (f"a live contender has expired at {at:.1f}" for at in history.expiries)
+
+
+def late_expiries(history: History) -> Iterator[str]:
+    """A fault may bring a new leader, which gives every session a whole timeout."""
+    for one in history.tenures:
+        if (since := one.fell_silent) is not None:
+            for began, ended in history.fault_rounds:
+                since = max(since, ended) if began <= since + one.bound_s else since
+            if one.ended > since + one.bound_s:
+                yield f"a holder that was silent from {since:.1f} kept its znode for {one.ended - since:.1f} s"
+
+
 CHECKS = {
     "no count is lost": lost_counts,
     "tokens only rise": falling_tokens,
     "writes and synced reads are linearizable": nonlinear_accesses,
     "no ephemeral outlives its session": wrong_ephemerals,
     "the members agree": different_members,
+    "no two contenders are connected holders at once": two_holders,
+    "no live contender expires": live_expiries,
+    "no dead holder outlasts its bound": late_expiries,
 }
 
 

@@ -23,6 +23,7 @@ from tests.e2e.ensemble_faults.clients import (
     kazoo,
 )
 from tests.e2e.ensemble_faults.history import Final, History
+from tests.e2e.ensemble_faults.overload import TIMEOUT_S, overloading
 
 FAULTS = ("kill", "pause", "cut", "stop", "expire")
 _OFTEN_SNAPSHOTS = {
@@ -31,6 +32,7 @@ _OFTEN_SNAPSHOTS = {
     "quorate.retention.bytes": 0,
 }
 """A member that was away needs the leader's snapshot."""
+_LARGE_TREE = {"quorate.snapshot.after.bytes": 4 << 20}
 
 
 @attrs.frozen(kw_only=True)
@@ -41,6 +43,8 @@ class Plan:
     pause_s: float = 0.5
     """The mean time between two operations of a client."""
     longest_fault_s: float = 2.0 * SESSION_S
+    children: int = 0
+    """Above 0 the clients of `overload` join, and one lists a znode with so many children."""
 
     def rng(self, purpose: str) -> random.Random:
         return random.Random(f"{self.seed} {purpose}")
@@ -54,15 +58,15 @@ class Result:
 
 def under_faults(directory: pathlib.Path, plan: Plan, say: Callable[[str], None]) -> Result:
     """Raises ClusterError if a member exits, or the ensemble does not recover."""
-    with ensemble(
-        members=plan.members, proxies=True, config=_OFTEN_SNAPSHOTS, directory=directory
-    ) as running:
+    config = _LARGE_TREE if plan.children else _OFTEN_SNAPSHOTS
+    with ensemble(members=plan.members, proxies=True, config=config, directory=directory) as running:
         with kazoo(running.hosts, 10) as client:
             for path, data in ((LOCK, b""), (COUNTER, b"0"), (REGISTER, b""), (EPHEMERALS, b"")):
                 client.create(path, data)
         clients = Clients(running.hosts, plan.pause_s)
         nemesis = _Nemesis(running, clients, plan, say)
-        with _working(running, clients, plan):
+        load = overloading(running.hosts.split(","), plan.children, clients.history, plan.rng("load"), say)
+        with load if plan.children else contextlib.nullcontext(), _working(running, clients, plan):
             _wait_for_progress(clients.history)
             nemesis.run()
             _wait_for_progress(clients.history)
@@ -150,9 +154,14 @@ class _Nemesis:
         """At least one round of each kind."""
         rng, deadline, rounds = self._rng, time.monotonic() + self._plan.seconds, 0
         while rounds < len(FAULTS) or time.monotonic() < deadline:
+            began = time.monotonic()
             self._round(FAULTS[rounds] if rounds < len(FAULTS) else rng.choices(FAULTS, (3, 4, 4, 1, 2))[0])
             self._running.wait_until_ready()
-            time.sleep(rng.uniform(0.1, 0.6) * self._plan.longest_fault_s)
+            self._clients.history.fault_rounds.append((began, time.monotonic()))
+            # With overload, there is often time for a dead holder's session to expire.
+            time.sleep(
+                rng.uniform(0.1, 0.6) * (5 * TIMEOUT_S if self._plan.children else self._plan.longest_fault_s)
+            )
             rounds += 1
 
     def _round(self, kind: str) -> None:

@@ -10,10 +10,11 @@ from tests.e2e.ensemble_faults.history import (
     Increment,
     Listing,
     Session,
+    Tenure,
     violations,
 )
 
-COUNT, TOKENS, LINEAR, EPHEMERALS, MEMBERS = violations(History())
+COUNT, TOKENS, LINEAR, EPHEMERALS, MEMBERS, HOLDERS, LIVE, DEAD = violations(History())
 FINAL = Final(count=3, counter_version=3, register=(b"c", 3), ephemerals=())
 
 
@@ -40,6 +41,11 @@ def correct():
             Listing(began=8, ended=9, owners=frozenset()),
         ],
         finals={1: FINAL, 2: FINAL},
+        tenures=[
+            Tenure(began=0, bound_s=10, connected=[(0, 2), (3, 12)], fell_silent=5, ended=14),
+            Tenure(began=14, bound_s=10, connected=[(14, 15)], fell_silent=15, ended=39),
+        ],
+        fault_rounds=[(20, 30)],
     )
 
 
@@ -76,6 +82,9 @@ def test_a_correct_history_passes():
         pytest.param(EPHEMERALS, "listings", 0, {"owners": frozenset()}, id="a live session loses its znode"),
         pytest.param(EPHEMERALS, "finals", 1, {"ephemerals": ("1",)}, id="an abandoned session stays"),
         pytest.param(MEMBERS, "finals", 2, {"count": 4}, id="a member differs"),
+        pytest.param(HOLDERS, "tenures", 0, {"connected": [(0, 14.5)]}, id="a holder stays connected"),
+        pytest.param(DEAD, "tenures", 0, {"fell_silent": 3}, id="a dead holder stays"),
+        pytest.param(DEAD, "tenures", 1, {"ended": 41}, id="a dead holder stays after a fault"),
     ],
 )
 def test_each_check_fails_on_a_broken_history(check, part, index, changes):
@@ -84,6 +93,10 @@ def test_each_check_fails_on_a_broken_history(check, part, index, changes):
     items[index] = attrs.evolve(items[index], **changes)
 
     assert check in violated(history)
+
+
+def test_an_expiry_of_a_live_contender_is_a_violation():
+    assert violated(attrs.evolve(correct(), expiries=[3.0])) == {LIVE}
 
 
 def test_a_version_without_a_write_is_not_linearizable():

@@ -1,0 +1,239 @@
+"""Overload for the fault run, and the contenders for a lock that must not suffer from it. All use plain sockets.
+
+A contender behaves as Java's client does: it pings after a third of its timeout, gives a connection up after two thirds
+without a byte, and then tries the next member. As a holder it releases the lock, dies, or loses its link towards the
+member and goes on reading. It may also ask for 60 MB at once, and take 500 kB/s of them.
+"""
+
+import contextlib
+import itertools
+import multiprocessing
+import random
+import select
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+
+from quorate.ensemble.leases import grace_ms
+from quorate.metadata.protocol.framing import FrameBuffer
+from quorate.metadata.zookeeper.acls import OPEN
+from quorate.metadata.zookeeper.jute import Reader, Writer
+from quorate.metadata.zookeeper.messages import PING_XID, Kind, framed
+from tests.e2e.ensemble_faults.clients import WITHIN_S
+from tests.e2e.ensemble_faults.history import History, Tenure
+
+TIMEOUT_S = 10
+_LATE_S = 2
+"""For the work that a member has under way, and for the next holder's two requests."""
+_BOUND_S = TIMEOUT_S + grace_ms(1000 * TIMEOUT_S) / 1000 + _LATE_S
+_EXCLUSIVE, _QUEUE, _LARGE = "/exclusive", "/queue", "/large"
+_SLOW_BYTES_PER_S = 500_000
+_EPHEMERAL, _SEQUENTIAL = 1, 2
+
+
+def _request(kind: Kind, body: Writer, xid: int = 1) -> bytes:
+    return framed(Writer().i32(xid).i32(kind).raw(body.done()))
+
+
+def _create(path: str, flags: int = 0, data: bytes = b"") -> Writer:
+    return Writer().text(path).buffer(data).acl(OPEN).i32(flags)
+
+
+def _multi(kind: Kind, op: Writer, count: int) -> bytes:
+    one = Writer().i32(kind).flag(False).i32(-1).done() + op.done()
+    return _request(Kind.MULTI, Writer().raw(one * count).i32(-1).flag(True).i32(-1))
+
+
+class _Expired(Exception):
+    pass
+
+
+class _Client:
+    """Every failure of a connection is an OSError."""
+
+    def __init__(self, hosts: Sequence[str], first: int) -> None:
+        self.session, self._password = 0, bytes(16)
+        self._hosts = itertools.islice(itertools.cycle(hosts), first, None)
+        self.is_mute = self.is_slow = False
+        self.socket = socket.socket()
+
+    def connect(self) -> None:
+        self.socket.close()
+        self.socket, self._frames, self._unsent = socket.socket(), FrameBuffer(), b""
+        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 64 * 1024)
+        self.socket.settimeout(TIMEOUT_S / 6)
+        host, port = next(self._hosts).split(":")
+        self.socket.connect((host, int(port)))
+        self.socket.setblocking(False)
+        self._heard = time.monotonic()
+        self.send(
+            framed(Writer().i32(0).i64(0).i32(1000 * TIMEOUT_S).i64(self.session).buffer(self._password))
+        )
+        if (answer := self.receive(TIMEOUT_S / 6)) is None:
+            raise TimeoutError
+        _version, timeout_ms, self.session = answer.i32(), answer.i32(), answer.i64()
+        self._password = answer.buffer()
+        if not timeout_ms:
+            raise _Expired
+
+    def send(self, data: bytes) -> None:
+        self._sent, self._unsent = time.monotonic(), self._unsent + data
+
+    def receive(self, within_s: float) -> Reader | None:
+        until = time.monotonic() + within_s
+        while (frame := self._frames.next_frame()) is None:
+            if time.monotonic() >= until:
+                return None
+            self._exchange()
+        return Reader(frame)
+
+    def _exchange(self) -> None:
+        if time.monotonic() >= self._sent + TIMEOUT_S / 3:
+            self.send(_request(Kind.PING, Writer(), PING_XID))
+        writers = [self.socket] if self._unsent and not self.is_mute else []
+        readable, writable, _ = select.select([self.socket], writers, [], 0.05)
+        if writable:
+            self._unsent = self._unsent[self.socket.send(self._unsent) :]
+        if readable:
+            if not (data := self.socket.recv(25_000 if self.is_slow else 1 << 20)):
+                raise ConnectionError
+            self._heard = time.monotonic()
+            self._frames.feed(data)
+            time.sleep(len(data) / _SLOW_BYTES_PER_S if self.is_slow else 0)
+        elif time.monotonic() >= self._heard + 2 * TIMEOUT_S / 3:
+            raise TimeoutError
+
+    def call(self, request: bytes) -> tuple[int, Reader]:
+        """The error code, and the body."""
+        self.send(request)
+        return self.response()
+
+    def response(self) -> tuple[int, Reader]:
+        while (answer := self.receive(WITHIN_S)) is not None:
+            xid, _zxid, error = answer.i32(), answer.i64(), answer.i32()
+            if xid > 0:
+                return error, answer
+        raise TimeoutError
+
+    def idle(self, until: float) -> None:
+        while time.monotonic() < until:
+            self.receive(0.05)
+
+
+def _repeat(hosts: Sequence[str], first: int, request: bytes, depth: int, count) -> None:
+    client = _Client(hosts, first)
+    while True:
+        with contextlib.suppress(OSError, _Expired):
+            client.connect()
+            client.send(request * depth)
+            while True:
+                client.response()
+                client.send(request)
+                count.value += 1
+        time.sleep(0.1)
+
+
+def _load(hosts: Sequence[str], multis, lists) -> None:
+    """A process of its own, so that it does not delay the contenders' threads."""
+    bulk = _multi(Kind.SET_DATA, Writer().text(_QUEUE).buffer(b"").i32(-1), 50)
+    for first in range(6):
+        threading.Thread(target=_repeat, args=(hosts, first, bulk, 1000, multis), daemon=True).start()
+    _repeat(hosts, 0, _request(Kind.GET_CHILDREN, Writer().text(_QUEUE).flag(False)), 2, lists)
+
+
+class _Contender:
+    def __init__(self, hosts: Sequence[str], history: History, rng: random.Random) -> None:
+        self._hosts, self._history, self._rng = hosts, history, rng
+        self._client = _Client(hosts, rng.randrange(len(hosts)))
+        self._tenure: Tenure | None = None
+        self._until = 0.0
+        self._abandoned: list[socket.socket] = []
+        """They stay open."""
+
+    def run(self, stopping: threading.Event) -> None:
+        while not stopping.is_set():
+            try:
+                self._client.connect()
+                while not stopping.is_set() and self._contend():
+                    pass
+            except OSError:
+                time.sleep(0.1)
+            except _Expired:
+                self._history.expiries.append(time.monotonic())
+                self._tenure = None
+            self._client.is_slow = False
+
+    def _contend(self) -> bool:
+        """False: it needs a new connection."""
+        client, rng = self._client, self._rng
+        client.call(_request(Kind.CREATE, _create(_EXCLUSIVE, _EPHEMERAL)))
+        error, body = client.call(_request(Kind.EXISTS, Writer().text(_EXCLUSIVE).flag(False)))
+        if error or body.stat().ephemeral_owner != client.session:
+            self._tenure = None
+            client.idle(time.monotonic() + rng.uniform(0.05, 0.3))
+            return True
+        if self._tenure is None:
+            self._tenure = Tenure(began=time.monotonic(), bound_s=_BOUND_S)
+            self._history.tenures.append(self._tenure)
+            self._until = time.monotonic() + rng.choice([1, 1, 2 * TIMEOUT_S])
+        tenure, since, ending = self._tenure, time.monotonic(), rng.choice(["release", "die", "cut"])
+        try:
+            if rng.random() < 0.5:
+                client.is_slow = True
+                client.send(_request(Kind.GET_DATA, Writer().text(_LARGE).flag(False)) * 3000)
+            client.idle(self._until)
+            if ending != "release":
+                self._fall_silent(tenure, goes_on_reading=ending == "cut")
+                return False
+        finally:
+            tenure.connected.append((since, time.monotonic()))
+        if client.is_slow:
+            return False  # it leaves the responses behind, and is the holder again on its next connection
+        client.call(_request(Kind.DELETE, Writer().text(_EXCLUSIVE).i32(-1)))
+        self._tenure = None
+        return True
+
+    def _fall_silent(self, tenure: Tenure, *, goes_on_reading: bool) -> None:
+        client, self._tenure = self._client, None
+        self._client, client.is_mute = _Client(self._hosts, self._rng.randrange(len(self._hosts))), True
+        if not (goes_on_reading and client.is_slow):  # otherwise the member still hears that it reads
+            tenure.fell_silent = time.monotonic()
+        with contextlib.suppress(OSError):
+            client.idle(time.monotonic() + (2 * TIMEOUT_S if goes_on_reading else 0))
+        self._abandoned.append(client.socket)
+
+
+@contextlib.contextmanager
+def overloading(
+    hosts: Sequence[str], children: int, history: History, rng: random.Random, say: Callable[[str], None]
+) -> Iterator[None]:
+    filler = _Client(hosts, 0)
+    filler.connect()
+    filler.call(_request(Kind.CREATE, _create(_QUEUE)))
+    filler.call(_request(Kind.CREATE, _create(_LARGE, data=bytes(20_000))))
+    for _ in range(children // 1000):
+        filler.call(_multi(Kind.CREATE, _create(f"{_QUEUE}/", _SEQUENTIAL), 1000))
+    filler.socket.close()
+    context, stopping = multiprocessing.get_context("spawn"), threading.Event()
+    multis, lists = context.RawValue("q"), context.RawValue("q")
+    load = context.Process(target=_load, args=(hosts, multis, lists), daemon=True)
+    load.start()
+    contenders = [_Contender(hosts, history, random.Random(rng.random())) for _ in range(3)]
+    threads = [threading.Thread(target=one.run, args=(stopping,), daemon=True) for one in contenders]
+    for thread in threads:
+        thread.start()
+    try:
+        yield
+        last, until = len(history.tenures), time.monotonic() + WITHIN_S
+        while len(history.tenures) == last and time.monotonic() < until:
+            time.sleep(0.1)
+        assert min(len(history.tenures) - last, multis.value, lists.value) > 0, "a client made no progress"
+    finally:
+        stopping.set()
+        load.kill()
+        load.join()
+    for before, after in itertools.pairwise(history.tenures):
+        before.ended = after.began
+    history.tenures[-1].fell_silent = None
+    say(f"{multis.value} multis of 50 ops, {lists.value} lists of {children} children")
