@@ -10,13 +10,14 @@ ONLY_TWO_STEPS = ("--fuzz-seconds", "0", "--fault-minutes", "0", "--clusters", "
 
 
 def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_and_the_faults() -> None:
-    tests, _, _, model, fuzzer, faults, offline = full.matrix(first_seed=3, seeds=2_000)
+    tests, _, _, model, fuzzer, faults, overload, offline = full.matrix(first_seed=3, seeds=2_000)
 
     assert tests.words == (sys.executable, "-m", "pytest")
     assert tests.environment == {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
     assert model.words[2:] == ("tests.controller.model", "--seed", "3", "--count", "1000")
     assert fuzzer.words == (sys.executable, "-m", "tests.fuzz", "--seconds", "300")
     assert faults.words[2:] == ("tests.e2e.ensemble_faults", "--minutes", "10", "--seed", "3")
+    assert overload.words == (*faults.words, "--overload")
     assert offline.words[2:] == ("tests.e2e.offline", "--seed", "0", "--count", "12")
 
 

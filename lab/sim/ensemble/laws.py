@@ -51,7 +51,7 @@ class EnsembleLaws:
         self.full_epochs: Final[set[int]] = set()
         """Their leaders have had a full disk, so they may have refused to let the tree grow."""
         self.on_expiry: Callable[[int], None] = lambda session: None
-        self.on_commit: Callable[[int], None] = lambda zxid: None
+        self.on_apply: Callable[[str, int], None] = lambda name, zxid: None
         self._sessions: Final = {0: _sessions_of(self.reference)}
         self._changed_at: Final[dict[tuple[WatchKind, str], list[int]]] = defaultdict(list)
         self._marks = marks
@@ -59,6 +59,7 @@ class EnsembleLaws:
     def on_entry(self, name: str, entry: Entry) -> None:
         """A member is about to apply it."""
         transaction, reference = entry.transaction, self.reference
+        self.on_apply(name, transaction.zxid)
         if transaction.zxid <= reference.last_zxid:
             check(
                 self.entries.get(transaction.zxid) == entry,
@@ -70,7 +71,6 @@ class EnsembleLaws:
         elif not entry.origin:
             self._check_own_record(entry)
         self._note_changes(entry)
-        self.on_commit(transaction.zxid)
         reference.replay(transaction)
         if entry.number and transaction.session in reference.sessions:
             reference.sessions[transaction.session].number = entry.number

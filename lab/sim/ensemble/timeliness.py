@@ -18,7 +18,13 @@ class Timeliness:
     def __init__(self, laws: EnsembleLaws, schedule: Schedule, marks: Counter[str], *, applies: bool) -> None:
         self._laws, self._schedule, self._marks, self._applies = laws, schedule, marks, applies
         self._committed_ms: dict[int, int] = {}
-        laws.on_commit = lambda zxid: self._committed_ms.__setitem__(zxid, schedule.now_ms)
+        """When the first member applied each zxid."""
+        laws.on_apply = self._on_apply
+
+    def _on_apply(self, member: str, zxid: int) -> None:
+        if self._applies:
+            late_ms = self._schedule.now_ms - self._committed_ms.setdefault(zxid, self._schedule.now_ms)
+            check(late_ms <= LATE_MS, f"{member} falls {late_ms} ms behind another member")
 
     def on_expiry(self, client: str) -> None:
         """Of the session that a client has, or tries to resume."""
