@@ -110,7 +110,7 @@ class WorldOptions:
     zookeeper_timeout_ms: tuple[int, int] = (2000, 6000)
     """The range of the sessions' timeouts."""
     work_ms: int = 0
-    """What a member spends on one change. Above 0, clients have the habits of `ensemble.habits`."""
+    """What a member spends on one change. Above 0, clients have the workloads of `ensemble.workloads`."""
     is_undisturbed: bool = False
     """There are no faults, so the laws of `ensemble.timeliness` apply."""
 

@@ -1,7 +1,7 @@
 """A simulated ZooKeeper client, which checks all that it receives against the laws' reference tree.
 
 As real clients do, it pings after a third of its timeout, gives a connection up after two thirds of silence, resumes
-its session at any member, and sets its watches again. Sometimes it closes its session, or forgets it. Its `Habit` may
+its session at any member, and sets its watches again. Sometimes it closes its session, or forgets it. Its `Workload` may
 change the pace, the link and the requests.
 """
 
@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from quorate.ensemble.leases import grace_ms
-from quorate.lab.sim.ensemble.habits import Habit
+from quorate.lab.sim.ensemble.workloads import Workload
 from quorate.lab.sim.ensemble.laws import EnsembleLaws
 from quorate.lab.sim.ensemble.pipes import Pipe
 from quorate.lab.sim.ensemble.requests import Op, draw_ops, ephemeral, set_watches
@@ -47,7 +47,7 @@ class Client:
     def __init__(
         self,
         client_id: NodeId,
-        habit: Habit,
+        workload: Workload,
         nodes: Sequence[SimNode],
         laws: EnsembleLaws,
         timeliness: Timeliness,
@@ -61,8 +61,8 @@ class Client:
         """Whether it leaves connections and sessions of its own accord."""
         self.acknowledged: Final[list[int]] = []
         """The zxids of its writes."""
-        self._habit, self._nodes, self._laws, self._timeliness, self._rng = (
-            habit,
+        self._workload, self._nodes, self._laws, self._timeliness, self._rng = (
+            workload,
             nodes,
             laws,
             timeliness,
@@ -83,12 +83,12 @@ class Client:
     @property
     def is_sure_to_notice(self) -> bool:
         """Whether the docs promise that it gives up its connection before its session expires."""
-        return self._habit.has_usual_pace and not self._was_misled
+        return self._workload.has_usual_pace and not self._was_misled
 
     def calm_down(self) -> None:
-        """It gives up its habit, and what it has asked for by that."""
+        """It gives up its workload, and what it has asked for by that."""
         self.is_erratic = False
-        if self._habit.draw_ops is not None and self.pipe is not None:
+        if self._workload.draw_ops is not None and self.pipe is not None:
             self._disconnect("leaves with requests under way")
 
     def stop(self) -> None:
@@ -101,7 +101,7 @@ class Client:
         if self.is_stopped:
             return
         node = self._rng.choice(self._nodes)
-        pipe = self.pipe = Pipe(self.id, node, self._habit.bytes_per_s, self._rng, self._receive)
+        pipe = self.pipe = Pipe(self.id, node, self._workload.bytes_per_s, self._rng, self._receive)
         self._trace.act(self._name, f"connects to {pipe.node.name}, session {self.session:#x}")
         self._heard_ms, self._writes = self._schedule.now_ms, []
         request = Writer().i32(0).i64(self._last_zxid).i32(self._timeout_ms).i64(self.session)
@@ -125,7 +125,7 @@ class Client:
         if pipe is not self.pipe:
             return
         now_ms, third_ms = self._schedule.now_ms, self._timeout_ms // 3
-        pace_ms = int(self._habit.pace * self._timeout_ms)
+        pace_ms = int(self._workload.pace * self._timeout_ms)
         patience_ms = third_ms + (pace_ms if self.is_connected else third_ms)
         if now_ms >= self._heard_ms + patience_ms:
             self._timeliness.on_disconnect(self._name, was_connected=self.is_connected)
@@ -145,15 +145,15 @@ class Client:
     # ---- requests ------------------------------------------------------------------------------------
 
     def _think(self, pipe: Pipe) -> None:
-        think_ms = int(self._options.think_ms * (self._habit.thinks if self.is_erratic else 1))
+        think_ms = int(self._options.think_ms * (self._workload.thinks if self.is_erratic else 1))
         longest_ms = 2 * think_ms if self._rng.random() < 0.97 else 2 * self._timeout_ms
         self._schedule.after(self._rng.randint(0, longest_ms), partial(self._act, pipe))
 
     def _act(self, pipe: Pipe) -> None:
         if pipe is not self.pipe:
             return
-        if self.is_erratic and self._habit.draw_ops is not None:
-            for op in self._habit.draw_ops(self._rng):
+        if self.is_erratic and self._workload.draw_ops is not None:
+            for op in self._workload.draw_ops(self._rng):
                 self._ask(pipe, op)
             return
         chance = self._rng.random() if self.is_erratic else 1.0
@@ -199,7 +199,7 @@ class Client:
             return
         xid, zxid, error = reader.i32(), reader.i64(), ErrorCode(reader.i32())
         if xid == WATCH_XID and self.session:
-            if self._habit.is_light and not self._pending:
+            if self._workload.is_light and not self._pending:
                 self._timeliness.on_event(self._name, zxid)
             self._on_event(EventType(reader.i32()), reader.i32(), reader.text())
         elif xid > 0:
@@ -211,7 +211,7 @@ class Client:
             self._trace.act(
                 self._name, f"{pending.op.kind.name} {pending.op.path}: {error.name} at {zxid:#x}"
             )
-            if self._habit.is_light:
+            if self._workload.is_light:
                 self._timeliness.on_response(self._name, pending.sent_ms)
             if self._pending:
                 self._pending[0] = self._pending[0]._replace(sent_ms=self._heard_ms)

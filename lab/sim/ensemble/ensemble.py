@@ -8,7 +8,7 @@ from typing import Final
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.settings import MemberSettings
 from quorate.lab.sim.ensemble.clients import Client
-from quorate.lab.sim.ensemble.habits import draw_habits
+from quorate.lab.sim.ensemble.workloads import draw_workloads
 from quorate.lab.sim.ensemble.laws import EnsembleLaws
 from quorate.lab.sim.ensemble.members import SimMember
 from quorate.lab.sim.ensemble.timeliness import Timeliness
@@ -63,10 +63,10 @@ class Ensemble:
         return SimMember(node, self._settings, self.laws, self._wires, self._fork())
 
     def begin(self, nodes: Sequence[SimNode]) -> None:
-        habits = draw_habits(self._options, self._rng)
+        workloads = draw_workloads(self._options, self._rng)
         self.clients = [
-            Client(one, habit, nodes, self.laws, self.timeliness, self._fork())
-            for one, habit in zip(self._client_ids, habits, strict=True)
+            Client(one, workload, nodes, self.laws, self.timeliness, self._fork())
+            for one, workload in zip(self._client_ids, workloads, strict=True)
         ]
 
     @property

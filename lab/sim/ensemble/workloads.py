@@ -13,7 +13,7 @@ _USUAL_PACE: Final = 1 / 3
 
 
 @attrs.frozen(kw_only=True)
-class Habit:
+class Workload:
     draw_ops: Callable[[random.Random], Sequence[Op]] | None = None
     """None: a few requests of any kind."""
     thinks: float = 1.0
@@ -29,15 +29,15 @@ class Habit:
         return self.pace <= _USUAL_PACE
 
 
-def draw_habits(options: WorldOptions, rng: random.Random) -> list[Habit]:
+def draw_workloads(options: WorldOptions, rng: random.Random) -> list[Workload]:
     """The first two clients are ordinary ones."""
     if not options.work_ms:
-        return [Habit()] * options.zookeeper_clients
-    bursts = Habit(draw_ops=burst, thinks=0, is_light=False)
-    lists = Habit(draw_ops=lambda rng: [long_read(rng)] * 2, thinks=0, is_light=False)
-    slow_link = Habit(draw_ops=many_reads, bytes_per_s=rng.choice([1000, 3000]), is_light=False)
-    idle = Habit(
+        return [Workload()] * options.zookeeper_clients
+    bursts = Workload(draw_ops=burst, thinks=0, is_light=False)
+    lists = Workload(draw_ops=lambda rng: [long_read(rng)] * 2, thinks=0, is_light=False)
+    slow_link = Workload(draw_ops=many_reads, bytes_per_s=rng.choice([1000, 3000]), is_light=False)
+    idle = Workload(
         draw_ops=lambda rng: [watch(rng)], thinks=10_000 / options.think_ms, pace=rng.uniform(0.5, 0.95)
     )
     others = rng.sample([bursts, lists, slow_link, idle], rng.randint(1, 3))
-    return [Habit() if number < 2 else rng.choice(others) for number in range(options.zookeeper_clients)]
+    return [Workload() if number < 2 else rng.choice(others) for number in range(options.zookeeper_clients)]
