@@ -204,6 +204,8 @@ class Leases:
         confirmed = [(one, at) for one, at in heard if one.session not in refused and not one.is_closed]
         for connection, heard_ms in confirmed:
             self._confirm(connection, heard_ms, now_ms)
+            if connection.is_full and connection.lease_ms <= now_ms:
+                self.on_heard(connection, now_ms)  # the answer came too late, and its responses still wait
         self._await_records([one for one, _ in confirmed if one.behind_ms is None], now_ms)
         for connection, _ in confirmed:
             self._on_renewed(connection)

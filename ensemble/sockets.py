@@ -154,7 +154,10 @@ class ClientSocket:
             while self._unsent and not self._is_aborted:
                 if member.may_send(self.connection):
                     await self._send_some()
+                    is_done = not self._unsent
                     member.on_writable(self.connection)
+                    if is_done:
+                        break  # if that call has sent more, `send` has started the next writer
                 else:
                     await self._progress.park()
         except (trio.BrokenResourceError, trio.ClosedResourceError):  # also after `aclose`

@@ -426,3 +426,18 @@ def test_full_connection_without_a_session_is_not_touched() -> None:
     rig.fill()
 
     assert (heard_while(rig, [5, 5]), rig.sent) == ([], [])
+
+
+@pytest.mark.parametrize(("is_full", "late_ms", "touches"), [(True, 0, 3), (True, -1, 2), (False, 0, 2)])
+def test_full_connection_is_touched_again_if_its_lease_is_over_when_it_begins(
+    is_full, late_ms, touches
+) -> None:
+    """Its writer waits for a lease, so its client cannot show that it takes responses."""
+    rig = Rig()
+    rig.one.is_full = is_full
+    rig.hear(2000)
+    rig.hear(2500)
+    rig.answer(5000)
+    rig.answer(2500 + LEASE + late_ms)
+
+    assert len(rig.sent) == touches

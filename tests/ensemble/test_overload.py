@@ -382,3 +382,13 @@ async def test_link_tells_what_a_full_connection_has_not_read(tmp_path) -> None:
         await client.pipeline([PING] * 2)
 
         await until(lambda: connection.link.unread_bytes == 24)
+
+
+async def test_response_that_follows_the_last_queued_byte_has_one_writer(tmp_path) -> None:
+    """Without room in its queue, a client's next request is served just when its writer has finished."""
+    async with serving(tmp_path, client_queue_bytes=0) as rig:
+        client = await rig.connected()
+        await client.do(create("/large"), set_data("/large", bytes(1000 * KIB)))
+        await client.pipeline(large_reads(40))
+
+        assert [(await client.response())[0] for _ in range(40)] == list(range(40))

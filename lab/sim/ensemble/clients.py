@@ -1,8 +1,8 @@
 """A simulated ZooKeeper client, which checks all that it receives against the laws' reference tree.
 
 As real clients do, it pings after a third of its timeout, gives a connection up after two thirds of silence, resumes
-its session at any member, and sets its watches again. Sometimes it closes its session, or forgets it. Its `Workload` may
-change the pace, the link and the requests.
+its session at any member, and sets its watches again. Sometimes it closes its session, or forgets it. Its `Workload`
+may change the pace, the link and the requests.
 """
 
 import random
@@ -12,11 +12,11 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from quorate.ensemble.leases import grace_ms
-from quorate.lab.sim.ensemble.workloads import Workload
 from quorate.lab.sim.ensemble.laws import EnsembleLaws
 from quorate.lab.sim.ensemble.pipes import Pipe
 from quorate.lab.sim.ensemble.requests import Op, draw_ops, ephemeral, set_watches
 from quorate.lab.sim.ensemble.timeliness import Timeliness
+from quorate.lab.sim.ensemble.workloads import Workload
 from quorate.lab.sim.node import SimNode
 from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId

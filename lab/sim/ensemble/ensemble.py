@@ -8,10 +8,10 @@ from typing import Final
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.settings import MemberSettings
 from quorate.lab.sim.ensemble.clients import Client
-from quorate.lab.sim.ensemble.workloads import draw_workloads
 from quorate.lab.sim.ensemble.laws import EnsembleLaws
 from quorate.lab.sim.ensemble.members import SimMember
 from quorate.lab.sim.ensemble.timeliness import Timeliness
+from quorate.lab.sim.ensemble.workloads import draw_workloads
 from quorate.lab.sim.network import Network
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions

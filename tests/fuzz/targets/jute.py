@@ -10,6 +10,7 @@ from quorate.ensemble.forward import (
     Forward,
     Handshake,
     Taken,
+    Touch,
     Writes,
     read_forward,
     read_taken,
@@ -186,7 +187,7 @@ def _forward_seeds() -> Iterator[bytes]:
     yield write_forward(
         Forward(0, [Handshake(9, 0, b"", 6000, 0), Handshake(8, number, one.password, 6000, 1)])
     )
-    yield write_forward(Forward(0, touches=[(number, one.attachment), (1, 1)]))
+    yield write_forward(Forward(0, touches=[Touch(number, one.attachment, 3), Touch(1, 1)]))
 
 
 TARGET: Final = Target(
