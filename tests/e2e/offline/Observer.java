@@ -132,7 +132,11 @@ public class Observer extends Clients {
     /** Returns when retention has run on each broker. */
     static void expired(Admin admin) throws Exception {
         String replicas = admin.describeCluster().nodes().get().stream().map(Node::idString).collect(Collectors.joining(","));
-        if (!admin.listTopics().names().get().contains(CANARY)) createTopic(admin, CANARY, replicas, Map.of("retention.ms", "1"));
+        try {
+            createTopic(admin, CANARY, replicas, Map.of("retention.ms", "1"));
+        } catch (java.util.concurrent.ExecutionException error) {
+            if (!(error.getCause() instanceof org.apache.kafka.common.errors.TopicExistsException)) throw error;
+        }
         send(CANARY, 10, 0, "none");
         try (var consumer = consumer()) {
             var partitions = partitions(consumer, List.of(CANARY));

@@ -73,6 +73,9 @@ def revert_zookeeper(
         **issues_document(way.issues),
     }
     printer.show(document, *_lines(way, waits_for, dry_run))
+    for issue in way.issues:
+        if issue.code == "already-started":  # scripts know its exit code
+            raise Refused(f"{issue.words}.", where=issue.path, remedy=issue.remedy)
     raise_blockers(way.issues)
 
 

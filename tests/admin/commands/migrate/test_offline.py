@@ -223,7 +223,8 @@ def test_revert_releases_the_claim_unless_the_new_cluster_has_started(run, conve
     prepare = f"migrate offline prepare {host.config} --manifest move/manifest.json --zookeeper {zookeeper}"
     assert run(prepare).code == 0
     host.start_in_kraft_mode()
-    assert "has started in KRaft mode" in run(revert).err
+    refused = run(revert)
+    assert (refused.code, "has started in KRaft mode" in refused.err) == (1, True)
     assert "does not learn of these disks" in run(f"migrate offline revert {host.config}").err
     assert "has started in KRaft mode" in run(revert).err
     for path in host.root.glob("*/quorate-offline.reverted"):
