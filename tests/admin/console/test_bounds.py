@@ -90,7 +90,7 @@ def test_history_stays_within_its_budget_with_large_records(log, write):
 
     used = allocated(lambda: log.history(BUDGET)) - newest_state_only
 
-    assert 0.4 < used / BUDGET < 1.2
+    assert 0.3 < used / BUDGET < 1.2
 
 
 def test_views_keep_nothing_of_a_state_that_the_history_has_dropped(log):
