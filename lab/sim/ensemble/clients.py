@@ -128,7 +128,8 @@ class Client:
         pace_ms = int(self._workload.pace * self._timeout_ms)
         patience_ms = third_ms + (pace_ms if self.is_connected else third_ms)
         if now_ms >= self._heard_ms + patience_ms:
-            self._timeliness.on_disconnect(self._name, was_connected=self.is_connected)
+            if not pipe.connection.is_full:  # otherwise its ping waits behind its own requests
+                self._timeliness.on_disconnect(self._name, was_connected=self.is_connected)
             self._disconnect("hears nothing")
             return
         if now_ms >= self._sent_ms + pace_ms:
