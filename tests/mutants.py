@@ -17,6 +17,7 @@ from collections.abc import Iterator
 import pytest
 
 _SECONDS = 120
+_OPTIONS = ("-xq", "--noconftest", "--assert=plain", "--tb=no", "-o", "addopts=", "-p", "pytest_trio.plugin")
 _OPERATORS = {
     ast.Add: (ast.Sub,),
     ast.Sub: (ast.Add,),
@@ -87,7 +88,7 @@ def _survives(module: str, tree: ast.AST, change: tuple[ast.AST, ast.AST] | None
             os.dup2(os.open(os.devnull, os.O_WRONLY), stream)
         tree = tree if change is None else _Replace(*change).visit(tree)
         exec(compile(ast.fix_missing_locations(tree), module, "exec"), vars(sys.modules[module]))
-        os._exit(pytest.main(["-xq", "--noconftest", "--assert=plain", "--tb=no", "-o", "addopts=", *tests]))
+        os._exit(pytest.main([*_OPTIONS, *tests]))
     finally:
         os._exit(1)
 
