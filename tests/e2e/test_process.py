@@ -52,6 +52,14 @@ async def until(holds, process):
             await trio.sleep(0.01)
 
 
+async def hang_up_until(holds, process):
+    """Python handles a signal that arrives just before a blocking call only when the next one interrupts that call."""
+    with trio.fail_after(WITHIN_S):
+        while not holds():
+            process.send_signal(signal.SIGHUP)
+            await trio.sleep(0.05)
+
+
 async def serves(files, process):
     with trio.fail_after(WITHIN_S):
         while (await poll_readiness(files.controllers, (), files.login())).missing is not None:
@@ -188,11 +196,11 @@ async def test_signals_before_the_event_loop_are_reported(tmp_path, role, last):
         with trio.fail_after(WITHIN_S):
             writer = await trio.to_thread.run_sync(open, config, "wb", abandon_on_cancel=True)
         with writer:
-            process.send_signal(signal.SIGHUP)
-            await until(lambda: "SIGHUP" in log.read_text(), process)
+            await hang_up_until(lambda: "SIGHUP" in log.read_text(), process)
             process.send_signal(last)
+            await hang_up_until(lambda: process.poll() is not None, process)
 
-            assert process.wait(WITHIN_S) == -last
+            assert process.returncode == -last
     assert f"no node is running signal={last.name}" in log.read_text()
 
 
