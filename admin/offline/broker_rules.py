@@ -7,11 +7,13 @@ from typing import Final
 
 from quorate.admin.offline.config_rules import VENDORS_TIERING, block_tiered_storage
 from quorate.admin.offline.coordinator_logs import release_text
-from quorate.admin.offline.effective import OldConfig, is_true
+from quorate.admin.offline.effective import OldConfig, is_true, known
 from quorate.admin.offline.formats import Inventory
 from quorate.admin.offline.lost_brokers import check_lost, declare
 from quorate.admin.offline.survey import Survey
-from quorate.metadata.acls.permissions import Operation, Permission, Resource
+from quorate.metadata.acls.permissions import Operation, Pattern, Permission, Resource
+from quorate.metadata.configs.effective import NodeConfigs, effective_topic_value
+from quorate.metadata.configs.keys import TOPIC_KEYS
 from quorate.metadata.records.security import AccessControlEntryRecord
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
@@ -122,8 +124,11 @@ def check_settings(
                 "add the secret to the file, and inspect again"
             )
             issues.block(Category.BROKER_CONFIGS, where, "password-ignored", words, remedy)
+    _check_retention(where, old, issues)
     if settings.get("authorizer.class.name"):
-        _check_deletions(old, reading, issues)
+        acls = [one for one in reading.records() if isinstance(one, AccessControlEntryRecord)]
+        _check_deletions(old, acls, issues)
+        _check_prefixes(old, acls, issues)
     if settings.get("authorizer.zookeeper.url"):
         words = "authorizer.zookeeper.url is set: the ACLs of that ZooKeeper would be missing"
         remedy = "Add those ACLs to the cluster's own ZooKeeper, remove the key, and inspect again"
@@ -139,13 +144,48 @@ def check_settings(
             issues.block(Category.TOPICS, f"{paths.DELETE_TOPICS}/{name}", "deletion-disabled", words, remedy)
 
 
-def _check_deletions(old: OldConfig, reading: Reading, issues: IssueCollector) -> None:
+def _check_retention(where: str, old: OldConfig, issues: IssueCollector) -> None:
+    """An old broker may have kept more than its configs say, and no file or znode shows whether it did.
+
+    Before 3.7.2 and 3.8.1, a live change of any default of topics replaces `log.retention.hours` and
+    `log.retention.minutes` by Kafka's default, until the next start (KAFKA-17584).
+    """
+    retention = TOPIC_KEYS["retention.ms"]
+    of_topics = {one.name for key in TOPIC_KEYS.values() for one in key.synonyms}
+    if "log.retention.ms" in old.values or of_topics.isdisjoint(old.dynamic):
+        return
+    stated = effective_topic_value(retention.name, {}, NodeConfigs(static=known(old.file))) or ""
+    if stated.strip().isdecimal() and 0 < float(stated) < float(retention.default or 0):
+        words = (
+            "Its file keeps messages for less than 7 days. Kafka before 3.7.2 and 3.8.1 keeps 7 days instead after "
+            "a dynamic change, until it restarts (KAFKA-17584). The new broker deletes by the file"
+        )
+        remedy = "If clients need the older messages, set log.retention.ms with kafka-configs before the stop"
+        issues.warn(Category.BROKER_CONFIGS, where, "retention-in-doubt", words, remedy)
+
+
+def _check_prefixes(old: OldConfig, acls: Sequence[AccessControlEntryRecord], issues: IssueCollector) -> None:
+    """Only the authorizer's class hints at the release, so the warning reaches some releases that need none."""
+    if not (old.values.get("authorizer.class.name") or "").strip().endswith(".SimpleAclAuthorizer"):
+        return
+    short = sorted(
+        {
+            one.resource_name
+            for one in acls
+            if one.pattern_type == Pattern.PREFIXED and len(one.resource_name) == 1
+        }
+    )
+    if short:
+        words = f"Kafka 2.0 ignores prefixes of one character, and the new brokers obey them: {short!r:.200}"
+        remedy = "On Kafka 2.0, remove those ACLs unless they are meant to apply"
+        issues.warn(Category.ACLS, "the prefixed ACLs", "short-prefix", words, remedy)
+
+
+def _check_deletions(
+    old: OldConfig, acls: Sequence[AccessControlEntryRecord], issues: IssueCollector
+) -> None:
     """In KRaft mode, DELETE on the cluster allows the deletion of every topic. In ZooKeeper mode it means nothing."""
-    of_cluster = [
-        one
-        for one in reading.records()
-        if isinstance(one, AccessControlEntryRecord) and one.resource_type == Resource.CLUSTER
-    ]
+    of_cluster = [one for one in acls if one.resource_type == Resource.CLUSTER]
     who = sorted(
         {
             one.principal

@@ -448,6 +448,40 @@ def test_rights_on_the_cluster_that_will_delete_every_topic_are_a_warning(
     assert [code for code, _ in warnings(done)].count("deletes-all-topics") == warns
 
 
+@pytest.mark.parametrize(
+    ("file", "dynamic", "warns"),
+    [
+        ({"log.retention.hours": "24"}, {"log.segment.bytes": "2000000"}, True),
+        ({"log.retention.hours": "999", "log.retention.minutes": "60"}, {"compression.type": "lz4"}, True),
+        ({"log.retention.hours": "168"}, {"log.segment.bytes": "2000000"}, False),
+        ({"log.retention.hours": "-1"}, {"log.segment.bytes": "2000000"}, False),
+        ({"log.retention.hours": "24"}, {"num.io.threads": "12"}, False),
+        ({"log.retention.hours": "24"}, {"log.retention.ms": "3600000"}, False),
+        ({"log.retention.ms": "3600000"}, {"log.segment.bytes": "2000000"}, False),
+    ],
+)
+def test_a_short_retention_that_the_old_broker_may_have_forgotten_is_a_warning(file, dynamic, warns) -> None:
+    znodes = tree({"/config/brokers/<default>": config(dynamic)})
+
+    done = converting(znodes, broker(1, config=file), broker(2, config=file))
+
+    assert [code for code, _ in warnings(done)].count("retention-in-doubt") == 2 * warns
+
+
+@pytest.mark.parametrize(
+    ("authorizer", "prefix", "warns"),
+    [("auth.Simple", "a", True), ("auth.Simple", "ab", False), ("authorizer.", "a", False)],
+)
+def test_a_prefix_that_kafka_2_0_ignores_is_a_warning(authorizer, prefix, warns) -> None:
+    file = {"authorizer.class.name": f"kafka.security.{authorizer}AclAuthorizer"}
+    acl = {"principal": "User:a", "permissionType": "Allow", "operation": "Read", "host": "*"}
+    acls = {f"/kafka-acl-extended/prefixed/Topic/{prefix}": json.dumps({"version": 1, "acls": [acl]})}
+
+    done = converting(tree(acls), broker(1, config=file), broker(2, config=file))
+
+    assert [code for code, _ in warnings(done)].count("short-prefix") == warns
+
+
 def test_the_start_offset_is_the_highest_in_the_isr() -> None:
     one, two = (
         broker(id, directories=(directory(ORDERS, start_offsets={"orders-0": 10 * id}),)) for id in (1, 2)

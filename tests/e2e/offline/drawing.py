@@ -197,6 +197,12 @@ def draw(seed: int) -> Drawn:
     if not (is_killed or has_laggard or mishap) and rng.random() < 0.5:  # else `convert` rightly blocks it
         static["unclean.leader.election.enable"] = "true"
     static["log.retention.hours"] = "2400" if kept_by == "the file" else rng.choice(("24", "168"))
+    if kept_by == "the file" and numbers(release) < (
+        3,
+        7,
+        2,
+    ):  # a dynamic change drops the hours (KAFKA-17584)
+        static["log.retention.ms"] = str(100 * _DAY_MS)
     return Drawn(
         seed=seed,
         release=release,

@@ -7,6 +7,7 @@ import shutil
 from collections.abc import Callable, Iterable
 from typing import Final
 
+import pytest
 import trio
 
 from quorate.admin.cli.errors import Refused
@@ -177,6 +178,13 @@ class Move:
             text = text.replace(f":{theirs}", f":{own}")
         copy = broker.config.with_suffix(".kraft.properties")
         copy.write_text(f"{text}node.id={broker.id}\nlog.dirs={disk}\n")
+        if site.old.is_before(2, 4):  # its meta.properties has no cluster id, so Kafka itself refuses
+            with pytest.raises(Refused) as refusal:
+                await cluster.start_kafka(release(self._drawn.target), [broker], kraft=True)
+            assert re.search("cluster.id", refusal.value.text(), re.IGNORECASE), refusal.value.text()
+            await cluster.kill([broker])
+            copy.unlink()
+            return
         await cluster.start_kafka(release(self._drawn.target), [broker], kraft=True)
         await cluster.stop([broker])
         prepare = ("migrate offline prepare", broker.config, f"--manifest {MANIFEST}")
