@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import select
 import signal
 import socket
 import sys
@@ -92,6 +93,8 @@ def test_the_guard_ends_all_descendants_at_its_deadline(variables, tmp_path):
 
         assert told(holder) == [guard.STARTED, guard.ENDED, guard.DONE]
         process.wait()
+        if variables:  # ps no longer shows the environment of a dying process, which may still have its files
+            select.select([process.stdout], [], [], WITHIN_S / 2)
         assert has_no_writer(process.stdout)
 
 

@@ -1,7 +1,6 @@
 """`quorate zookeeper lock` with a real server, real commands and real signals."""
 
 import os
-import re
 import signal
 import threading
 
@@ -16,23 +15,6 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 STUBBORN = "trap 'echo TERM' TERM; (trap '' TERM; echo $PPID; exec sleep 600) & while :; do wait; done"
 """It and its child survive SIGTERM. It prints the pid of its parent."""
-
-
-@pytest.fixture(scope="module")
-def server():
-    with ensemble(members=1, config={"maxSessionTimeout": 6000}) as running:
-        yield running
-
-
-@pytest.fixture
-def client(server):
-    with client_of(server.hosts) as (client, _):
-        yield client
-
-
-@pytest.fixture
-def path(request):
-    return "/locks/" + re.sub(r"\W", "_", request.node.name)
 
 
 def test_lock_gives_the_czxid_excludes_kazoo_and_returns_the_exit_code(server, client, path):
@@ -50,7 +32,7 @@ def test_lock_gives_the_czxid_excludes_kazoo_and_returns_the_exit_code(server, c
 
 def test_lock_waits_for_kazoos_writers_and_readers_or_gives_up(server, client, path, tmp_path):
     theirs = client.ReadLock(path)
-    with client_of(server.hosts) as (first, _):
+    with client_of(server.hosts, timeout=600) as (first, _):
         first.Lock(path).acquire()
         threading.Thread(target=theirs.acquire).start()
         until_queued(client, path, 2)
@@ -88,9 +70,13 @@ def test_lock_forwards_signals_and_ends_what_the_command_leaves(server, path):
 
 
 @pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP], ids=lambda one: one.name)
-def test_the_command_of_a_killed_or_paused_holder_is_gone_before_the_next_holder(server, client, path, fault):
+def test_the_command_of_a_killed_or_paused_holder_is_gone_before_the_next_holder(path, fault):
     """It asks for a longer session than the server grants. Only the command's processes have the pipe."""
-    with locking(server, path, STUBBORN, "--session-timeout", "600") as process:
+    with (
+        ensemble(members=1, config={"maxSessionTimeout": 9000}) as own,
+        client_of(own.hosts) as (client, _),
+        locking(own, path, STUBBORN, "--session-timeout", "600") as process,
+    ):
         process.stdout.readline()
         process.send_signal(fault)
         with client.Lock(path):
@@ -102,7 +88,7 @@ def test_the_command_of_a_killed_or_paused_holder_is_gone_before_the_next_holder
 
 
 def test_lock_ends_the_command_while_the_ensemble_is_silent(server, path):
-    with locking(server, path, STUBBORN, "--session-timeout", "4") as process:
+    with locking(server, path, STUBBORN, "--session-timeout", "9") as process:
         process.stdout.readline()
         server.pause(1)
         try:

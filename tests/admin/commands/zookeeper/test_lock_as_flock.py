@@ -10,11 +10,9 @@ import re
 import select
 import shlex
 import signal
-import uuid
 
 import pytest
 
-from quorate.testing import ensemble
 from tests.admin.command import quorate
 from tests.admin.commands.zookeeper.locking import (
     DEFAULT_SIGNALS,
@@ -26,29 +24,12 @@ from tests.admin.commands.zookeeper.locking import (
     words,
 )
 from tests.platforms.test_demo_and_examples import AS_MACOS
-from tests.testing.test_local_ensemble import WITHIN_S, client_of
+from tests.testing.test_local_ensemble import WITHIN_S
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 LONG = ("--session-timeout", "600")
 CTRL_C, CTRL_Z = "\x03", "\x1a"
-
-
-@pytest.fixture(scope="module")
-def server():
-    with ensemble(members=1, config={"maxSessionTimeout": 600_000}) as running:
-        yield running
-
-
-@pytest.fixture
-def client(server):
-    with client_of(server.hosts, timeout=600) as (client, _):
-        yield client
-
-
-@pytest.fixture
-def path():
-    return f"/{uuid.uuid4().hex}"
 
 
 @pytest.fixture
@@ -174,8 +155,10 @@ def test_ctrl_c_while_waiting_stops_the_calling_script(lock, client, path):
 def test_ctrl_c_before_the_first_connection_stops_the_calling_script(server, path, tmp_path):
     os.mkfifo(settings := tmp_path / "settings")
     lock = shlex.join([*QUORATE, *words(server, path, "--command-config", str(settings), "true")])
-    with on_terminal(f"{lock}; exit 0") as terminal, settings.open("w"):
-        terminal.type(CTRL_C)
+    with on_terminal(f"{lock}; exit 0") as terminal:
+        with settings.open("w"):
+            terminal.type(CTRL_C)
+            terminal.until(r"\^C")  # the signal is sent; one just before the read does not interrupt it
 
         assert terminal.process.wait() == -signal.SIGINT
 

@@ -8,37 +8,18 @@ import signal
 import socket
 import threading
 import types
-import uuid
 from functools import partial
 
 import pytest
 import trio
 
 from quorate.admin.commands.zookeeper.lock_queue import Contender
-from quorate.testing import ensemble
 from tests.admin.command import quorate
 from tests.admin.commands.zookeeper.locking import DEFAULT_SIGNALS, locking, words
 from tests.metadata.zookeeper.faulty import FaultyServer
-from tests.testing.test_local_ensemble import WITHIN_S, client_of
+from tests.testing.test_local_ensemble import WITHIN_S
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
-
-
-@pytest.fixture(scope="module")
-def server():
-    with ensemble(members=1, config={"maxSessionTimeout": 600_000}) as running:
-        yield running
-
-
-@pytest.fixture
-def client(server):
-    with client_of(server.hosts, timeout=600) as (client, _):
-        yield client
-
-
-@pytest.fixture
-def path():
-    return f"/{uuid.uuid4().hex}"
 
 
 class Relays:
@@ -130,7 +111,7 @@ def test_sigint_for_the_group_during_the_release_stops_the_calling_script(relays
 def test_a_contender_moves_to_another_server(relays, path):
     relays.before[b"__lock__"] = relays.frozen.add
 
-    ran = quorate(*words(relays, path, "--wait", "0", "--session-timeout", "600", "--", "echo", "ran"))
+    ran = quorate(*words(relays, path, "--wait=0", "--timeout=60", "--session-timeout=40", "echo", "ran"))
 
     assert (ran.code, ran.out, len(relays.frozen)) == (0, "ran\n", 1)
 
