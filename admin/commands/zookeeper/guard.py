@@ -46,7 +46,11 @@ FORWARDED: Final = (
 NOT_EXECUTABLE: Final = 126
 NOT_FOUND: Final = 127
 SHELL: Final = "/bin/sh"
+_SIGNALLED: Final = 128
+"""A shell adds it to the number of the signal that has ended a process."""
 _POLL_S: Final = 0.02
+_FINISH_S: Final = 1.0
+"""For what outlives a command that has exited: the reader of `exec > >(gzip > log)` still has input then."""
 _LONGEST_PAUSE_S: Final = 0.5
 _KILL_PATIENCE_S: Final = 5.0
 _REAPED_AT_ONCE: Final = 10_000
@@ -100,7 +104,7 @@ class Descendants:
                 break
             if pid == self.command:
                 code = os.waitstatus_to_exitcode(status)
-                self.command, self.code = None, code if code >= 0 else 128 - code
+                self.command, self.code = None, code if code >= 0 else _SIGNALLED - code
         return not self._spared
 
     def end(self, sigkill_at: float, is_held: Callable[[], bool]) -> None:
@@ -201,9 +205,24 @@ def guard(connection: socket.socket) -> int:
     os.close(start)
     holder.tell(ENDED if descendants.code is None else EXITED)
     grace_s = holder.sigkill_at - holder.sigterm_at
+    has_exited = descendants.code is not None and descendants.code < _SIGNALLED
+    cuts_short = has_exited and not _all_finish(descendants, holder, min(grace_s, _FINISH_S))
     descendants.end(min(holder.sigkill_at, time.monotonic() + grace_s), holder.has_lock)
+    if cuts_short:
+        _say(
+            "warning: the command has left processes behind, and they were ended; `wait` for them in the command"
+        )
     holder.tell(DONE)
     return 1 if descendants.code is None else descendants.code
+
+
+def _all_finish(descendants: Descendants, holder: _Holder, within_s: float) -> bool:
+    """Whether they end by themselves in that time, and while the lock is held."""
+    until = time.monotonic() + within_s
+    while descendants.reap() or descendants.find():
+        if time.monotonic() >= until or not holder.has_lock(_POLL_S):
+            return False
+    return True
 
 
 def _sigchld_pipe() -> int:

@@ -118,7 +118,7 @@ class _LockedRun:
     conflict_code: int | None
 
     is_interrupted: bool = False
-    """The process group got SIGINT, and the command has not chosen another outcome."""
+    """The process group got SIGINT. Only without a terminal may the command choose another outcome."""
     _waiting: trio.CancelScope = attrs.Factory(trio.CancelScope)
     _signal: int = 0
     """The one that ended the wait."""
@@ -136,7 +136,8 @@ class _LockedRun:
                     tasks.start_soon(self._forward, signals, group)
                     code = await self._run_in_session(group)
                 sigints = await group.count(signal.SIGINT)
-                self.is_interrupted = sigints > (0 if code == INTERRUPTED else self._handled_sigints)
+                keeps_code = code != INTERRUPTED and not _has_terminal()
+                self.is_interrupted = sigints > (self._handled_sigints if keeps_code else 0)
         return code
 
     async def _run_in_session(self, group: GroupSignals) -> int:
@@ -240,6 +241,14 @@ class _LockedRun:
                         await trio.sleep(_RETRY_S)
                         continue
                 return
+
+
+def _has_terminal() -> bool:
+    try:
+        os.close(os.open(os.ctermid(), os.O_RDONLY | os.O_NONBLOCK))
+    except OSError:
+        return False
+    return True
 
 
 class _HeldByAnother(TimedOut):

@@ -37,12 +37,12 @@ ESCAPES_ON_LINUX = {
 
 
 @contextlib.contextmanager
-def guarding(script, folder, variables=()):
+def guarding(script, folder, variables=(), program=(guard.__file__,)):
     """The guard and its socket, once the command waits for its first deadlines. `$0` exists during the block."""
     mark, alive = uuid.uuid4().hex, folder / "alive"
     alive.touch()
     ours, theirs = socket.socketpair()
-    command = [sys.executable, "-P", guard.__file__, str(theirs.fileno())]
+    command = [sys.executable, "-P", *program, str(theirs.fileno())]
     with (
         ours,
         started(
@@ -82,6 +82,22 @@ def test_the_guard_ends_what_the_command_leaves(escape, tmp_path):
         assert told(holder) == [guard.STARTED, guard.EXITED, guard.DONE]
         assert process.wait() == 7
         assert has_no_writer(process.stdout)
+        assert "the command has left processes behind" in process.stderr.read()
+
+
+def test_what_the_command_leaves_may_finish_its_output(tmp_path):
+    """As the reader of `exec > >(gzip > log)` does. This one goes on only when the guard has seen the exit."""
+    patient = (
+        f"import socket, sys, {guard.__name__} as guard; guard._FINISH_S = 600; "
+        "sys.exit(guard.guard(socket.socket(fileno=int(sys.argv[1]))))"
+    )
+    script = "exec 3<&0; (read line <&3; ls /proc > /dev/null; echo $line) & exit 7"
+    with guarding(script, tmp_path, program=("-c", patient)) as (process, holder):
+        allow(holder, for_s=600, grace_s=600)
+        with holder.makefile("rb") as file:
+            assert [file.readline().strip() for _ in range(2)] == [guard.STARTED, guard.EXITED]
+
+        assert (process.communicate("last\n"), process.returncode) == (("last\n", ""), 7)
 
 
 @pytest.mark.parametrize("variables", [{}, AS_MACOS], ids=["linux", "macos"])

@@ -143,6 +143,17 @@ def test_ctrl_c_stops_the_calling_script(wrapper, client, path):
     until_queued(client, path, 0)
 
 
+@pytest.mark.parametrize("code", [0, 20])
+def test_ctrl_c_that_the_command_handles_stops_the_calling_script(wrapper, code):
+    """rsync exits with 20."""
+    program = f"$SIG{{INT}} = sub {{ exit {code} }}; syswrite STDOUT, qq(up); select undef, undef, undef, 0.01 while 1"
+    with on_terminal(f"{wrapper} perl -e '{program}'; exit 0") as terminal:
+        terminal.until("up")
+        terminal.type(CTRL_C)
+
+        assert terminal.process.wait() == -signal.SIGINT
+
+
 def test_ctrl_c_while_waiting_stops_the_calling_script(lock, client, path):
     with client.Lock(path), on_terminal(f"{shlex.join(lock)} true; exit 0") as terminal:
         until_queued(client, path, 2)
