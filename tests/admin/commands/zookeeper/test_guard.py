@@ -85,7 +85,7 @@ def test_the_guard_ends_what_the_command_leaves(escape, tmp_path):
         assert "the command has left processes behind" in process.stderr.read()
 
 
-def test_what_the_command_leaves_may_finish_its_output(tmp_path):
+def test_a_process_that_the_command_leaves_may_finish_its_output(tmp_path):
     """As the reader of `exec > >(gzip > log)` does. This one goes on only when the guard has seen the exit."""
     patient = (
         f"import socket, sys, {guard.__name__} as guard; guard._FINISH_S = 600; "
