@@ -213,7 +213,7 @@ def _node_of(znode: Znode) -> Node:
     node = Node(znode.data, OPEN, stat.ephemeral_owner, stat.czxid, stat.ctime)
     node.mzxid, node.pzxid, node.mtime = stat.mzxid, stat.pzxid, stat.mtime
     node.version, node.aversion = stat.version, stat.aversion
-    node.creates = (stat.cversion + stat.num_children) // 2
+    node.creates = (stat.cversion + stat.num_children) % 2**32 // 2  # cversion overflows first
     return node
 
 

@@ -10,6 +10,7 @@ from quorate.metadata.zookeeper.acls import OPEN, Acl, Identity, Permission, dig
 from quorate.metadata.zookeeper.pending_write import SetAcl, Write
 from quorate.metadata.zookeeper.state import Committed, ServerState
 from quorate.metadata.zookeeper.transactions import Created
+from quorate.metadata.zookeeper.tree import Node, tree_of
 from quorate.metadata.zookeeper.znodes import (
     Check,
     Create,
@@ -20,6 +21,7 @@ from quorate.metadata.zookeeper.znodes import (
     SetData,
     Stat,
     WatchEvent,
+    Znode,
     ZooKeeperError,
 )
 
@@ -398,3 +400,11 @@ def test_version_skips_minus_1(rig: StateRig) -> None:
 
     rig.do(SetData("/a", b"", -2))
     assert rig.stat("/a").version == 0
+
+
+@pytest.mark.parametrize("creates", [0, 7, 2**30 - 1, 2**30, 2**31 - 1])
+def test_a_tree_from_a_dump_goes_on_with_its_sequence_numbers(creates: int) -> None:
+    node = Node(b"", OPEN, 0, 1, 1)
+    node.creates = creates
+
+    assert tree_of({"/a": Znode("/a", b"", node.stat())}).nodes["/a"].creates == creates
