@@ -498,7 +498,8 @@ def _with_certificates(
 def _tls(keys: _Keys, prefix: str, *, is_used: bool, needs: str) -> TlsSettings | None:
     stores = r"(key|trust)Store\.(location|password|passwordPath|type)"
     if not is_used:
-        pattern = rf"{re.escape(prefix)}({stores}|clientAuth|enabledProtocols|(h|clientH)ostnameVerification)"
+        hosts = "(h|clientH)ostnameVerification|allowReverseDnsLookup"
+        pattern = rf"{re.escape(prefix)}({stores}|clientAuth|enabledProtocols|{hosts})"
         for key in keys.matching(pattern):
             keys.ignore(key, f"{needs} is not set")
         return None
@@ -527,6 +528,7 @@ def _tls(keys: _Keys, prefix: str, *, is_used: bool, needs: str) -> TlsSettings 
         check_caller=of_peers
         and keys.is_on(f"{prefix}clientHostnameVerification", default=True)
         and check_host,
+        reverse_dns=not of_peers or keys.is_on(f"{prefix}allowReverseDnsLookup", default=True),
         as_zookeeper=True,
     )
 

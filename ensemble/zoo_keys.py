@@ -23,7 +23,9 @@ IGNORED: Final[Mapping[str, str]] = {
     r"autopurge\..*|snapCount|snapSizeLimitInKb|preAllocSize|snapshot(SizeFactor|\..*)|txnLogSizeLimitInKb": _SNAPSHOTS,
     r"admin\..*": "there is no AdminServer; metricsProvider.httpPort serves /metrics, /livez and /readyz",
     r"forceSync|syncEnabled": "every write is flushed to disk before it is acknowledged",
-    r"ssl\.hostnameVerification": "clients verify the member's name, and the member does not verify theirs",
+    r"ssl\.(hostnameVerification|allowReverseDnsLookup)": "clients verify the member's name, and the member does not "
+    "verify theirs",
+    r"client\.secure|sasl\.client(config|\..*)?": "only clients read it",
     r"leaderServes": "the leader serves clients too",
     r"jute\.maxbuffer(\.extrasize)?": "a request has at most 1 MiB",
     r"extendedTypesEnabled|emulate353TTLNodes": "containers and TTL nodes are always offered",

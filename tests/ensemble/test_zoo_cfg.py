@@ -104,6 +104,10 @@ def test_system_properties_are_keys_and_the_command_line_overrides_them(read, tm
         "forceSync=no",
         "reconfigEnabled=true",
         "skipACL=true",
+        "ssl.allowReverseDnsLookup=true",
+        "ssl.quorum.allowReverseDnsLookup=true",
+        "client.secure=true",
+        "sasl.client=false",
         "enableEagerACLCheck=true",
         "ssl.keyStore.location=unused",
         "enforce.auth.schemes=digest",
@@ -220,6 +224,17 @@ def test_members_check_the_host_of_a_caller_by_default(read, tmp_path, line, che
     config, _ = read(f"{SERVERS}sslQuorum=true\n{stores}\n{line}")
 
     assert [one.settings.check_caller for one in config.certificates.values()] == [checks]
+
+
+@pytest.mark.parametrize("value", [None, True, False])
+def test_members_look_up_the_name_of_a_caller_unless_that_is_forbidden(read, tmp_path, value):
+    (tmp_path / "own.pem").write_text(issue("own").keystore())
+    stores = "ssl.quorum.keyStore.location=own.pem\nssl.quorum.trustStore.location=own.pem"
+    line = "" if value is None else f"ssl.quorum.allowReverseDnsLookup={value}"
+
+    config, _ = read(f"{SERVERS}sslQuorum=true\n{stores}\n{line}")
+
+    assert [one.settings.reverse_dns for one in config.certificates.values()] == [value is not False]
 
 
 def test_no_secret_is_shown(read):

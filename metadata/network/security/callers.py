@@ -12,7 +12,9 @@ from quorate.metadata.network.security.host_names import caller_mismatch
 _LOOKUP_S: Final = 5.0
 
 
-async def check_caller(stream: trio.abc.Stream, certificate: Mapping[str, Any]) -> None:
+async def check_caller(
+    stream: trio.abc.Stream, certificate: Mapping[str, Any], *, reverse_dns: bool = True
+) -> None:
     """The name of the caller's address is looked up only if the certificate lacks that address.
 
     Raises:
@@ -25,7 +27,9 @@ async def check_caller(stream: trio.abc.Stream, certificate: Mapping[str, Any]) 
     address = address.removeprefix("::ffff:") if "." in address else address
     if caller_mismatch(certificate, address, None) is None:
         await trio.lowlevel.checkpoint()
-    elif (why := caller_mismatch(certificate, address, await _name_of(address))) is not None:
+        return
+    name = await _name_of(address) if reverse_dns else None
+    if (why := caller_mismatch(certificate, address, name)) is not None:
         raise RemoteProtocolError(
             f"TLS failed: a peer calls from {address}, and {why}. Add that address to the certificate, or set "
             "ssl.quorum.clientHostnameVerification=false"

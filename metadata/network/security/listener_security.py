@@ -91,7 +91,7 @@ class ListenerSecurity:
         except trio.BrokenResourceError as error:
             raise RemoteProtocolError(f"TLS failed: {explain_handshake(error)}") from None
         if tls.settings.check_caller:
-            await check_caller(stream, secured.peer_certificate())
+            await check_caller(stream, secured.peer_certificate(), reverse_dns=tls.settings.reverse_dns)
         return secured, ANONYMOUS if self._settings.sasl is not None else self._principal(secured)
 
     def _principal(self, secured: TlsStream) -> str:

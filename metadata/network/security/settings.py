@@ -77,6 +77,8 @@ class TlsSettings:
     """For a client: whether the server's certificate must match the host name."""
     check_caller: bool = False
     """For a server: whether a client's certificate must match its address, or the name of that address."""
+    reverse_dns: bool = True
+    """Whether that name is looked up."""
     as_zookeeper: bool = False
     """Whether hosts are matched by ZooKeeper's rules, not by Java's."""
 

@@ -204,3 +204,12 @@ async def test_caller_needs_its_address_or_the_name_of_it(fields, address_of_nam
             else:
                 with pytest.raises(RemoteProtocolError, match="clientHostnameVerification"):
                     await check_caller(stream, fields)
+
+
+async def test_name_of_a_caller_does_not_count_without_reverse_dns():
+    trio.socket.set_custom_hostname_resolver(Resolver("127.0.0.1"))
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()):
+        async with trio.SocketStream(trio.socket.from_stdlib_socket(server.accept()[0])) as stream:
+            await check_caller(stream, certificate(ip="127.0.0.1"), reverse_dns=False)
+            with pytest.raises(RemoteProtocolError, match="Add that address"):
+                await check_caller(stream, certificate(dns="member.test"), reverse_dns=False)
