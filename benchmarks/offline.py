@@ -95,7 +95,16 @@ async def _stopped_cluster(root: pathlib.Path, size: int, brokers: int) -> Async
             "broker.session.timeout.ms=30000\n"  # the brokers share the machine
         )
         os.sync()
+        _drop_from_page_cache(root)
         yield cluster
+
+
+def _drop_from_page_cache(root: pathlib.Path) -> None:
+    """Otherwise `inspect` finds the files of a small cluster in memory, and reads those of a large one from the disk."""
+    if sys.platform == "linux":
+        for path in root.glob("data-*/*/*"):
+            with path.open("rb", buffering=0) as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def table(steps: dict[int, dict[str, dict[str, float]]]) -> str:
