@@ -268,6 +268,9 @@ def _history(rng: random.Random, brokers: Sequence[int]) -> Iterator[Change]:
             values = _OF_BROKERS[key]
         made.append(Change(kind, name, key, rng.choice(values)))
     yield from made
+    if any(one.kind == "broker" and one.value is None for one in made):
+        # Kafka 2.0 keeps a deleted value until its next change or start. Only its memory has it, so it cannot move.
+        yield Change("broker", "", "log.index.size.max.bytes", "5000000")
 
 
 def _passwords(rng: random.Random) -> Iterator[Password]:
