@@ -29,6 +29,11 @@ class Link(Protocol):
         ...
 
     @property
+    def may_read_ahead(self) -> bool:
+        """Whether the member has memory to spare for more than `client_requests`."""
+        ...
+
+    @property
     def unread_bytes(self) -> int:
         """What has arrived from the client, and was not passed to the member yet."""
         ...

@@ -142,10 +142,11 @@ class Connections:
             self.leases.on_heard(connection, now_ms)
 
     def _is_full(self, connection: Connection) -> bool:
-        limits = self._limits
-        return (
-            connection.requests >= limits.client_requests
-            or connection.request_bytes >= limits.client_request_bytes
+        limits, link = self._limits, connection.link
+        if connection.request_bytes >= limits.client_request_bytes:
+            return True
+        return connection.requests >= limits.client_requests and (
+            connection.requests >= limits.read_ahead_requests or link.is_behind or not link.may_read_ahead
         )
 
     def on_gone(self, connection: Connection) -> None:
@@ -236,7 +237,9 @@ class Connections:
                 return
             request, frame = connection.next
             if isinstance(request, Request) and self._is_forwarded(connection, request):
-                if connection.link.is_behind and not connection.is_gone:
+                if len(connection.forwarded) >= self._limits.client_requests or (
+                    connection.link.is_behind and not connection.is_gone
+                ):
                     return
                 room -= self._forward(connection, request, frame)
             elif self._must_wait(connection):

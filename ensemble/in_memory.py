@@ -27,7 +27,7 @@ class MemoryLink:
 
     def __init__(self, address: str, identities: tuple[Identity, ...] = ()) -> None:
         self.connection: Final = Connection(self, address, identities)
-        self.is_behind = False
+        self.is_behind = self.may_read_ahead = False
         self.unread_bytes = 0
         self._frames = FrameBuffer()
 

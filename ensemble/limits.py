@@ -29,6 +29,11 @@ class ServerLimits:
     client_requests: int = 1000
     client_request_bytes: int = 2 * _MIB
     """The unanswered requests of one connection. Above either, the member stops reading from it."""
+    read_ahead_requests: int = 50_000
+    """Replaces `client_requests` while memory is spare and the client takes its responses.
+
+    A member that does not read cannot tell a dead client from a live one, and must keep its session.
+    """
     client_queue_bytes: int = 16 * _MIB
     """Messages to one client that are not sent yet. Above it, its requests wait."""
     buffer_bytes: int = 256 * _MIB

@@ -23,6 +23,8 @@ _RESET: Final = struct.pack("ii", 1, 0)
 """SO_LINGER with a time of 0."""
 _UNCOUNTED_BYTES: Final = 1024
 """So little input is not worth the time to count it."""
+_REQUEST_OVERHEAD: Final = 48
+"""The memory of a request that is not decoded yet, besides its data."""
 _SEND_BYTES: Final = 256 * 1024
 """Queued messages are joined up to this size."""
 _WAITING_BYTES: Final = 32 * 1024
@@ -48,6 +50,10 @@ class BufferBudget:
         """
         return self._limits.client_queue_bytes if 4 * self.total_bytes < self._limits.buffer_bytes else 0
 
+    @property
+    def has_spare_bytes(self) -> bool:
+        return 8 * self.total_bytes < self._limits.buffer_bytes
+
     def update(self, connection: "ClientSocket", size: int) -> None:
         """Records what a connection holds; above the limit, aborts those that hold the most."""
         self.total_bytes += size - self._bytes.pop(connection, 0)
@@ -62,7 +68,7 @@ class BufferBudget:
 class _ClosedLink:
     """Ends the cycle of a connection and its socket: a frozen cycle would not be freed (`old_objects`)."""
 
-    is_behind = False
+    is_behind = may_read_ahead = False
     unread_bytes = 0
 
     def send(self, data: bytes) -> None: ...
@@ -106,6 +112,10 @@ class ClientSocket:
         return self._unsent_bytes > 0 and self._unsent_bytes > self._budget.queue_bytes
 
     @property
+    def may_read_ahead(self) -> bool:
+        return self._budget.has_spare_bytes
+
+    @property
     def unread_bytes(self) -> int:
         return system.unread_bytes(self._tcp.socket.fileno())
 
@@ -139,7 +149,8 @@ class ClientSocket:
         self._budget.update(self, 0)
 
     def count_buffers(self) -> None:
-        size = self._unsent_bytes + self.frames.size + self.connection.request_bytes
+        request_bytes = self.connection.request_bytes + _REQUEST_OVERHEAD * self.connection.requests
+        size = self._unsent_bytes + self.frames.size + request_bytes
         if (size > _UNCOUNTED_BYTES or self._counted_bytes) and not self._is_aborted:
             self._counted_bytes = size
             self._budget.update(self, size)

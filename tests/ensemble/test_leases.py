@@ -85,6 +85,19 @@ def sends_until(connection, end_ms: int) -> bool:
     return may_send(connection, end_ms - 1) and not may_send(connection, end_ms)
 
 
+@pytest.mark.parametrize(("timeout_ms", "grace_ms"), [(4000, 500), (16_000, 2000), (40_000, 2000)])
+def test_grace_is_an_eighth_of_the_timeout_and_2_s_at_most(timeout_ms: int, grace_ms: int) -> None:
+    assert leases.grace_ms(timeout_ms) == grace_ms
+
+
+def test_connection_is_closed_on_time_while_the_touch_of_another_waits() -> None:
+    rig = Rig()
+    rig.until(START + SILENCE - 100)
+    rig.hear(rig.now_ms, rig.connect())
+
+    assert rig.closes_ms() == START + SILENCE
+
+
 # ---- what may leave
 
 

@@ -391,6 +391,28 @@ def test_connection_with_too_many_unanswered_requests_is_full_until_they_are_ans
     assert (len(rig.client.ask()), rig.client.connection.is_full) == (3, False)
 
 
+@pytest.mark.parametrize(
+    ("is_spare", "is_behind", "limit"), [(True, False, 9), (False, False, 3), (True, True, 3)]
+)
+def test_member_reads_ahead_while_it_has_memory_and_the_client_takes_responses(
+    is_spare: bool, is_behind: bool, limit: int
+) -> None:
+    """Unread requests count as signs of life, so under load they would keep a dead client's lock."""
+    rig = Rig(client_requests=3, read_ahead_requests=9)
+    client, connection = rig.client, rig.client.connection
+    client.link.may_read_ahead, client.link.is_behind = is_spare, is_behind
+
+    client.send(*[create(f"/a{number}") for number in range(limit - 1)])
+    assert not connection.is_full
+    client.send(create("/b"))
+    assert connection.is_full
+    assert len(connection.forwarded) <= 3
+
+    client.link.is_behind = False
+    rig.member.on_writable(connection)
+    assert len(client.ask()) == limit
+
+
 def test_full_connection_goes_on_when_its_client_reads_after_its_lease_has_lapsed() -> None:
     """Its pings are not read, so they cannot renew the lease."""
     rig = Rig(client_requests=3)

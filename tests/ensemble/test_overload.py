@@ -374,7 +374,7 @@ async def test_client_that_closes_its_session_gets_all_its_responses(tmp_path) -
 
 
 async def test_link_tells_what_a_full_connection_has_not_read(tmp_path) -> None:
-    async with serving(tmp_path, client_requests=5, client_queue_bytes=KIB) as rig:
+    async with serving(tmp_path, client_requests=5, read_ahead_requests=5, client_queue_bytes=KIB) as rig:
         client = await with_large_znode(rig)
         await client.pipeline(large_reads(100))
         (connection,) = rig.member.connections.all()
@@ -382,6 +382,16 @@ async def test_link_tells_what_a_full_connection_has_not_read(tmp_path) -> None:
         await client.pipeline([PING] * 2)
 
         await until(lambda: connection.link.unread_bytes == 24)
+
+
+async def test_member_reads_ahead_until_an_eighth_of_its_buffers_is_used(tmp_path) -> None:
+    async with serving(tmp_path, buffer_bytes=8000 * KIB) as rig:
+        await rig.connected()
+        link = rig.member.connections.all()[0].link
+        rig.ports.buffers.total_bytes += 999 * KIB
+        assert link.may_read_ahead
+        rig.ports.buffers.total_bytes += KIB
+        assert not link.may_read_ahead
 
 
 async def test_response_that_follows_the_last_queued_byte_has_one_writer(tmp_path) -> None:

@@ -34,6 +34,7 @@ class Pipe:
         """`bytes_per_s`: towards the client; 0 is no limit. `receive` gets each message, and None at the end."""
         self.node: Final = node
         self.connection: Final = Connection(self, f"c{client_id}", ())
+        self.may_read_ahead: Final = client_id % 2 == 1
         self._client_id, self._bytes_per_s, self._rng, self._receive = client_id, bytes_per_s, rng, receive
         self._incarnation = node.incarnation
         self._upstream: deque[tuple[int, bytes | None]] = deque()
