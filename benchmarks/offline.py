@@ -100,7 +100,7 @@ async def _stopped_cluster(root: pathlib.Path, size: int, brokers: int) -> Async
 
 
 def _drop_from_page_cache(root: pathlib.Path) -> None:
-    """Otherwise `inspect` finds the files of a small cluster in memory, and reads those of a large one from the disk."""
+    """Otherwise `inspect` finds a small cluster's files in memory, and reads a large one's from the disk."""
     if sys.platform == "linux":
         for path in root.glob("data-*/*/*"):
             with path.open("rb", buffering=0) as file:
