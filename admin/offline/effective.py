@@ -11,7 +11,7 @@ from typing import Final
 import attrs
 
 from quorate.metadata.configs.codes import ResourceType
-from quorate.metadata.configs.keys import key_for
+from quorate.metadata.configs.keys import base_name, key_for
 
 Configs = Mapping[str, str | None]
 """None: the value is hidden."""
@@ -37,6 +37,10 @@ UNSEEN: Final = "a JAAS file, and --override or environment variables with which
 CHOSEN: Final = "quorate.chosen."
 """The new file has CHOSEN + KEY for each `prepare --set KEY`. Brokers list unknown keys, so `verify` sees it."""
 
+_THREADS: Final = (
+    "background.threads", "log.cleaner.threads", "num.io.threads", "num.network.threads",
+    "num.recovery.threads.per.data.dir", "num.replica.fetchers",
+)  # fmt: skip
 _ONLY_DYNAMIC: Final = frozenset({
     "follower.replication.throttled.rate", "leader.replication.throttled.rate",
     "replica.alter.log.dirs.io.max.bytes.per.second",
@@ -72,6 +76,14 @@ def ran_with(broker_id: int | None, file: Configs, stored: Mapping[str, Configs]
     both = {**stored.get("", {}), **stored.get(str(broker_id), {})}
     dynamic = {key: value for key, value in both.items() if key not in _ONLY_DYNAMIC}
     return OldConfig(file=file, defaults=stored.get("", {}), dynamic=dynamic, values={**file, **dynamic})
+
+
+def is_too_far(key: str, present: str, new: str) -> bool | None:
+    """Whether Kafka rejects this live change of a number of threads. None: it is no such change."""
+    values = present.strip(), new.strip()
+    if base_name(key) not in _THREADS or not all(one.isdecimal() and len(one) < 10 for one in values):
+        return None
+    return not int(present) // 2 <= int(new) <= int(present) * 2
 
 
 def without_secrets(settings: Mapping[str, str]) -> dict[str, str | None]:

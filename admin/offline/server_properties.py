@@ -21,6 +21,7 @@ from quorate.admin.offline.effective import (
     HOLD_MS,
     LISTENER_KEYS,
     OldConfig,
+    is_too_far,
     known,
     without_secrets,
 )
@@ -42,10 +43,6 @@ _OF_IDENTITY: Final = (
 """`_identity` replaces their values."""
 _SETTLED_BY_SET: Final = ("authorizer", "invalid-value", "listener-name")
 _HEAD: Final = "# For KRaft mode, by `quorate migrate offline {step}`. Checksum as written: "
-_THREADS: Final = (
-    "background.threads", "log.cleaner.threads", "num.io.threads", "num.network.threads",
-    "num.recovery.threads.per.data.dir", "num.replica.fetchers",
-)  # fmt: skip
 _HIDDEN: Final = "${hidden}"
 _MAP: Final = "listener.security.protocol.map"
 _AUTHORIZER: Final = "authorizer.class.name"
@@ -404,11 +401,8 @@ def _check_live_change(draft: _Draft, manifest: Manifest) -> None:
         dynamic = draft.old.get(key, value).strip()
         if key not in stored or dynamic == value:
             continue
-        if base_name(key) in _THREADS and all(one.isdecimal() and len(one) < 10 for one in (value, dynamic)):
-            is_legal = int(value) // 2 <= int(dynamic) <= int(value) * 2
-        else:
-            is_legal = key == base_name(key)
-        if not is_legal:
+        too_far = is_too_far(key, value, dynamic)
+        if too_far or (too_far is None and key != base_name(key)):
             words = f"the dynamic {key} differs too much from --set: the broker would reject all its dynamic configs"
             draft.block("set-dynamic", words, "leave it out, and change it with kafka-configs after the move")
 

@@ -10,7 +10,7 @@ import attrs
 
 from quorate.admin.offline import claims
 from quorate.admin.offline.config_rules import converted_configs, is_for_the_file
-from quorate.admin.offline.effective import UNCLEAN_ELECTION, Configs, OldConfig, is_true, ran_with
+from quorate.admin.offline.effective import UNCLEAN_ELECTION, Configs, OldConfig, is_too_far, is_true, ran_with
 from quorate.admin.offline.formats import Inventory, Replica, Target
 from quorate.metadata.ids import FIRST_FREE_UUID, uuid_from_text, uuid_to_text
 from quorate.metadata.image.configs import BROKER, TOPIC, Resource
@@ -93,7 +93,9 @@ def survey(
         and (moved := {key: one for key, one in settings.items() if is_for_the_file(name, key)})
     }
     configs = {key: converted_configs(*key, settings, target, issues) for key, settings in stored.items()}
-    check_controller_ids(issues, controller_ids, {*reading.brokers, *reading.assigned})
+    brokers = {*reading.brokers, *reading.assigned}
+    _check_threads(configs, brokers, issues)
+    check_controller_ids(issues, controller_ids, brokers)
     claims.check_no_quorum(tree, issues)
     _check_old_consumers(tree, issues)
     return Survey(reading=reading, configs=configs, file_configs=file_configs, issues=issues.sorted())
@@ -187,6 +189,30 @@ def _adapted(issue: Issue) -> Issue:
     if issue.code in _BLOCKING:
         return attrs.evolve(issue, severity=Severity.BLOCKER, remedy=_REPAIR)
     return attrs.evolve(issue, remedy=GIVE_SECRET) if issue.code in ("no-secret", "wrong-secret") else issue
+
+
+def _check_threads(
+    configs: Mapping[Resource, Mapping[str, str]], brokers: Collection[int], issues: IssueCollector
+) -> None:
+    """A new broker starts with its own value, and may apply the cluster's default before it returns to its own.
+
+    Half is rounded down, so it goes from 3 to 1, and not back. The defaults then override all its own values.
+    """
+    defaults = configs.get((BROKER, ""), {})
+    for id in sorted(brokers):
+        for key, own in configs.get((BROKER, str(id)), {}).items():
+            default = defaults.get(key, own)
+            if is_too_far(key, default, own) and not is_too_far(key, own, default):
+                words = (
+                    f"{key} is {own}, and the cluster's default {default}: the new broker may reject that step, and "
+                    "with it all its own dynamic configs"
+                )
+                remedy = (
+                    "Lower the broker's value by one, with kafka-configs while the old cluster runs, or with Kafka's "
+                    "zookeeper-shell"
+                )
+                path = paths.broker_config(str(id))
+                issues.block(Category.BROKER_CONFIGS, path, "threads-step", words, remedy)
 
 
 def _check_old_consumers(tree: Tree, issues: IssueCollector) -> None:

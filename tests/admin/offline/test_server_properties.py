@@ -8,6 +8,8 @@ from quorate.admin.offline.log_dirs import read_settings
 from quorate.admin.offline.server_properties import Choices, Protocol, forecast, rewrite
 from quorate.metadata.server.config.files import read_statements
 from quorate.metadata.server.config.unused_keys import REMOVED_KEYS
+from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
+from tests.admin.offline import stopped
 from tests.admin.offline.hosts import manifest_of
 
 MAP = "listener.security.protocol.map"
@@ -241,3 +243,17 @@ def test_kafka_3_9_keeps_what_only_4_rejects(convert):
 )
 def test_notices_name_the_effects_on_clients_and_operators(convert, old, manifest, words):
     assert any(words in notice for notice in convert(old, **manifest)[1].notices)
+
+
+@pytest.mark.parametrize(
+    ("default", "own", "blocks"), [(1, 3, True), (8, 17, True), (1, 2, False), (1, 4, False), (9, 4, False)]
+)
+def test_a_broker_must_get_back_from_the_clusters_number_of_threads(default, own, blocks):
+    stored = {
+        f"/config/brokers/{name}": stopped.config({"num.replica.fetchers": str(value)})
+        for name, value in (("<default>", default), (1, own), (7, own))
+    }
+
+    issues = stopped.converting(stopped.tree(stored)).issues
+
+    assert stopped.found(issues, Severity.BLOCKER) == [("threads-step", "/config/brokers/1")] * blocks
