@@ -59,7 +59,7 @@ def undelete_broker(
         (
             Blocker(code="other-manifest", path=one.path, words=words, remedy=remedy)
             for one in broker.directories
-            if one.journal is None or one.journal.manifest != digest
+            if (kept := one.journal or one.reverted) is None or kept.manifest != digest
         ),
     )
     plan = manifest.broker(broker.id)

@@ -73,3 +73,12 @@ def test_the_command_reports_can_be_repeated_and_fails_on_a_loss(tmp_path, run):
         (10, "Broker 1 got 2 segments back."),
         (10, "Broker 1 got 0 segments back."),
     ]
+
+
+def test_segments_also_return_on_a_reverted_disk(tmp_path):
+    host, manifest, _ = retained(tmp_path, [0, 1], 2)
+    host.revert((3, 9, 2))
+
+    (one,) = undelete_broker(host.config, manifest, dry_run=False, progress=silent).replicas
+
+    assert (one.bases, one.missing) == ((1, 0), 0)
