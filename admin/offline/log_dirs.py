@@ -104,7 +104,7 @@ def kraft_config_path(config: pathlib.Path) -> pathlib.Path:
 
 def read_settings(config: pathlib.Path) -> dict[str, str]:
     """The values as Kafka takes them: a `#` or a quotation mark in a value is part of it."""
-    return {key: text.value.strip(BLANKS) for key, text in config_files.read_properties(config).items()}
+    return {key: text.value.strip(BLANKS) for key, text in config_files.read_as_kafka(config).items()}
 
 
 def configured_id(settings: Mapping[str, str]) -> int | None:

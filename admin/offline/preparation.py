@@ -262,7 +262,7 @@ def _other_conversion(
     elif {one.path for one in plan.directories} != {one.path for one in broker.directories}:
         words = f"the inventory had the log directories {', '.join(one.path for one in plan.directories)}"
         yield Blocker(code="changed", path=config, words=words, remedy=_AGAIN)
-    elif changed := sorted({key for key, _ in relevant(broker.settings).items() ^ plan.settings.items()}):
+    elif changed := _changed_settings(broker, plan):
         words = f"{', '.join(changed)} changed since the inventory"
         yield Blocker(code="changed", path=config, words=words, remedy=_AGAIN)
     else:
@@ -286,6 +286,17 @@ def _other_conversion(
                 yield Blocker(
                     code="directory-id", path=f"{one.path}/{META}", words=words, remedy="check the mounts"
                 )
+
+
+def _changed_settings(broker: Broker, plan: BrokerPlan) -> list[str]:
+    """Release 0.2.0 read the file as UTF-8."""
+    now = relevant(broker.settings)
+    return sorted(
+        key
+        for key in {key for key, _ in now.items() ^ plan.settings.items()}
+        if key not in plan.settings
+        or now.get(key) != plan.settings[key].encode(errors="replace").decode("latin-1")
+    )
 
 
 def _topic_id_files(

@@ -10,7 +10,14 @@ import attrs
 
 from quorate.admin.offline import claims
 from quorate.admin.offline.config_rules import converted_configs, is_for_the_file
-from quorate.admin.offline.effective import UNCLEAN_ELECTION, Configs, OldConfig, is_too_far, is_true, ran_with
+from quorate.admin.offline.effective import (
+    UNCLEAN_ELECTION,
+    Configs,
+    OldConfig,
+    is_too_far,
+    is_true,
+    ran_with,
+)
 from quorate.admin.offline.formats import Inventory, Replica, Target
 from quorate.metadata.ids import FIRST_FREE_UUID, uuid_from_text, uuid_to_text
 from quorate.metadata.image.configs import BROKER, TOPIC, Resource

@@ -53,6 +53,12 @@ def read_java_properties(path: pathlib.Path) -> RawSettings:
     return parse_properties(_content(path), str(path))
 
 
+def read_as_kafka(path: pathlib.Path) -> Mapping[str, Text]:
+    """As `read_properties`, for a file of Apache Kafka's: it takes each byte for a character of Latin-1."""
+    content = _content(path).encode("utf-8", "surrogateescape").decode("latin-1")
+    return parse_properties(content, str(path)).texts
+
+
 def read_statements(path: pathlib.Path) -> list[tuple[str | None, str]]:
     """Each logical line of a valid `.properties` file as it is written, with its key; None for a comment or a blank."""
     content, statements = _content(path), list[tuple[str | None, str]]()

@@ -100,3 +100,12 @@ def test_its_prepared_disk_is_reverted(site):
     assert not host.revert().after_start
     assert "version=0" in (host.root / "data" / "meta.properties").read_text()
     assert not list(host.root.rglob("partition.metadata"))
+
+
+def test_a_value_that_was_read_as_utf_8_has_not_changed(tmp_path):
+    host = Host.make(tmp_path, "broker.rack=zürich\n")
+    manifest = host.manifest()
+    (plan,) = manifest.brokers
+    earlier = attrs.evolve(plan, config=None, settings={**plan.settings, "broker.rack": "zürich"})
+
+    assert host.prepare(attrs.evolve(manifest, brokers=(earlier,)), dry_run=True).broker_id == 1

@@ -6,7 +6,7 @@ from quorate.admin.offline.effective import ran_with
 from quorate.admin.offline.formats import Target
 from quorate.admin.offline.log_dirs import read_settings
 from quorate.admin.offline.server_properties import Choices, Protocol, forecast, rewrite
-from quorate.metadata.server.config.files import read_statements
+from quorate.metadata.server.config.files import escaped, read_statements
 from quorate.metadata.server.config.unused_keys import REMOVED_KEYS
 from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
 from tests.admin.offline import stopped
@@ -257,3 +257,10 @@ def test_a_broker_must_get_back_from_the_clusters_number_of_threads(default, own
     issues = stopped.converting(stopped.tree(stored)).issues
 
     assert stopped.found(issues, Severity.BLOCKER) == [("threads-step", "/config/brokers/1")] * blocks
+
+
+@pytest.mark.parametrize(("written", "secret"), [(b"\xc3\xa4", "Ã¤"), (b"\xe4", "ä"), (rb"\u00e4", "ä")])
+def test_a_secret_keeps_the_value_that_java_reads(convert, written, secret):
+    _, made = convert(b"delegation.token.master.key=" + written)
+
+    assert f"\ndelegation.token.secret.key={escaped(secret)}\n".encode() in made.content
