@@ -2,7 +2,6 @@
 
 import json
 import pathlib
-import tarfile
 
 import attrs
 import pytest
@@ -14,6 +13,7 @@ from quorate.admin.offline.formats import content_digest, read_inventory, read_m
 from quorate.admin.offline.journal import JOURNAL, journal_bytes, read_journal
 from quorate.admin.offline.log_dirs import read_settings
 from quorate.metadata.zookeeper.tree_dump import load_lines
+from tests import unpack
 from tests.admin.offline.hosts import FIRST, Host
 
 ARCHIVE = pathlib.Path(__file__).parents[2] / "artefacts" / "quorate" / "offline-7ec3180.tar.xz"
@@ -21,8 +21,7 @@ ARCHIVE = pathlib.Path(__file__).parents[2] / "artefacts" / "quorate" / "offline
 
 @pytest.fixture
 def site(tmp_path):
-    with tarfile.open(ARCHIVE) as archive:
-        archive.extractall(tmp_path, filter="data")
+    unpack(ARCHIVE, tmp_path)
     return tmp_path
 
 
