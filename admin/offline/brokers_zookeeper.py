@@ -1,5 +1,6 @@
 """ZooKeeper as the steps on other hosts than that of `convert` ask it. It may be stopped, so they can go on."""
 
+import contextlib
 import pathlib
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar
@@ -11,6 +12,7 @@ from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.cli.output import Printer
 from quorate.admin.cli.zookeeper_option import check_hosts
 from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.directories.zookeeper_trees import encoder_secrets
 from quorate.admin.offline import log_dirs
 from quorate.admin.offline.host_blockers import Blocked
 from quorate.metadata.server.config.settings import InvalidSettings
@@ -61,3 +63,20 @@ class BrokersZooKeeper:
         settings = load_zookeeper_settings(hosts, self.login or self.config, self.timeout_s or _CONNECT_S)
         async with connected(settings) as session:
             return await work(session)
+
+
+def secrets_of(config: pathlib.Path) -> tuple[str, ...]:
+    """The secrets of a broker's passwords, the current one first. They may differ between the brokers.
+
+    Raises:
+        InvalidSettings
+    """
+    settings = log_dirs.read_settings(config)
+    found = tuple(
+        settings[key] for key in ("password.encoder.secret", "password.encoder.old.secret") if key in settings
+    )
+    if not any("${" in one for one in found):
+        return found
+    with contextlib.suppress(InvalidSettings):  # a config provider that only Kafka has
+        return encoder_secrets(config)
+    return ()

@@ -46,7 +46,10 @@ _BLOCKING: Final = frozenset({
 })  # fmt: skip
 """The reader's warnings about topics that this migration does not understand."""
 _REPAIR: Final = "Repair or delete the topic while the old cluster runs"
-GIVE_SECRET: Final = "Add --zookeeper-config FILE, where FILE has the brokers' password.encoder.secret"
+GIVE_SECRET: Final = (
+    "Add --zookeeper-config FILE, where FILE has the brokers' password.encoder.secret. If their secrets differ, add "
+    "--server-properties FILE for each"
+)
 
 
 @attrs.frozen(kw_only=True)

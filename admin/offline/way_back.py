@@ -7,7 +7,7 @@ disks of other hosts the claim waits: `revert` compares them there, and the last
 """
 
 import contextlib
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -22,7 +22,7 @@ from quorate.admin.offline.effective import ran_with
 from quorate.admin.offline.formats import Manifest, Target, content_digest
 from quorate.admin.offline.host_blockers import raise_if_any
 from quorate.admin.offline.survey import GIVE_SECRET
-from quorate.admin.offline.way_back_rules import Disks, OwnDisks, check_disks, judge_own_disks
+from quorate.admin.offline.way_back_rules import Disks, OwnDisks, check_disks, judge_own_disks, own_secrets
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.configs import BROKER, TOPIC, Resource
 from quorate.metadata.image.delta import MetadataDelta
@@ -76,6 +76,8 @@ class Return:
     release: Release | None = None
     """The one that the brokers will run; None: the one that they ran."""
     secrets: tuple[str, ...] = attrs.field(default=(), repr=False)
+    own_secrets: Mapping[int, str] = attrs.field(factory=dict, repr=False)
+    """Those of `secrets` that are known to be a broker's current one."""
     entropy: Entropy
 
 
@@ -171,10 +173,7 @@ def plan_way_back(tree: Tree, asked: Return) -> WayBack:
         reading.controller_epoch or 0,
     )
     epoch = max(present, reading.highest_controller_epoch) + 1
-    secret = asked.secrets[0] if asked.secrets else None
-    writes = tuple(
-        reconcile(tree, image, WriteOptions(controller_epoch=epoch, secret=secret, entropy=asked.entropy))
-    )
+    writes = _writes(tree, image, epoch, asked, issues)
     if claim is None and present != asked.manifest.controller_epoch:
         if not writes:
             return WayBack(is_done=True)
@@ -184,7 +183,7 @@ def plan_way_back(tree: Tree, asked: Return) -> WayBack:
     _check_brokers(image, asked.manifest, issues)
     _check_features(image, asked.manifest, issues)
     _check_group_offsets(image, asked, issues)
-    _check_storable(image, reading, secret is not None, issues)
+    _check_storable(image, reading, bool(asked.secrets), issues)
     for op in _oversized(tree, writes):
         words = f"It would have {op_bytes(op):,} bytes, more than ZooKeeper accepts"
         issues.block(
@@ -192,6 +191,15 @@ def plan_way_back(tree: Tree, asked: Return) -> WayBack:
         )
     fence = Fence(present, tree[paths.CONTROLLER_EPOCH].stat.version)
     return WayBack(issues=issues.sorted(), writes=writes, fence=fence, epoch=epoch, wait=wait)
+
+
+def _writes(
+    tree: Tree, image: MetadataImage, epoch: int, asked: Return, issues: IssueCollector
+) -> tuple[Write, ...]:
+    own = own_secrets(tree, image, asked.manifest, asked.secrets, asked.own_secrets, issues)
+    secret = asked.secrets[0] if asked.secrets else None
+    options = WriteOptions(controller_epoch=epoch, secret=secret, own_secrets=own, entropy=asked.entropy)
+    return tuple(reconcile(tree, image, options))
 
 
 def _require_unserved(tree: Tree, asked: Return) -> None:

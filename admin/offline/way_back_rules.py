@@ -3,6 +3,7 @@
 A replica that is ahead of the metadata follows an outdated leader, and cuts its log. Its topic may be unknown.
 """
 
+import contextlib
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
@@ -18,7 +19,15 @@ from quorate.admin.offline.formats import BrokerPlan, Inventory, Manifest, conte
 from quorate.admin.offline.host_blockers import Blocker
 from quorate.admin.offline.leaders import Copy, Undecided, choose
 from quorate.metadata.ids import uuid_to_text
+from quorate.metadata.image.configs import BROKER
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
+from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
+from quorate.metadata.zookeeper.kafka_znodes.secrets import decode_secret, looks_encrypted
+from quorate.metadata.zookeeper.znodes import Tree
 
 _FRESH_MS: Final = 3_600_000
 _INSPECT: Final = "Stop it. If it is on another host, inspect it there again, or leave out its --inventory"
@@ -30,6 +39,7 @@ _SAVE_FOR_DISK: Final = (
     "with the controllers of this attempt running and all brokers stopped, write a new file with `quorate snapshot "
     "save`, and run `revert --zookeeper` with it as --backup. Then run this command again"
 )
+_SECRET: Final = "password.encoder.secret"
 _SIMPLE_AUTHORIZER: Final = "kafka.security.auth.SimpleAclAuthorizer"
 _ACL_AUTHORIZER: Final = "kafka.security.authorizer.AclAuthorizer"
 _ADDRESSES: Final = {
@@ -281,3 +291,44 @@ def _assigned_copies(
             elif state is not None and plan.id in state.replicas:
                 found[replica.topic, replica.partition][plan.id] = copy
     return found
+
+
+def own_secrets(
+    tree: Tree,
+    image: MetadataImage,
+    manifest: Manifest,
+    given: Sequence[str],
+    own: Mapping[int, str],
+    issues: IssueCollector,
+) -> dict[str, str]:
+    """By broker with passwords: the secret of its file, or else that of its present passwords, if either is known.
+
+    A broker ignores a password that it cannot decrypt, and uses that of its file: revoked logins then work again.
+    """
+    chosen = {}
+    for plan in manifest.brokers:
+        if not any(map(is_password, image.configs.of(BROKER, str(plan.id)))):
+            continue
+        path = paths.broker_config(str(plan.id))
+        remedy = f"give its file, with broker.id and {_SECRET}, to --server-properties"
+        if (secret := own.get(plan.id) or _present_secret(tree, path, given)) is not None:
+            chosen[str(plan.id)] = secret
+        elif given and plan.config is not None and _SECRET not in plan.config:
+            words = f"Its old file has no {_SECRET}, so it would ignore its dynamic passwords"
+            issues.block(
+                Category.BROKER_CONFIGS, path, "password-ignored", words, f"Add one there, and {remedy}"
+            )
+        elif given:
+            words = f"Its passwords are encrypted with another file's {_SECRET}: it ignores them if its own differs"
+            issues.warn(Category.BROKER_CONFIGS, path, "secret-assumed", words, f"If it may differ, {remedy}")
+    return chosen
+
+
+def _present_secret(tree: Tree, path: str, secrets: Sequence[str]) -> str | None:
+    with contextlib.suppress(KeyError, ZnodeFormatError):
+        for value in filter(looks_encrypted, decode_config(tree[path].data).values()):
+            for secret in secrets:
+                with contextlib.suppress(ZnodeFormatError):
+                    decode_secret(value, secret)
+                    return secret
+    return None

@@ -22,6 +22,7 @@ from quorate.admin.commands.migrate.offline_options import (
 from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes, tree_command
 from quorate.admin.offline import log_dirs, server_properties
 from quorate.admin.offline.broker_rules import check_settings
+from quorate.admin.offline.brokers_zookeeper import secrets_of
 from quorate.admin.offline.controller_config import ControllerChoices, OldBroker, controller_settings
 from quorate.admin.offline.effective import UNSEEN
 from quorate.admin.offline.formats import ControllersOf, Target
@@ -127,8 +128,9 @@ def _plan_offline(
     choices: ControllerChoices,
 ) -> None:
     files = {str(config): _read_file(config) for config in configs}
+    secrets = (*found.secrets, *(one for config in configs for one in secrets_of(config)))
     with found.printer.progress("Planning"):
-        surveyed = survey(found.tree, target, found.secrets, controllers)
+        surveyed = survey(found.tree, target, secrets, controllers)
     reading, issues = (
         surveyed.reading,
         in_order(

@@ -36,11 +36,16 @@ class WriteOptions:
     quorum instead: after a rollback no broker's controller may update such partitions (KAFKA-20488)."""
     secret: str | None = attrs.field(default=None, repr=False)
     """`password.encoder.secret` of the brokers; required to write their passwords."""
+    own_secrets: Mapping[str, str] = attrs.field(factory=dict, repr=False)
+    """By broker id: the secret of a broker that may have another one."""
     encoder: EncoderSettings = attrs.Factory(EncoderSettings)
     entropy: Entropy
     """For salts of encrypted passwords."""
     kept: Kept = NOTHING_KEPT
     """Data that writes preserve in ZooKeeper."""
+
+    def for_broker(self, name: str) -> "WriteOptions":
+        return attrs.evolve(self, secret=self.own_secrets.get(name, self.secret))
 
 
 def topic_znode(topic: TopicImage) -> TopicZnode:

@@ -196,27 +196,27 @@ class _Reconciler:
         }
         for name in sorted(there | wanted.keys()):
             path = paths.broker_config(name)
-            settings = wanted.get(name, {})
-            if self._has_broker_config(path, settings):
+            settings, options = wanted.get(name, {}), self._options.for_broker(name)
+            if self._has_broker_config(path, settings, options.secret):
                 continue
-            steps = config_steps(path, broker_settings(settings, self._options))
+            steps = config_steps(path, broker_settings(settings, options))
             yield from self._writer.write(Category.BROKER_CONFIGS, steps)
 
-    def _has_broker_config(self, path: str, wanted: Mapping[str, str]) -> bool:
+    def _has_broker_config(self, path: str, wanted: Mapping[str, str], secret: str | None) -> bool:
         """Compares with passwords decrypted, or without passwords if there is no secret."""
         there = self._decoded(path, decode_config)
         if there is None:
             return not self._child_index.exists(path) and not wanted
-        if self._options.secret is None:
+        if secret is None:
             wanted = {key: value for key, value in wanted.items() if not is_password(key)}
             return {key: value for key, value in there.items() if not is_password(key)} == wanted
-        return {key: self._clear(value) for key, value in there.items()} == dict(wanted)
+        return {key: self._clear(value, secret) for key, value in there.items()} == dict(wanted)
 
-    def _clear(self, value: str) -> str | None:
-        if not looks_encrypted(value) or self._options.secret is None:
+    def _clear(self, value: str, secret: str) -> str | None:
+        if not looks_encrypted(value):
             return value
         try:
-            return decode_secret(value, self._options.secret)
+            return decode_secret(value, secret)
         except ZnodeFormatError:
             return None
 

@@ -31,6 +31,7 @@ from quorate.admin.directories.zookeeper_trees import (
     read_with_progress,
 )
 from quorate.admin.offline import controller_config, log_dirs
+from quorate.admin.offline.brokers_zookeeper import secrets_of
 from quorate.admin.offline.conversion import Order
 from quorate.admin.offline.convert import (
     EXPORT_DIRECTORY,
@@ -63,7 +64,7 @@ _FilesOption = Annotated[
     typer.Option(
         "--server-properties",
         metavar="FILE",
-        help="A broker's configuration, for the secrets that the controllers need. Default: that of "
+        help="A broker's configuration, for its secrets. Default: that of "
         "--zookeeper-config, and those on this host. Repeatable.",
     ),
 ]
@@ -116,6 +117,7 @@ def convert(
         raise WrongUsage("No ZooKeeper given.", remedy="add --zookeeper with the brokers' zookeeper.connect")
     check_hosts(zookeeper)
     voters, taken = _controllers(controllers), [read_inventory(path) for path in inventories]
+    files = _files(configs or (), zookeeper_config, taken)
     order = Order(
         target=target,
         controllers_of=controllers_of,
@@ -123,8 +125,8 @@ def convert(
         inventories=taken,
         lost=frozenset(lost or ()),
         zookeeper=zookeeper,
-        secrets=encoder_secrets(zookeeper_config),
-        files=_files(configs or (), zookeeper_config, taken),
+        secrets=(*encoder_secrets(zookeeper_config), *(one for path in files for one in secrets_of(path))),
+        files=list(files.values()),
         choices=controller_choices(controller_security, controller_settings),
     )
     settings = load_zookeeper_settings(zookeeper, zookeeper_config, timeout)
@@ -177,12 +179,12 @@ async def _run(
 
 def _files(
     given: Sequence[pathlib.Path], zookeeper_config: pathlib.Path | None, inventories: Sequence[Inventory]
-) -> list[Mapping[str, str]]:
-    files: list[Mapping[str, str]] = [log_dirs.read_settings(path) for path in given]
+) -> Mapping[pathlib.Path, Mapping[str, str]]:
+    files = {path: log_dirs.read_settings(path) for path in given}
     local = [pathlib.Path(one.server_properties) for one in inventories if one.host == socket.gethostname()]
     for path in filter(None, (zookeeper_config, *local)):
         with contextlib.suppress(InvalidSettings):  # it need not be a broker's, or readable by this user
-            files += [log_dirs.read_settings(path)] if path.is_file() else []
+            files |= {path: log_dirs.read_settings(path)} if path.is_file() else {}
     return files
 
 

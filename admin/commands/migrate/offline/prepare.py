@@ -21,7 +21,7 @@ from quorate.admin.commands.migrate.offline_options import (
     ManifestOption,
 )
 from quorate.admin.directories.zookeeper_trees import ZooKeeperConfigOption, encoder_secrets
-from quorate.admin.offline.brokers_zookeeper import BrokersZooKeeper
+from quorate.admin.offline.brokers_zookeeper import BrokersZooKeeper, secrets_of
 from quorate.admin.offline.effective import Configs
 from quorate.admin.offline.formats import BACKUP_FILE, Manifest, content_digest, read_manifest
 from quorate.admin.offline.preparation import (
@@ -83,7 +83,7 @@ def prepare(
         require_claim(tree, decided)
     if backup is None and (beside := manifest.with_name(BACKUP_FILE)).exists():
         backup = beside
-    passwords = functools.partial(_passwords, ensemble, decided, backup)
+    passwords = functools.partial(_passwords, config, ensemble, decided, backup)
     done = prepare_broker(
         config, decided, choices, passwords=passwords, dry_run=dry_run, progress=printer.progress
     )
@@ -102,11 +102,15 @@ def prepare(
 
 
 def _passwords(
-    ensemble: BrokersZooKeeper, manifest: Manifest, backup: pathlib.Path | None, broker_id: int
+    config: pathlib.Path,
+    ensemble: BrokersZooKeeper,
+    manifest: Manifest,
+    backup: pathlib.Path | None,
+    broker_id: int,
 ) -> Configs | None:
     if backup is not None:
         return passwords_in_backup(backup, manifest, broker_id)
-    secrets = (*encoder_secrets(ensemble.config), *encoder_secrets(ensemble.login))
+    secrets = (*secrets_of(config), *encoder_secrets(ensemble.login))
     return ensemble.ask(
         "The dynamic passwords cannot be read from ZooKeeper",
         lambda session: passwords_in_zookeeper(session, manifest, broker_id, secrets),

@@ -30,6 +30,14 @@ _InventoriesOption = Annotated[
         help="With --zookeeper: a new inventory of a stopped broker whose host cannot reach ZooKeeper. Repeatable.",
     ),
 ]
+_FilesOption = Annotated[
+    list[pathlib.Path] | None,
+    typer.Option(
+        "--server-properties",
+        metavar="FILE",
+        help="With --backup: the old file of a broker that has its own password.encoder.secret. Repeatable.",
+    ),
+]
 _BackupOption = Annotated[
     pathlib.Path | None,
     typer.Option(
@@ -53,6 +61,7 @@ def revert(
     ] = None,
     backup: _BackupOption = None,
     inventories: _InventoriesOption = None,
+    configs: _FilesOption = None,
     lost: LostBrokerOption = None,
     zookeeper_config: ZooKeeperConfigOption = None,
     release: ReleaseOption = None,
@@ -68,7 +77,7 @@ def revert(
     """
     with option_value("--release"):
         parsed = None if release is None else parse_release(release)
-    if server_properties is not None and not any((manifest, backup, inventories, lost)):
+    if server_properties is not None and not any((manifest, backup, inventories, configs, lost)):
         config = pathlib.Path(os.path.abspath(server_properties))
         ensemble = BrokersZooKeeper(printer, config, zookeeper, zookeeper_config, timeout)
         revert_disks(printer, config, ensemble, parsed, dry_run=dry_run)
@@ -83,6 +92,7 @@ def revert(
         zookeeper,
         manifest,
         inventories=inventories or (),
+        configs=configs or (),
         lost=lost or (),
         backup=backup,
         zookeeper_config=zookeeper_config,

@@ -19,6 +19,7 @@ from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
 from quorate.admin.directories.restore import read_backup
 from quorate.admin.directories.zookeeper_trees import encoder_secrets, read_with_progress
 from quorate.admin.offline import log_dirs
+from quorate.admin.offline.brokers_zookeeper import secrets_of
 from quorate.admin.offline.claims import Claim, claim_in
 from quorate.admin.offline.coordinator_logs import Release
 from quorate.admin.offline.formats import Manifest, read_inventory, read_manifest
@@ -42,6 +43,7 @@ def revert_zookeeper(
     manifest: pathlib.Path,
     *,
     inventories: Sequence[pathlib.Path],
+    configs: Sequence[pathlib.Path],
     lost: Sequence[int],
     backup: pathlib.Path | None,
     zookeeper_config: pathlib.Path | None,
@@ -52,12 +54,14 @@ def revert_zookeeper(
     """Runs the command with these options."""
     check_hosts(zookeeper)
     decided = read_manifest(manifest)
+    of_files = [] if backup is None else list(_secrets(decided, configs))
     asked = Return(
         manifest=decided,
         disks=_disks(printer, decided, inventories, lost),
         backup=None if backup is None else read_backup(backup),
         release=release,
-        secrets=encoder_secrets(zookeeper_config),
+        secrets=(*encoder_secrets(zookeeper_config), *(one for _, each in of_files for one in each)),
+        own_secrets={id: each[0] for id, each in of_files if id is not None and each},
         entropy=os.urandom,
     )
     way, waits_for = trio.run(
@@ -77,6 +81,16 @@ def revert_zookeeper(
         if issue.code == "already-started":  # scripts know its exit code
             raise Refused(f"{issue.words}.", where=issue.path, remedy=issue.remedy)
     raise_blockers(way.issues)
+
+
+def _secrets(
+    manifest: Manifest, configs: Sequence[pathlib.Path]
+) -> Iterator[tuple[int | None, tuple[str, ...]]]:
+    """Of the given files and of those on this host, with the broker's id."""
+    for config in configs:
+        yield log_dirs.configured_id(log_dirs.read_settings(config)), secrets_of(config)
+    for broker in local_brokers(manifest, socket.gethostname()):
+        yield broker.id, secrets_of(broker.config)
 
 
 def _disks(printer: Printer, manifest: Manifest, paths: Sequence[pathlib.Path], lost: Sequence[int]) -> Disks:

@@ -11,6 +11,7 @@ import trio
 
 from benchmarks.zookeeper import server
 from quorate.admin.clusters.cluster_files import ClusterSpec
+from quorate.admin.directories.restore import backup_bytes, read_backup
 from quorate.admin.entry import main
 from quorate.admin.offline.formats import (
     Acl,
@@ -426,3 +427,31 @@ def test_verify_reads_the_settings_of_a_running_cluster(run, cluster, tmp_path):
         "user lost is missing",
         "user 'lost': producer_byte_rate is missing",
     ]
+
+
+def test_each_broker_may_have_its_own_secret(run, convert, zookeeper, tmp_path):
+    files, nodes = "", [Create("/config/brokers")]
+    for id in (1, 2):
+        password = encode_secret("current", f"s{id}", EncoderSettings(), bytes)
+        nodes.append(
+            Create(f"/config/brokers/{id}", config({"listener.name.a.ssl.key.password": password}).encode())
+        )
+        inventory = read_inventory(tmp_path / f"{id}.json")
+        write_inventory(
+            tmp_path / f"{id}.json", attrs.evolve(inventory, config={"password.encoder.secret": None})
+        )
+        (tmp_path / f"file-{id}").write_text(
+            f"broker.id={id}\nlog.dirs=/data\npassword.encoder.secret=s{id}\n"
+        )
+        files += f" --server-properties file-{id}"
+    trio.run(store, zookeeper, *nodes)
+
+    assert run(f"migrate plan --zookeeper {zookeeper} --to 4.4{files}").code == 0
+    assert run(f"{convert} 1.json 2.json{files}").code == 0
+    first = read_backup(tmp_path / "move" / "metadata.backup")
+    later = attrs.evolve(first.image, provenance=attrs.evolve(first.image.provenance, offset=5))
+    (tmp_path / "last").write_bytes(backup_bytes(CLUSTER, later, None))
+    back = f"migrate offline revert --zookeeper {zookeeper} --manifest move/manifest.json --backup last"
+    assert "wrong-secret" in run(f"{back} --zookeeper-config file-1").out
+    done = json.loads(run(f"{back}{files} --output json").out)
+    assert (done["troubles"], "broker configs" in done["writes"]) == ([], False)
