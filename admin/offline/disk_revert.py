@@ -23,6 +23,7 @@ import attrs
 from quorate.admin.offline import coordinator_logs, host_files, log_dirs, segments, server_properties
 from quorate.admin.offline.claims import Claim
 from quorate.admin.offline.coordinator_logs import OFFSETS, TOLERANT, TRANSACTIONS, Release, release_text
+from quorate.admin.offline.effective import CHOSEN
 from quorate.admin.offline.host_blockers import Blocker, raise_if_any
 from quorate.admin.offline.inspection import started_unprepared
 from quorate.admin.offline.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
@@ -59,7 +60,7 @@ class Reversal:
     """Strays that get their names back."""
     config_path: pathlib.Path
     kept_config: pathlib.Path | None
-    """Where the new server.properties goes if it was edited."""
+    """Where the new server.properties goes if it was edited, or has values of --set that were in force."""
     has_reported: bool = False
     """ZooKeeper was compared with the disks, and its claim knows of them."""
     claim: Claim | None = None
@@ -144,7 +145,6 @@ def _decide(broker: Broker, given: Release | None, progress: Progress) -> Revers
     else:
         blockers += log_dirs.falsely_clean(broker)
     raise_if_any(broker.id, blockers)
-    edited = has_config and not server_properties.is_unedited(path.read_bytes())
     return Reversal(
         broker_id=broker.id,
         journals=journals,
@@ -152,8 +152,13 @@ def _decide(broker: Broker, given: Release | None, progress: Progress) -> Revers
         release=release,
         renames=renames,
         config_path=path,
-        kept_config=_free_name(path) if edited else None,
+        kept_config=_free_name(path) if has_config and _has_own_values(path, after_start) else None,
     )
+
+
+def _has_own_values(path: pathlib.Path, after_start: bool) -> bool:
+    content = path.read_bytes()
+    return not server_properties.is_unedited(content) or (after_start and f"\n{CHOSEN}".encode() in content)
 
 
 def _oldest_possible(broker: Broker) -> Release:

@@ -629,3 +629,11 @@ def test_inspect_does_not_write_over_the_brokers_files(host, run, out):
 
     assert run("migrate", "offline", "inspect", str(host.config), "--out", str(host.root / out)).code == 1
     assert tree(host.root) == before
+
+
+def test_revert_keeps_the_values_of_set_that_were_in_force(tmp_path):
+    host = Host.make(tmp_path)
+    host.prepare(settings={"log.retention.ms": "-1"})
+    host.start_in_kraft_mode()
+
+    assert "\nlog.retention.ms=-1\n" in host.revert().kept_config.read_text()

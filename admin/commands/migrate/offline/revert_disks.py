@@ -98,3 +98,5 @@ def _report(done: Reversal, dry_run: bool) -> Iterator[str]:
         yield f"  {done.config_path}: removed"
     else:
         yield f"  {done.config_path}: edited, so it is kept as {done.kept_config.name}. Do not start a broker with it"
+        if done.after_start:
+            yield "  Copy its edits and values of --set into the old file: a shorter retention deletes messages"
