@@ -120,6 +120,14 @@ def go_back(site: Site) -> None:
     True,
     False,
 )  # fmt: skip
+@example(  # all disks are on the host of ZooKeeper's step, without a backup and with an outdated one
+    [
+        *_RUNBOOK[:7], ("save",), ("start_new", (1,)), ("revert_zookeeper", 0, None, BROKERS),
+        ("revert_zookeeper", 0, 0, BROKERS), *(("revert_disks", id, False) for id in BROKERS), ("start_old", (2,)),
+    ],
+    True,
+    False,
+)  # fmt: skip
 @example([("lose_topic_id",)], True, True)
 def test_nothing_is_lost_and_no_state_is_a_dead_end(steps, with_ids: bool, onwards: bool) -> None:
     with tempfile.TemporaryDirectory() as root:
