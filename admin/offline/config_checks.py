@@ -7,7 +7,14 @@ from typing import Final
 import attrs
 
 from quorate.admin.offline import controller_config, server_properties
-from quorate.admin.offline.controller_config import AUTHORIZER, DECISIVE, SUPER_USERS, principals
+from quorate.admin.offline.controller_config import (
+    AUTHORIZER,
+    DECISIVE,
+    POLICIES,
+    SUPER_USERS,
+    TOKEN_SECRET,
+    principals,
+)
 from quorate.admin.offline.effective import CHOSEN, HOLD, HOLD_MS, LISTENER_KEYS, Configs, known
 from quorate.admin.offline.formats import BrokerPlan, Manifest
 from quorate.metadata.configs.codes import ResourceType
@@ -146,7 +153,13 @@ def controller_differences(
     new = [server_properties.carried(one, manifest.target) for one in olds]
     wanted = controller_config.shared(new, IssueCollector(frozenset()))
     compared, differences = 0, list[str]()
+    # A policy may be another class there, and the secret is hidden.
+    needed = [key for key in POLICIES if wanted.get(key)]
+    needed += [TOKEN_SECRET] * bool(manifest.tokens and TOKEN_SECRET in wanted)
     for id, running in controllers.items() if olds else ():
+        for name in (name for name in needed if name not in accepted):
+            compared += 1
+            differences += [f"controller {id}: {name} is missing"] * (name not in running.given)
         for name in (*DECISIVE, SUPER_USERS):
             key, found = BROKER_KEYS.get(name), running.values.get(name)
             value = wanted.get(name) or ("false" if key is None else key.default) or ""

@@ -47,9 +47,9 @@ DIRECTORY: Final = "/var/lib/quorate"
 INCOMPLETE: Final = ("controller-secret", "controller-login")
 """The codes of blockers that concern only these files. An operator may have files of their own."""
 
-_SECRET: Final = "delegation.token.secret.key"
+TOKEN_SECRET: Final = "delegation.token.secret.key"
 _BUILDER: Final = "principal.builder.class"
-_POLICIES: Final = ("alter.config.policy.class.name", "create.topic.policy.class.name")
+POLICIES: Final = ("alter.config.policy.class.name", "create.topic.policy.class.name")
 _OTHERS: Final = (
     "controller.quota.window.num", "controller.quota.window.size.seconds", "delegation.token.expiry.check.interval.ms",
 )  # fmt: skip
@@ -91,14 +91,14 @@ def old_brokers(
     found: Survey, inventories: Sequence[Inventory], files: Sequence[Mapping[str, str]]
 ) -> list[OldBroker]:
     """With secrets from the files that belong to the inventories. Brokers with such a file come first."""
-    secrets = (file.get(key, "") for file in files for key in (_SECRET, "delegation.token.master.key"))
+    secrets = (file.get(key, "") for file in files for key in (TOKEN_SECRET, "delegation.token.master.key"))
     by_mark = {secret_mark(secret): secret for secret in secrets if secret}
     with_file, without = list[OldBroker](), list[OldBroker]()
     for one in inventories:
         own = next((file for file in files if _is_of(file, one)), None)
         file = {**(one.file if own is None else own)}
         if one.token_secret is not None:
-            file[_SECRET] = by_mark.get(one.token_secret)
+            file[TOKEN_SECRET] = by_mark.get(one.token_secret)
         (without if own is None else with_file).append(
             OldBroker(
                 where=f"broker {one.broker_id}, {one.server_properties}",
@@ -135,7 +135,7 @@ def controller_settings(
         settings |= _of_kafka(new[0], brokers[0].config, issues)
     nodes = _listener(settings, {**(new[0] if new else {}), **choices.settings}, of, issues)
     if has_tokens and new:
-        settings.setdefault(_SECRET, None)
+        settings.setdefault(TOKEN_SECRET, None)
     settings |= choices.settings
     if settings.get(AUTHORIZER):
         _super_users(settings, nodes if count > 1 and SUPER_USERS not in choices.settings else None, issues)
@@ -148,10 +148,10 @@ def controller_settings(
 
 def shared(brokers: Sequence[Configs], issues: IssueCollector) -> dict[str, str | None]:
     """One value for each key that moves. `brokers`: the values of their new files."""
-    moving = {*DECISIVE, *_POLICIES, *_OTHERS, AUTHORIZER, SUPER_USERS, _SECRET, *inherited_keys()}
+    moving = {*DECISIVE, *POLICIES, *_OTHERS, AUTHORIZER, SUPER_USERS, TOKEN_SECRET, *inherited_keys()}
     settings: dict[str, str | None] = {}
     for key in sorted(moving.intersection(key for one in brokers for key in one)):
-        if key == _SECRET:  # the brokers' secrets are compared by their marks
+        if key == TOKEN_SECRET:  # the brokers' secrets are compared by their marks
             settings[key] = next((one[key] for one in brokers if one.get(key) is not None), None)
             continue
         default = "false" if key == _FALSE_IS_SAFE[0] else key in BROKER_KEYS and BROKER_KEYS[key].default
@@ -226,14 +226,14 @@ def _one_of(key: str, values: Sequence[str]) -> str:
         return ";".join(sorted({one for value in values for one in principals(value)}))
     if key in _FALSE_IS_SAFE and not any("${" in value for value in values):
         return str(all(map(is_true, values))).lower()
-    if key in (AUTHORIZER, *_POLICIES):
+    if key in (AUTHORIZER, *POLICIES):
         return next(filter(None, values), "")
     return Counter(values).most_common(1)[0][0]
 
 
 def _java_classes(values: Configs) -> Iterator[tuple[str, str]]:
     for key, value in known(values).items():
-        is_plugin = key in (AUTHORIZER, *_POLICIES) or base_name(key) == _BUILDER
+        is_plugin = key in (AUTHORIZER, *POLICIES) or base_name(key) == _BUILDER
         if is_plugin and value not in ("", STANDARD_AUTHORIZER, _DEFAULT_BUILDER):
             yield key, value
 
@@ -242,7 +242,7 @@ def _check_plugins(where: str, values: Configs, choices: ControllerChoices, issu
     for key, value in _java_classes(values):
         if base_name(key) in choices.settings:
             continue
-        if key in _POLICIES:
+        if key in POLICIES:
             other = f"a Python class, or none, with --controller-set {key}=CLASS"
         elif key == AUTHORIZER:
             other = f"Kafka's ACLs with --controller-set {key}={STANDARD_AUTHORIZER}"

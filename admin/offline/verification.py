@@ -237,7 +237,11 @@ def _controller_configs(manifest: Manifest, controllers: Controllers, accepted: 
     unchecked = [_EARLIER if any(one.config is None for one in manifest.brokers) else ""]
     unchecked.append(_unasked(manifest, controllers.configs))
     has_users = any((one.config or {}).get("super.users") for one in manifest.brokers)
-    if has_users and any(one.values.get("super.users") is None for one in controllers.configs.values()):
+    if any(
+        (has_users and one.values.get("super.users") is None)
+        or (manifest.had_authorizer and one.hidden & {"super.users", "allow.everyone.if.no.acl.found"})
+        for one in controllers.configs.values()
+    ):
         unchecked.append("the controllers hide super.users and allow.everyone.if.no.acl.found")
     return Finding("controller configs", compared, tuple(differences), "; ".join(filter(None, unchecked)))
 

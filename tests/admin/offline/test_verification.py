@@ -4,6 +4,7 @@ import attrs
 import pytest
 
 from quorate.admin.offline.config_checks import Running
+from quorate.admin.offline.effective import without_secrets
 from quorate.admin.offline.formats import Acl, Quota, Replica
 from quorate.admin.offline.observation import Controllers, Placement, Settings
 from quorate.admin.offline.verification import findings, holding, is_serving, risks_messages
@@ -247,3 +248,23 @@ def test_a_stray_that_was_not_announced_fails(id: int, name: str) -> None:
 
 def test_strays_of_an_unseen_directory_are_not_called_passed() -> None:
     assert unpassed(strays={(2, "/data"): []}) == {"strays": "not checked"}
+
+
+@pytest.mark.parametrize("key", ["create.topic.policy.class.name", "delegation.token.secret.key"])
+def test_the_controllers_must_have_the_policies_and_the_secret_of_tokens(key: str) -> None:
+    old = [attrs.evolve(one, config=FILE | without_secrets({key: "a.B"})) for one in MANIFEST.brokers]
+    manifest = attrs.evolve(MANIFEST, brokers=tuple(old), tokens=1)
+    with_it = attrs.evolve(CONTROLLERS, configs={100: running(OF_CONTROLLER | {key: None})})
+
+    assert unpassed(manifest=manifest).get("controller configs") == "failed"
+    assert "controller configs" not in unpassed(manifest=manifest, controllers=with_it)
+    assert "controller configs" not in unpassed(manifest=manifest, accepted=[key])
+
+
+def test_a_hidden_rule_of_the_controllers_authorizer_is_not_called_passed() -> None:
+    key = "allow.everyone.if.no.acl.found"
+    hiding = attrs.evolve(running(OF_CONTROLLER | {key: None}), hidden=frozenset({key}))
+
+    outcomes = unpassed(controllers=attrs.evolve(CONTROLLERS, configs={100: hiding}))
+
+    assert outcomes == {"controller configs": "not checked"}

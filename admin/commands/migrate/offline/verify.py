@@ -31,6 +31,10 @@ from quorate.controller.migration.checks import Outcome
 _IN_TEXT: Final = 10
 _IN_JSON: Final = 1000
 _POLL_S: Final = 0.5
+_UNSEEN: Final = (
+    f"{UNSEEN}; passwords, secrets, keys of plugins and values from config providers; keys given with --set or "
+    "--accept; further super users"
+)
 _UNDELETE: Final = """Retention may have removed messages, and they can be brought back:
 1. Stop all brokers now. Removed segments stay for an hour, and a start deletes them: do not restart one.
 2. On each broker host: quorate migrate offline undelete SERVER_PROPERTIES --manifest {manifest}
@@ -100,7 +104,7 @@ async def verify(
         "equal": not failed,
         "complete": not any(one.unchecked for one in found),
         "holding": held,
-        "unseen": UNSEEN,
+        "unseen": _UNSEEN,
         "checks": [_document(one) for one in found],
     }
     session.printer.show(document, *_lines(manifest, found, held))
@@ -185,7 +189,7 @@ def _lines(manifest: Manifest, found: Sequence[Finding], held: Sequence[int]) ->
             yield f"{one.about}: … and {len(one.differences) - _IN_TEXT:,} more"
         if one.unchecked:
             yield f"{one.about}, not checked: {one.unchecked}"
-    yield f"Never checked: {UNSEEN}."
+    yield f"Never checked: {_UNSEEN}."
     outcomes = {one.outcome for one in found}
     if Outcome.FAILED not in outcomes:
         yield "Nothing differs." if outcomes == {Outcome.PASSED} else "Nothing differs in what was checked."
