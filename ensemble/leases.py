@@ -130,7 +130,7 @@ class Leases:
             self._set_timer(connection, now_ms)
 
     def forget(self, connection: Connection) -> None:
-        self._heard.pop(connection, None)
+        """Its last message is still reported: the client counts on a whole timeout from then."""
         self._by_ticket.pop(connection.ticket, None)
         self._timers.remove(connection.ticket)
 
@@ -191,7 +191,7 @@ class Leases:
 
     def _repeat(self, heard: _Heard, at_ms: int) -> None:
         self._in_flight, self._touch_ms = None, at_ms
-        self._heard.update((one, None) for one, _ in heard if not one.is_closed)
+        self._heard.update((one, None) for one, _ in heard)
 
     def _on_result(self, heard: _Heard, result: Result) -> None:
         if heard is not self._in_flight:

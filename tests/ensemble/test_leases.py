@@ -248,18 +248,21 @@ def test_session_that_the_leader_refuses_gets_no_lease() -> None:
     assert (rig.one.lease_ms, other.lease_ms, rig.renewed) == (START + LEASE, 2000 + LEASE, [other])
 
 
-@pytest.mark.parametrize("result", [None, Taken(), NotTaken.REFUSED])
-def test_closed_connection_is_neither_touched_nor_renewed(result) -> None:
+@pytest.mark.parametrize("closes_ms", [2000, 2400], ids=["before the touch", "after the touch"])
+@pytest.mark.parametrize("is_refused", [False, True])
+def test_last_message_of_a_closed_connection_is_reported_and_renews_no_lease(closes_ms, is_refused) -> None:
     rig = Rig()
     rig.hear(2000)
-    rig.until(2000 if result is None else 2400)
+    rig.until(closes_ms)
     rig._close(rig.one)
-    if result is not None:
-        rig.answer(2500, result)
+    if is_refused:
+        rig.answer(2500, NotTaken.REFUSED)
+    rig.answer(4000)
     rig.until(10**6)
 
-    assert (len(rig.sent), rig.renewed, rig.leases.due_ms) == (result is not None, [], None)
-    assert (rig.leases._by_ticket, rig.closed) == ({}, {rig.one: 2000 if result is None else 2400})
+    assert [at_ms - age_ms for at_ms, (age_ms,) in rig.touches()] == [2000] * (1 + is_refused)
+    assert (rig.renewed, rig.leases.due_ms) == ([], None)
+    assert (rig.leases._by_ticket, rig.closed) == ({}, {rig.one: closes_ms})
 
 
 # ---- waiting for the leader
