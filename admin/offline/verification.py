@@ -155,8 +155,8 @@ def _start_offsets(
         )
     elif expired:
         unchecked = (
-            f"retention is as before, and has removed messages of {len(expired):,} partitions, whose age can no longer "
-            f"be read; {expired[0]}"
+            "retention is as before, or as you chose with --set or --accept. It has removed messages of "
+            f"{len(expired):,} partitions, whose age can no longer be read; {expired[0]}"
         )
     return Finding(_STARTS, compared, tuple(differences), unchecked)
 

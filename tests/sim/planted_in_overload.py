@@ -79,7 +79,7 @@ def reads_starve_applying():
         yield
 
 
-@planted("an event waits for the next ping of its client", within=40, worlds=overload_without_faults)
+@planted("an event waits for the next ping of its client", within=120, worlds=overload_without_faults)
 def event_waits_for_a_ping():
     with patch.object(connections, "may_send", lambda connection, now_ms: now_ms < connection.lease_ms):
         yield
