@@ -17,6 +17,8 @@ from collections.abc import Iterator
 import pytest
 
 _SECONDS = 120
+_CPU_SECONDS = 10
+"""Many changes make a loop endless."""
 _OPTIONS = ("-xq", "--noconftest", "--assert=plain", "--tb=no", "-o", "addopts=", "-p", "pytest_trio.plugin")
 _OPERATORS = {
     ast.Add: (ast.Sub,),
@@ -84,6 +86,7 @@ def _survives(module: str, tree: ast.AST, change: tuple[ast.AST, ast.AST] | None
         return os.waitpid(child, 0)[1] == 0
     try:
         signal.alarm(_SECONDS)
+        signal.setitimer(signal.ITIMER_PROF, _CPU_SECONDS)
         for stream in (1, 2):
             os.dup2(os.open(os.devnull, os.O_WRONLY), stream)
         tree = tree if change is None else _Replace(*change).visit(tree)

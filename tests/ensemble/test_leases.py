@@ -98,6 +98,35 @@ def test_connection_is_closed_on_time_while_the_touch_of_another_waits() -> None
     assert rig.closes_ms() == START + SILENCE
 
 
+def test_idle_connection_is_due_only_at_its_end() -> None:
+    rig = Rig()
+    rig.until(START + PATIENCE)
+
+    assert rig.leases.due_ms == START + SILENCE
+
+
+def test_session_that_is_shorter_than_the_wait_for_its_handshake_ends_on_time() -> None:
+    assert Rig(timeout_ms=480).closes_ms() == START + 480 + 30
+
+
+def test_connection_that_stays_behind_is_closed_on_time_without_a_further_message() -> None:
+    rig = Rig()
+    rig.hear(2000)
+    rig.answer(2400, Taken(7))
+
+    assert rig.closes_ms() == 2400 + 2 * PATIENCE
+
+
+def test_second_message_does_not_hasten_the_touch_of_the_first() -> None:
+    rig = Rig()
+    last_ms = START + LEASE - 2 * TOUCH_WAIT
+    rig.hear(last_ms)
+    rig.hear(last_ms + 1)
+    rig.until(last_ms + TOUCH_WAIT)
+
+    assert rig.touches() == [(last_ms + TOUCH_WAIT, [TOUCH_WAIT - 1])]
+
+
 # ---- what may leave
 
 

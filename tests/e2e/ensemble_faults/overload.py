@@ -15,6 +15,8 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 
+import attrs
+
 from quorate.ensemble.leases import grace_ms
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.zookeeper.acls import OPEN
@@ -219,20 +221,22 @@ def overloading(
     multis, lists = context.RawValue("q"), context.RawValue("q")
     load = context.Process(target=_load, args=(hosts, multis, lists), daemon=True)
     load.start()
-    contenders = [_Contender(hosts, history, random.Random(rng.random())) for _ in range(3)]
+    seen = History(expiries=history.expiries)  # the threads may still change its tenures after the end
+    contenders = [_Contender(hosts, seen, random.Random(rng.random())) for _ in range(3)]
     threads = [threading.Thread(target=one.run, args=(stopping,), daemon=True) for one in contenders]
     for thread in threads:
         thread.start()
     try:
         yield
-        last, until = len(history.tenures), time.monotonic() + WITHIN_S
-        while len(history.tenures) == last and time.monotonic() < until:
+        last, until = len(seen.tenures), time.monotonic() + WITHIN_S
+        while len(seen.tenures) == last and time.monotonic() < until:
             time.sleep(0.1)
-        assert min(len(history.tenures) - last, multis.value, lists.value) > 0, "a client made no progress"
+        assert min(len(seen.tenures) - last, multis.value, lists.value) > 0, "a client made no progress"
     finally:
         stopping.set()
         load.kill()
         load.join()
+    history.tenures = [attrs.evolve(one) for one in seen.tenures]
     for before, after in itertools.pairwise(history.tenures):
         before.ended = after.began
     history.tenures[-1].fell_silent = None
