@@ -13,7 +13,7 @@ from quorate.ensemble.forward import Forward, NotTaken, OnResult, Taken, Writes,
 from quorate.ensemble.limits import ServerLimits
 
 HOLD_MS: Final = 500
-"""Then a Forward is refused, before its request times out. Its member sends it again."""
+"""Then a Forward is refused, before its request times out. Its member sends it again, and loses no turn."""
 _MAX_HELD: Final = 64
 
 
@@ -30,6 +30,10 @@ class _Held(NamedTuple):
     until_ms: int
 
 
+def _first_session(forward: Forward) -> int:
+    return forward.writes[0].session if forward.writes else 0
+
+
 class Intake:
     def __init__(self, limits: ServerLimits, accept: Callable[[Writes, int], bool]) -> None:
         """`accept` is asked once for each number of a write, in order. False: the write is dropped."""
@@ -37,6 +41,10 @@ class Intake:
         self.work = self.size_bytes = 0
         self._limits, self._accept = limits, accept
         self._held: deque[_Held] = deque()
+        self._turns = 0
+        """How often the queue has had room for Forwards."""
+        self._refused: dict[int, int] = {}
+        """`_turns` at the end of a hold, by the Forward's first session. Its member sends that session first again."""
 
     @property
     def due_ms(self) -> int | None:
@@ -44,7 +52,11 @@ class Intake:
         return self._held[0].until_ms if self._held else None
 
     def offer(self, forward: Forward, respond: OnResult, now_ms: int) -> None:
+        has_missed_turn = self._refused.pop(_first_session(forward), self._turns) < self._turns
         if self._has_room() and not self._held:
+            self._turns += 1
+            self._take(forward, respond)
+        elif has_missed_turn and self.size_bytes <= self._limits.uncommitted_bytes:
             self._take(forward, respond)
         elif len(self._held) < _MAX_HELD:
             self._held.append(_Held(forward, respond, now_ms + HOLD_MS))
@@ -69,11 +81,15 @@ class Intake:
 
     def poll(self, now_ms: int) -> None:
         if self._held and self._has_room():
-            held, self._held = self._held, deque()
+            held, self._held, self._turns = self._held, deque(), self._turns + 1
             for forward, respond, _ in held:
                 self._take(forward, respond)
         while self._held and self._held[0].until_ms <= now_ms:
-            self._held.popleft().respond(NotTaken.REFUSED)
+            forward, respond, _ = self._held.popleft()
+            self._refused[_first_session(forward)] = self._turns
+            if len(self._refused) > _MAX_HELD:
+                del self._refused[next(iter(self._refused))]
+            respond(NotTaken.REFUSED)
 
     def close(self) -> None:
         while self._held:

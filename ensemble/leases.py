@@ -184,10 +184,9 @@ class Leases:
         for one, _ in heard:
             del self._heard[one]
         self._touch_ms = now_ms if self._heard else None
-        if heard:
-            self._in_flight = heard
-            touches = [Touch(one.session, one.attachment, now_ms - heard_ms) for one, heard_ms in heard]
-            self._send(leader, Forward(leader.epoch, touches=touches), partial(self._on_result, heard))
+        self._in_flight = heard
+        touches = [Touch(one.session, one.attachment, now_ms - heard_ms) for one, heard_ms in heard]
+        self._send(leader, Forward(leader.epoch, touches=touches), partial(self._on_result, heard))
 
     def _repeat(self, heard: _Heard, at_ms: int) -> None:
         self._in_flight, self._touch_ms = None, at_ms

@@ -294,6 +294,17 @@ def test_last_message_of_a_closed_connection_is_reported_and_renews_no_lease(clo
     assert (rig.leases._by_ticket, rig.closed) == ({}, {rig.one: closes_ms})
 
 
+def test_last_message_is_reported_to_a_leader_that_comes_after_every_timer() -> None:
+    rig = Rig()
+    rig.leases.on_leader_change(None)
+    rig.hear(2000)
+    rig.until(100_000)
+    rig.leases.on_leader_change(LeaderAndEpoch(4, 1))
+    rig.until(100_000)
+
+    assert rig.touches() == [(100_000, [98_000])]
+
+
 # ---- waiting for the leader
 
 

@@ -15,8 +15,9 @@ from quorate.ensemble.forward import (
     write_forward,
 )
 from quorate.ensemble.in_memory import MemoryLink
-from quorate.ensemble.intake import HOLD_MS
+from quorate.ensemble.intake import HOLD_MS, Intake
 from quorate.ensemble.leases import grace_ms
+from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.turns import Share, Turns
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.zookeeper.messages import PING_XID, Connect
@@ -202,6 +203,28 @@ def test_held_forward_is_refused_in_the_end(why: str) -> None:
     else:
         rig.member.on_leader_change(LeaderAndEpoch(1))
     assert results == [NotTaken.REFUSED]
+
+
+@pytest.mark.parametrize(("has_missed_turn", "size"), [(True, 1), (False, 1), (True, 5000)])
+def test_forward_that_was_refused_loses_no_turn(has_missed_turn: bool, size: int) -> None:
+    intake, results = Intake(ServerLimits(forward_requests=1, uncommitted_bytes=4000), lambda *_: True), []
+
+    def offer(session: int, now_ms: int, size: int = 1) -> None:
+        writes = Writes(session, 1, (), 1, [bytes(8 + size)])
+        intake.offer(Forward(1, writes=[writes]), results.append, now_ms)
+
+    offer(1, 0)
+    offer(2, 0)
+    intake.poll(HOLD_MS)
+    assert results == [Taken(), NotTaken.REFUSED]
+    if has_missed_turn:
+        intake.pop()
+        offer(1, HOLD_MS, size)
+    results.clear()
+
+    offer(2, HOLD_MS)
+    offer(2, HOLD_MS)
+    assert results == ([Taken()] if has_missed_turn and size == 1 else [])
 
 
 def test_writes_that_were_refused_are_sent_again_in_order() -> None:

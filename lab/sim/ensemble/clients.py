@@ -191,7 +191,9 @@ class Client:
         self._heard_ms = self._schedule.now_ms
         self._was_misled = pipe.delay_ms > grace_ms(self._timeout_ms) // 2
         if message is None:
-            self._timeliness.on_disconnect(self._name, was_connected=self.is_connected and self.session != 0)
+            if self._workload.has_usual_pace or not self._timeliness.awaits_leader(pipe.connection):
+                was_connected = self.is_connected and self.session != 0
+                self._timeliness.on_disconnect(self._name, was_connected=was_connected)
             self._disconnect("loses its connection")
             return
         reader = Reader(message)

@@ -3,6 +3,7 @@
 from collections import Counter
 from typing import Final
 
+from quorate.ensemble.connection import Connection
 from quorate.ensemble.leases import grace_ms
 from quorate.lab.sim.ensemble.laws import EnsembleLaws
 from quorate.lab.sim.schedule import Schedule
@@ -12,6 +13,8 @@ LATE_MS: Final = 1000
 """The work that a member may have before it: one long read, and the records that the leader has under way."""
 RESPONSE_MS: Final = 3500
 """A write also waits for two Forwards of each member."""
+CONFIRMATION_MS: Final = 1500
+"""A touch waits for the one before it. The leader confirms each with a majority of busy members."""
 
 
 class Timeliness:
@@ -29,6 +32,12 @@ class Timeliness:
     def on_expiry(self, client: str) -> None:
         """Of the session that a client has, or tries to resume."""
         check(not self._applies, f"the session of {client} expires, although it lives and its link works")
+
+    def awaits_leader(self, connection: Connection) -> bool:
+        """Whether its last message came so late in the timeout that the leader could not confirm it in time."""
+        ends_ms = connection.confirmed_ms + connection.timeout_ms + grace_ms(connection.timeout_ms) // 2
+        is_late = connection.confirmed_ms < connection.heard_ms > ends_ms - CONFIRMATION_MS
+        return is_late and self._schedule.now_ms >= ends_ms
 
     def on_disconnect(self, client: str, *, was_connected: bool) -> None:
         check(not (self._applies and was_connected), f"{client} loses its connection without a fault")
