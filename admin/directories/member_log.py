@@ -1,13 +1,24 @@
-"""The directory of a ZooKeeper member, for `storage info` and `log verify`. Its state is a tree, not an image."""
+"""The state in the directory of a ZooKeeper member, or in the backup of an ensemble. It is a tree, not an image."""
 
 import hashlib
+import pathlib
 from collections.abc import Iterable
 from typing import Any, Final
 
+from quorate.admin.cli.errors import Refused
+from quorate.admin.directories.backup_file import (
+    BackupFile,
+    check_digest,
+    is_backup,
+    read_backup_file,
+    replaying,
+)
+from quorate.admin.directories.offline_log import LogFiles, described_member, read_consistently
 from quorate.ensemble.records import read_entry, write_node
 from quorate.ensemble.snapshot import load_state
 from quorate.metadata.errors import InvariantViolated, RemoteProtocolError
-from quorate.metadata.ids import LOG_START, Offset
+from quorate.metadata.ids import LOG_START, OffsetAndEpoch
+from quorate.metadata.raft.log.layout import snapshot_id_of
 from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.zookeeper.jute import Writer
@@ -22,11 +33,19 @@ class TreeBuilder:
 
     def __init__(self) -> None:
         self.state: ServerState[Any] = ServerState()
-        self.offset = LOG_START.offset
-        """After the last batch that it has."""
+        self.end = LOG_START
+        """Of the last batch that it has."""
 
-    def load_snapshot(self, offset: Offset, batches: Iterable[RecordBatch]) -> None:
-        self.state, self.offset = finish(load_state(batches)), offset
+    def load_snapshot(self, id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> None:
+        self.state = ServerState()  # one tree in memory is enough
+        self.state, self.end = finish(load_state(batches)), id
+
+    def replay_until(self, files: LogFiles, offset: int) -> None:
+        """It ends earlier at a gap."""
+        for batch in files.batches(self.end.offset):
+            if batch.base_offset != self.end.offset or batch.end_offset > offset:
+                return
+            self.add(batch)
 
     def add(self, batch: RecordBatch) -> None:
         try:
@@ -41,7 +60,7 @@ class TreeBuilder:
             raise InvariantViolated(
                 f"the batch at offset {batch.base_offset} cannot be applied: {error!r}"
             ) from error
-        self.offset = batch.end_offset
+        self.end = batch.end
 
     def digest(self) -> str:
         """Of znodes and sessions, whatever their order."""
@@ -56,6 +75,60 @@ class TreeBuilder:
                 repr((session, one.timeout_ms, one.password, one.attachment, one.number)).encode()
             )
         return (total % (1 << 8 * _DIGEST_BYTES)).to_bytes(_DIGEST_BYTES).hex()
+
+
+def read_state(path: pathlib.Path) -> ServerState[Any]:
+    """Of a member's directory, also while it runs; of one of its snapshots; or of an ensemble's backup.
+
+    Raises:
+        Refused, StorageRefused: it is none of these, or it is damaged.
+    """
+    return (replay_tree(path, read_backup_file(path)) if is_backup(path) else read_tree(path)).state
+
+
+def read_tree(path: pathlib.Path) -> TreeBuilder:
+    """A directory gives all intact records, and the last ones may not be committed. Raises as `read_state`."""
+    return read_consistently(path, lambda: _read_tree(path))
+
+
+def _read_tree(path: pathlib.Path) -> TreeBuilder:
+    files, tree = LogFiles.at(path), TreeBuilder()
+    if (id := snapshot_id_of(path.name)) is not None and path.is_file():
+        try:
+            tree.load_snapshot(id, files.snapshot_batches(id))
+        except InvariantViolated as error:
+            raise Refused("This file has no tree of znodes.", where=str(path), why=str(error)) from None
+        return tree
+    info = described_member(path)
+    if info is None:
+        raise Refused(
+            "This is not the directory of a ZooKeeper member.",
+            where=str(path),
+            remedy="name a member's dataDir, or its dataLogDir if it has one;\n"
+            "`quorate image ls --directory` reads the metadata of a controller or a broker",
+        )
+    if info.log.snapshots and (newest := info.log.snapshots[-1]).offset:
+        tree.load_snapshot(newest, files.snapshot_batches(newest))
+    tree.replay_until(LogFiles.at(path), info.log.end.offset)
+    if tree.end.offset < info.log.end.offset:
+        raise Refused("The log has a gap.", where=str(path), why=f"offset {tree.end.offset} is missing")
+    return tree
+
+
+def replay_tree(path: pathlib.Path, file: BackupFile) -> TreeBuilder:
+    """Raises: Refused: it is not the backup of an ensemble, or it is damaged."""
+    if not file.is_of_ensemble:
+        raise Refused(
+            "This is the backup of a cluster's metadata.",
+            where=str(path),
+            why="it has no tree of znodes",
+            remedy="`quorate console` reads it, and `quorate storage restore` makes a controller's directory of it",
+        )
+    tree = TreeBuilder()
+    with replaying(path):
+        tree.load_snapshot(file.snapshot_id, file.batches)
+    check_digest(path, file, tree.digest())
+    return tree
 
 
 def _hashed(data: bytes) -> int:

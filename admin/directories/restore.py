@@ -1,15 +1,6 @@
-"""Backups: written by `snapshot save`, read by `storage restore`.
-
-A backup is a line of JSON that describes it, followed by a snapshot in format 1, which every release reads:
-
-    {"quorate_backup": 1, "cluster_id": …, "snapshot_id": …, "sha256": …, "image_digest": …, …}
-
-The SHA-256 is that of the snapshot's bytes. The snapshot's footer has another checksum, and the image digest is that of
-the replayed records. A backup is valid if all three match.
-"""
+"""The backups of a cluster's metadata: written by `snapshot save`, read by `storage restore`."""
 
 import hashlib
-import json
 import pathlib
 import random
 import uuid
@@ -20,6 +11,14 @@ import attrs
 
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.output import plural
+from quorate.admin.directories.backup_file import (
+    BackupFile,
+    backup_content,
+    check_digest,
+    read_backup_file,
+    replaying,
+    write_backup_file,
+)
 from quorate.admin.directories.new_quorum import (
     OFFSETS_SKIPPED,
     Restoration,
@@ -27,7 +26,6 @@ from quorate.admin.directories.new_quorum import (
     sealed,
     with_recovery,
 )
-from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import (
     FIRST_FREE_UUID,
     ZERO_UUID,
@@ -43,33 +41,19 @@ from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.core.recovery_ids import first_epoch
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, first_voters
-from quorate.metadata.raft.log.files import RealFiles, replace_file
 from quorate.metadata.raft.log.identity import MetaProperties
 from quorate.metadata.raft.log.initial_voters import InitialVoter
-from quorate.metadata.raft.log.layout import snapshot_id_of
-from quorate.metadata.raft.log.snapshot_format import BadSnapshot, SnapshotChecker
 from quorate.metadata.records import QuorumRecoveryRecord, VotersRecord
-from quorate.metadata.records.batch import CorruptBatch, RecordBatch, decode_batches
 
-_FORMAT: Final = 1
-_HEAD: Final = "quorate_backup"
-_MAX_HEAD_BYTES: Final = 64 * 1024
 RESTORE: Final = "restore"
 
 
 @attrs.frozen(kw_only=True)
-class Backup:
-    """A backup, checked."""
+class Backup(BackupFile):
+    """A backup, replayed."""
 
-    cluster_id: str
-    snapshot_id: OffsetAndEpoch
     image: MetadataImage
-    sha256: str
-    image_digest: str
     records: int
-    size: int
-    """Of the snapshot, in bytes."""
-    batches: tuple[RecordBatch, ...] = attrs.field(repr=False)
 
     def document(self) -> dict[str, Any]:
         return {
@@ -103,112 +87,41 @@ def write_backup(
     Raises:
         Refused: the file exists, or the written file differs from the image.
     """
-    if path.exists():
-        raise Refused(
-            "The file already exists.",
-            where=str(path),
-            why="existing files are never overwritten",
-            remedy="name another file, or move this one away",
-        )
-    replace_file(RealFiles(), path.absolute(), backup_bytes(cluster_id, image, voters))
+    write_backup_file(path, backup_bytes(cluster_id, image, voters))
     return read_backup(path)
 
 
 def backup_bytes(cluster_id: str, image: MetadataImage, voters: VotersRecord | None) -> bytes:
     """The content of a backup file."""
     snapshot_id = OffsetAndEpoch(Offset(image.offset + 1), Epoch(image.provenance.epoch))
-    content = b"".join(batch.data for batch in sealed(snapshot_id, image, voters))
-    head = {
-        _HEAD: _FORMAT,
-        "cluster_id": cluster_id,
-        "snapshot_id": {"end_offset": snapshot_id.offset, "epoch": snapshot_id.epoch},
-        "sha256": hashlib.sha256(content).hexdigest(),
-        "image_digest": digest(image).hex(),
-    }
-    return json.dumps(head).encode() + b"\n" + content
-
-
-def is_backup(path: pathlib.Path) -> bool:
-    """Whether the path is a file that begins like a backup."""
-    if not path.is_file():
-        return False
-    beginning = f'{{"{_HEAD}"'.encode()
-    with path.open("rb") as file:
-        return file.read(len(beginning)) == beginning
+    return backup_content(cluster_id, snapshot_id, sealed(snapshot_id, image, voters), digest(image).hex())
 
 
 def read_backup(path: pathlib.Path) -> Backup:
     """Reads all of it.
 
     Raises:
-        Refused: it is not a backup, or it is damaged.
+        Refused: it is not the backup of a cluster's metadata, or it is damaged.
     """
-    if snapshot_id_of(path.name) is not None and path.is_file() and not is_backup(path):
+    return replay_backup(path, read_backup_file(path))
+
+
+def replay_backup(path: pathlib.Path, file: BackupFile) -> Backup:
+    """Raises as `read_backup`."""
+    if file.is_of_ensemble:
         raise Refused(
-            "This is a node's snapshot, not a backup.",
+            "This is the backup of a ZooKeeper ensemble.",
             where=str(path),
-            remedy="`quorate log verify` checks its directory, `quorate image ls --directory` opens the file,\n"
-            "and `quorate snapshot save` writes a backup",
+            why="it has a tree of znodes, and this command needs a cluster's metadata",
+            remedy="`quorate zookeeper ls --directory` reads it",
         )
-    data = path.read_bytes()
-    first, _, content = data[:_MAX_HEAD_BYTES].partition(b"\n")
-    try:
-        head = json.loads(first)
-        if head[_HEAD] != _FORMAT:
-            raise _bad(path, f"it has format {head[_HEAD]}, this release reads {_FORMAT}")
-        point = head["snapshot_id"]
-        snapshot_id = OffsetAndEpoch(Offset(point["end_offset"]), Epoch(point["epoch"]))
-        cluster_id, expected = head["cluster_id"], (head["sha256"], head["image_digest"])
-    except (ValueError, KeyError, TypeError, RecursionError) as error:
-        raise _bad(path, "it does not begin with a backup's header line") from error
-    if not (type(cluster_id) is str and cluster_id.isprintable()):
-        raise _bad(path, "its header line has no valid cluster_id")
-    if {type(snapshot_id.offset), type(snapshot_id.epoch)} != {int}:
-        raise _bad(path, "its header line has no valid snapshot_id")
-    content = data[len(first) + 1 :]
-    sha256 = hashlib.sha256(content).hexdigest()
-    if sha256 != expected[0]:
-        raise _bad(path, f"its SHA-256 is {sha256}, its header line has {expected[0]}")
-    load, batches = _loaded(path, snapshot_id, content)
-    image = load.image()
-    found = digest(image).hex()
-    if found != expected[1]:
-        raise _bad(path, f"its records have the image digest {found}, its header line has {expected[1]}")
-    return Backup(
-        cluster_id=cluster_id,
-        snapshot_id=snapshot_id,
-        image=image,
-        sha256=sha256,
-        image_digest=found,
-        records=load.record_count,
-        batches=batches,
-        size=len(content),
-    )
-
-
-def _loaded(
-    path: pathlib.Path, snapshot_id: OffsetAndEpoch, content: bytes
-) -> tuple[SnapshotLoad, tuple[RecordBatch, ...]]:
-    load, checker = SnapshotLoad(snapshot_id), SnapshotChecker(snapshot_id)
-    try:
-        batches = tuple(decode_batches(content))
-        for batch in batches:
-            checker.add(batch)
-        checker.finish()
-        for _ in load.steps(batches):
+    load = SnapshotLoad(file.snapshot_id)
+    with replaying(path):
+        for _ in load.steps(file.batches):
             pass
-    except (CorruptBatch, BadSnapshot, InvariantViolated) as error:
-        raise _bad(path, str(error)) from error
-    return load, batches
-
-
-def _bad(path: pathlib.Path, why: str) -> Refused:
-    return Refused(
-        "The backup is invalid.",
-        where=str(path),
-        why=why,
-        remedy="use another copy of it, or another backup (`quorate snapshot verify` checks one)",
-    )
+    image = load.image()
+    check_digest(path, file, digest(image).hex())
+    return Backup(**attrs.asdict(file, recurse=False), image=image, records=load.record_count)
 
 
 # --- restoring

@@ -109,24 +109,21 @@ def _verify_member(directory: pathlib.Path, info: DirectoryInfo) -> Verified:
     from quorate.admin.directories.member_log import TreeBuilder  # imports ZooKeeper's protocol
 
     files, tree, snapshots = LogFiles.at(directory), TreeBuilder(), []
-
-    def replay_until(offset: int) -> None:
-        for batch in files.batches(tree.offset):
-            if batch.base_offset != tree.offset or batch.end_offset > offset:
-                return
-            tree.add(batch)
-
     for id in (id for id in info.log.snapshots if id.offset):
-        replay_until(id.offset)
-        from_log = tree.digest() if tree.offset == id.offset else None
-        tree.load_snapshot(id.offset, files.snapshot_batches(id))
+        tree.replay_until(files, id.offset)
+        from_log = tree.digest() if tree.end.offset == id.offset else None
+        tree.load_snapshot(id, files.snapshot_batches(id))
         own, rows = tree.digest(), len(tree.state.tree) + len(tree.state.sessions)
         agrees = None if from_log is None else from_log == own
         snapshots.append(VerifiedSnapshot(id=id, records=rows, digest=own, agrees=agrees))
         _check_snapshots(directory, snapshots[-1:])
-    replay_until(info.log.end.offset)
+    tree.replay_until(files, info.log.end.offset)
     return Verified(
-        directory=directory, info=info, snapshots=tuple(snapshots), offset=tree.offset, digest=tree.digest()
+        directory=directory,
+        info=info,
+        snapshots=tuple(snapshots),
+        offset=tree.end.offset,
+        digest=tree.digest(),
     )
 
 

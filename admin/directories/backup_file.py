@@ -1,0 +1,161 @@
+"""The file of a backup, for a cluster's metadata and for an ensemble's tree. This is a stored format.
+
+A backup is a line of JSON that describes it, followed by a snapshot in format 1, which every release reads:
+
+    {"quorate_backup": 1, "cluster_id": …, "snapshot_id": …, "sha256": …, "image_digest": …}
+
+That of an ensemble also has `"state": "zookeeper"`. The SHA-256 is that of the snapshot's bytes. The snapshot's footer
+has another checksum, and the digest is that of the replayed records. A backup is valid if all three match.
+"""
+
+import contextlib
+import hashlib
+import json
+import pathlib
+from collections.abc import Iterable, Iterator
+from typing import Any, Final
+
+import attrs
+
+from quorate.admin.cli.errors import Refused
+from quorate.metadata.errors import InvariantViolated
+from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.raft.log.files import RealFiles, replace_file
+from quorate.metadata.raft.log.layout import snapshot_id_of
+from quorate.metadata.raft.log.snapshot_format import BadSnapshot, SnapshotChecker
+from quorate.metadata.records.batch import CorruptBatch, RecordBatch, decode_batches
+
+_FORMAT: Final = 1
+_HEAD: Final = "quorate_backup"
+_STATE: Final = "state"
+_OF_ENSEMBLE: Final = "zookeeper"
+_MAX_HEAD_BYTES: Final = 64 * 1024
+
+
+@attrs.frozen(kw_only=True)
+class BackupFile:
+    """Its checksums match. Its records are not replayed yet."""
+
+    cluster_id: str
+    snapshot_id: OffsetAndEpoch
+    sha256: str
+    image_digest: str
+    is_of_ensemble: bool
+    size: int
+    """Of the snapshot, in bytes."""
+    batches: tuple[RecordBatch, ...] = attrs.field(repr=False)
+
+
+def backup_content(
+    cluster_id: str,
+    snapshot_id: OffsetAndEpoch,
+    batches: Iterable[RecordBatch],
+    digest: str,
+    *,
+    is_of_ensemble: bool = False,
+) -> bytes:
+    pieces, sha256 = [batch.data for batch in batches], hashlib.sha256()
+    for piece in pieces:
+        sha256.update(piece)
+    head: dict[str, Any] = {
+        _HEAD: _FORMAT,
+        "cluster_id": cluster_id,
+        "snapshot_id": {"end_offset": snapshot_id.offset, "epoch": snapshot_id.epoch},
+        "sha256": sha256.hexdigest(),
+        "image_digest": digest,
+        **({_STATE: _OF_ENSEMBLE} if is_of_ensemble else {}),
+    }
+    return b"".join([json.dumps(head).encode(), b"\n", *pieces])
+
+
+def check_is_new(path: pathlib.Path) -> None:
+    if path.exists():
+        raise Refused(
+            "The file already exists.",
+            where=str(path),
+            why="existing files are never overwritten",
+            remedy="name another file, or move this one away",
+        )
+
+
+def write_backup_file(path: pathlib.Path, content: bytes) -> None:
+    """Raises: Refused: the file exists."""
+    check_is_new(path)
+    replace_file(RealFiles(), path.absolute(), content)
+
+
+def is_backup(path: pathlib.Path) -> bool:
+    """Whether the path is a file that begins like a backup."""
+    if not path.is_file():
+        return False
+    beginning = f'{{"{_HEAD}"'.encode()
+    with path.open("rb") as file:
+        return file.read(len(beginning)) == beginning
+
+
+def read_backup_file(path: pathlib.Path) -> BackupFile:
+    """Raises: Refused: it is not a backup, or it is damaged."""
+    if snapshot_id_of(path.name) is not None and path.is_file() and not is_backup(path):
+        raise Refused(
+            "This is a node's snapshot, not a backup.",
+            where=str(path),
+            remedy="`quorate log verify` checks its directory, `quorate image ls --directory` opens the file,\n"
+            "and `quorate snapshot save` writes a backup",
+        )
+    with path.open("rb") as file:
+        first = file.readline(_MAX_HEAD_BYTES)
+        try:
+            head = json.loads(first)
+            if head[_HEAD] != _FORMAT:
+                raise _bad(path, f"it has format {head[_HEAD]}, this release reads {_FORMAT}")
+            point = head["snapshot_id"]
+            snapshot_id = OffsetAndEpoch(Offset(point["end_offset"]), Epoch(point["epoch"]))
+            cluster_id, expected, digest = head["cluster_id"], head["sha256"], head["image_digest"]
+        except (ValueError, KeyError, TypeError, RecursionError) as error:
+            raise _bad(path, "it does not begin with a backup's header line") from error
+        content = file.read()
+    if not (type(cluster_id) is str and cluster_id.isprintable()):
+        raise _bad(path, "its header line has no valid cluster_id")
+    if {type(snapshot_id.offset), type(snapshot_id.epoch)} != {int}:
+        raise _bad(path, "its header line has no valid snapshot_id")
+    if (sha256 := hashlib.sha256(content).hexdigest()) != expected:
+        raise _bad(path, f"its SHA-256 is {sha256}, its header line has {expected}")
+    checker = SnapshotChecker(snapshot_id)
+    with replaying(path):
+        batches = tuple(decode_batches(content))
+        for batch in batches:
+            checker.add(batch)
+        checker.finish()
+    return BackupFile(
+        cluster_id=cluster_id,
+        snapshot_id=snapshot_id,
+        sha256=sha256,
+        image_digest=digest,
+        is_of_ensemble=head.get(_STATE) == _OF_ENSEMBLE,
+        size=len(content),
+        batches=batches,
+    )
+
+
+@contextlib.contextmanager
+def replaying(path: pathlib.Path) -> Iterator[None]:
+    """What cannot be replayed makes the backup invalid."""
+    try:
+        yield
+    except (CorruptBatch, BadSnapshot, InvariantViolated) as error:
+        raise _bad(path, str(error)) from error
+
+
+def check_digest(path: pathlib.Path, backup: BackupFile, found: str) -> None:
+    if found != backup.image_digest:
+        why = f"its records have the image digest {found}, its header line has {backup.image_digest}"
+        raise _bad(path, why)
+
+
+def _bad(path: pathlib.Path, why: str) -> Refused:
+    return Refused(
+        "The backup is invalid.",
+        where=str(path),
+        why=why,
+        remedy="use another copy of it, or another backup (`quorate snapshot verify` checks one)",
+    )
