@@ -23,6 +23,7 @@ from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.member import REPLICA_LIMITS, Member
 from quorate.ensemble.peers import ForwardLinks, PeerSecurity, PeerService
 from quorate.ensemble.storage.conversion import prepare_directory
+from quorate.ensemble.storage.log_trace import leave_trace
 from quorate.metadata.network.accepting import RateLimitedWarnings
 from quorate.metadata.network.addresses import Address, is_wildcard
 from quorate.metadata.network.background import background_tasks
@@ -150,6 +151,7 @@ async def running_member(config: MemberConfig, *, files: Files | None = None) ->
             if plan is not None:
                 format_directory(plan, rng, files)
             directory = stack.enter_context(contextlib.closing(_open(config, files)))
+            converted += leave_trace(config, files or RealFiles())
         config = await _with_own_name(stack, config, directory, security)
         peers = await _bind_for_peers(stack, config)
         stack.enter_context(explaining_set_back(config.directory, _REJOIN))

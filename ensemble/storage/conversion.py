@@ -21,6 +21,7 @@ from quorate.ensemble.config import NO_ENDPOINT, MemberConfig
 from quorate.ensemble.settings import LISTENER
 from quorate.ensemble.snapshot import MAX_ROW_BYTES, SnapshotEncoder
 from quorate.ensemble.storage.apache_directory import VERSION_2, has_apache_data, log_fingerprint
+from quorate.ensemble.storage.log_trace import check_trace
 from quorate.ensemble.storage.old_journal import FENCE, old_files, read_old_directory
 from quorate.ensemble.storage.source import Source, SourceRefused
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch, random_uuid, uuid_to_text
@@ -73,6 +74,7 @@ def prepare_directory(config: MemberConfig, files: Files | None = None) -> tuple
     """
     files, directory = files or RealFiles(), config.directory
     with failing_storage("Preparing the directory", directory):
+        check_trace(config, files, has_tree=_has_tree(files, directory))
         _make_directory(files, directory)
         names = files.names(directory)
         if META_PROPERTIES in names:
@@ -187,6 +189,14 @@ def _make_directory(files: Files, directory: Path) -> None:
 def _has_run(names: Sequence[str]) -> bool:
     """Only a running member creates segments."""
     return META_PROPERTIES in names or any(segment_base(name) is not None for name in names)
+
+
+def _has_tree(files: Files, directory: Path) -> bool:
+    try:
+        names = files.names(directory)
+    except (FileNotFoundError, NotADirectoryError):
+        return False
+    return _has_run(names) or bool(old_files(names))
 
 
 def _locked(files: Files, directory: Path) -> contextlib.AbstractContextManager[object]:
