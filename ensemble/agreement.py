@@ -186,6 +186,11 @@ class Rivals:
         return 2 * len(self._own & voters) > len(voters)
 
     @property
+    def found(self) -> str | None:
+        """`why_not_serving`, once it has asked."""
+        return None if self._unasked else self.why_not_serving
+
+    @property
     def why_not_serving(self) -> str | None:
         """None without rivals too: the new members of a server that grows are empty, or down."""
         if self.has_majority or not (self._unasked or self._rivals):
@@ -215,10 +220,10 @@ class Findings:
         self._logged: set[str] = set()
 
     def update(self, answers: Answers, voters: VoterSet | None = None) -> None:
-        config, why = self._config, self.rivals.why_not_serving
+        config, why = self._config, self.rivals.found
         self.problems = (
             *strangers(config, self._cluster_id, answers),
-            *(() if why in (None, _NOT_ASKED) else [f"member {config.member_id} serves no clients: {why}"]),
+            *(() if why is None else [f"member {config.member_id} serves no clients: {why}"]),
             *other_members(config, answers),
             *(() if voters is None else other_voters(config, voters)),
         )

@@ -1,10 +1,9 @@
 """A member's process: composes directory, Raft node, member and ports, and stops them in order (shell)."""
 
 import contextlib
-import platform
 import random
 import ssl
-from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -13,11 +12,9 @@ import attrs
 import structlog
 import trio
 
-from quorate.ensemble import four_letter_words
 from quorate.ensemble.agreement import Findings, ask, ask_peers
-from quorate.ensemble.clients import ClientPorts
+from quorate.ensemble.clients import ClientPorts, is_current
 from quorate.ensemble.config import NO_ENDPOINT, MemberConfig, standalone_config
-from quorate.ensemble.connection import Connection
 from quorate.ensemble.founding import wait_for_peers, with_reported_host
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.member import REPLICA_LIMITS, Member
@@ -89,7 +86,8 @@ class Running:
     stopping: trio.Event = attrs.Factory(trio.Event)
 
     async def wait_until_serving(self) -> None:
-        while not (self.member.is_serving and self.node.active_controller.leader_id is not None):  # noqa: ASYNC110
+        member, node = self.member, self.node
+        while not (member.is_serving and node.active_controller.leader_id is not None and is_current(node)):  # noqa: ASYNC110
             await trio.sleep(_POLL_S)
 
 
@@ -133,30 +131,32 @@ async def running_member(config: MemberConfig, *, files: Files | None = None) ->
         StorageRefused, StorageFailed: see `open_directory`; the second one also from inside the block.
         CannotListen: a port is in use, or another process is this member.
     """
-    security = PeerSecurity(config)
-    async with contextlib.AsyncExitStack() as stack:
+    security, warnings = PeerSecurity(config), RateLimitedWarnings("ZOOKEEPER")
+    ports = ClientPorts(config, warnings, reserved=0 if config.is_standalone else security.connections)
+    async with contextlib.AsyncExitStack() as outer:
+        stack = await outer.enter_async_context(contextlib.AsyncExitStack())  # closed after the tasks
+        outer.enter_context(explaining_set_back(config.directory, _REJOIN))
+        nursery = await outer.enter_async_context(background_tasks())
         with _in_members_words():
             converted = prepare_directory(config, files)
             with _locked(config, files or RealFiles()) as cluster_id:
                 await _refuse_duplicate(config, security)
-                plain = await _bind(stack, config.client_address, "clientPort")
-                secure = await _bind(stack, config.secure_client_address, "secureClientPort")
+                address = await _serve_clients(stack, nursery, config, ports)
                 metrics = await _bind(stack, config.metrics_address, "metricsProvider.httpPort")
                 plan, rng = None, random.Random()
                 if not cluster_id:
                     async with _probes_while_waiting(config, metrics):
                         sources = await _bind_for_peers(stack, config)
                         config, plan = await wait_for_peers(config, "", sources, security, rng)
-                    metrics = await _bind(stack, config.metrics_address, "metricsProvider.httpPort")
             if plan is not None:
                 format_directory(plan, rng, files)
             directory = stack.enter_context(contextlib.closing(_open(config, files)))
             converted += leave_trace(config, files or RealFiles())
-        config = await _with_own_name(stack, config, directory, security)
+        if is_wildcard(config.address(config.member_id).host):
+            async with _probes_while_waiting(config, metrics):
+                config = await _with_own_name(stack, config, directory, security)
         peers = await _bind_for_peers(stack, config)
-        stack.enter_context(explaining_set_back(config.directory, _REJOIN))
-        nursery = await stack.enter_async_context(background_tasks())
-        running = await _start(nursery, config, directory, security, plain, secure)
+        running = await _start(nursery, config, directory, security, warnings, ports, address)
         listeners = await _serve_peers(nursery, config, running, security, peers)
         if metrics:
             await _serve_metrics(nursery, config, running, listeners, metrics)
@@ -275,8 +275,6 @@ async def _with_own_name(
     stack: contextlib.AsyncExitStack, config: MemberConfig, directory: OpenDirectory, security: PeerSecurity
 ) -> MemberConfig:
     """For a wildcard in its own line. A voter does not wait for its peers: the log has its last name."""
-    if not is_wildcard(config.address(config.member_id).host):
-        return config
     known = _voters(directory).endpoint(config.member_id)
     if known is not None and known != NO_ENDPOINT and not is_wildcard(known.host):
         config = with_reported_host(config, await ask_peers(config, security.login))
@@ -290,15 +288,27 @@ async def _with_own_name(
 # ---- the running parts -------------------------------------------------------------------------------
 
 
+async def _serve_clients(
+    stack: contextlib.AsyncExitStack, nursery: trio.Nursery, config: MemberConfig, ports: ClientPorts
+) -> Address:
+    """Gives `Running.address`."""
+    plain = await _bind(stack, config.client_address, "clientPort")
+    secure = await _bind(stack, config.secure_client_address, "secureClientPort")
+    await nursery.start(ports.serve, plain)
+    await nursery.start(ports.serve, secure, config.client_tls)
+    bound = config.client_address or config.secure_client_address
+    return Address(bound.host if bound else "", (plain or secure)[0].socket.getsockname()[1])
+
+
 async def _start(
     nursery: trio.Nursery,
     config: MemberConfig,
     directory: OpenDirectory,
     security: PeerSecurity,
-    plain: Sequence[trio.SocketListener],
-    secure: Sequence[trio.SocketListener],
+    warnings: RateLimitedWarnings,
+    ports: ClientPorts,
+    address: Address,
 ) -> Running:
-    warnings = RateLimitedWarnings("ZOOKEEPER")
     links = ForwardLinks(config, directory.meta.cluster_id, security.login, lambda: parts.node)
     member = Member(config.settings, send=links.send, warn=warnings.warn, rng=random.SystemRandom())
     parts: NodeParts = assemble(
@@ -319,24 +329,14 @@ async def _start(
     await nursery.start(parts.links.run, parts.node.submit)
     await nursery.start(links.pool.run)
     await nursery.start(parts.node.run)
-    answer_word = partial(_answer_word, config, parts.node, member, findings)
-    ports = ClientPorts(
-        member,
-        warnings,
-        answer_word,
-        max_per_host=config.max_connections_per_host,
-        max_total=config.max_connections,
-        reserved=0 if config.is_standalone else security.connections,
-    )
-    await nursery.start(ports.serve, plain)
-    await nursery.start(ports.serve, secure, config.client_tls)
-    report, bound = directory.report, config.client_address or config.secure_client_address
+    ports.attach(member, parts.node, findings.rivals)
+    report = directory.report
     return Running(
         member=member,
         node=parts.node,
         ports=ports,
         findings=findings,
-        address=Address(bound.host if bound else "", (plain or secure)[0].socket.getsockname()[1]),
+        address=address,
         replayed=report.end.offset - max((one.offset for one in report.snapshots), default=0),
         notes=report.lines()[1:],
     )
@@ -379,14 +379,15 @@ async def _serve_peers(
 async def _probes_while_waiting(
     config: MemberConfig, sources: Sequence[trio.SocketListener]
 ) -> AsyncIterator[None]:
-    """A member that waits for its peers is alive. Closes the sources."""
+    """A member that waits for its peers is alive. The sources stay open, so no probe is refused afterwards."""
     async with background_tasks() as nursery:
         if sources:
             from quorate.metadata.server.metrics.endpoint import Endpoint
 
-            checks = {"quorum": f"member {config.member_id} has no log yet, and waits for its peers"}
+            checks = {"quorum": f"member {config.member_id} waits for its peers"}
+            copies = [trio.SocketListener(one.socket.dup()) for one in sources]
             await nursery.start(
-                Endpoint(bytes, readiness=lambda: checks, content_type="text/plain").serve, sources
+                Endpoint(bytes, readiness=lambda: checks, content_type="text/plain").serve, copies
             )
         yield
 
@@ -425,36 +426,6 @@ async def _serve_metrics(
 
 class _Certificates(NamedTuple):
     by_listener: Mapping[str, TlsContexts]
-
-
-def _answer_word(
-    config: MemberConfig,
-    node: RaftNode,
-    member: Member,
-    findings: Findings,
-    word: str,
-    connections: Collection[Connection],
-) -> str:
-    is_voter = node.voters.last.contains(node.config.replica)
-    role: four_letter_words.Mode = "leader" if node.leads else "follower" if is_voter else "observer"
-    status = four_letter_words.Status(
-        mode="standalone" if len(config.settings.servers) <= 1 and node.leads else role,
-        why_not_serving=findings.rivals.why_not_serving,
-        connections=connections,
-        flush_overdue_ms=node.flush_overdue_ms,
-        configuration={
-            "clientPort": config.client_address.port if config.client_address else -1,
-            "secureClientPort": config.secure_client_address.port if config.secure_client_address else -1,
-            "dataDir": config.directory,
-            "tickTime": config.tick_ms,
-            "maxClientCnxns": config.max_connections_per_host,
-            "minSessionTimeout": config.settings.min_timeout_ms,
-            "maxSessionTimeout": config.settings.max_timeout_ms,
-            "serverId": config.member_id,
-        },
-        environment={"host.name": platform.node(), "python.version": platform.python_version()},
-    )
-    return four_letter_words.response_to(word, config.whitelist, member, status)
 
 
 @contextlib.asynccontextmanager

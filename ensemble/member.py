@@ -9,7 +9,7 @@ A transaction is applied in steps (`prepare`), so a replica must call that for e
 import random
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from quorate.ensemble.connection import Connection
 from quorate.ensemble.connections import LINGER_MS, Connections, Traffic, Warn
@@ -56,6 +56,17 @@ class Host(LeaderHost, Protocol):
     def await_commit(self) -> None: ...
 
 
+class Sizes(NamedTuple):
+    """In bytes; -1 before the first one."""
+
+    last: int = -1
+    lowest: int = -1
+    highest: int = -1
+
+    def after(self, size: int) -> "Sizes":
+        return Sizes(size, size if self.lowest < 0 else min(self.lowest, size), max(self.highest, size))
+
+
 class Member(StateMachine):
     """`run_on` must be called before anything else. `rng` draws passwords."""
 
@@ -64,6 +75,8 @@ class Member(StateMachine):
         self.traffic: Final = Traffic()
         self.leader: Leader | None = None
         """While this member is the active leader."""
+        self.proposal_sizes = Sizes()
+        """Of the batches of its last leadership."""
         self.end = LOG_START
         """Of the last batch that is applied."""
         self._send_to_peer, self._warn, self._rng = send, warn, rng
@@ -80,6 +93,7 @@ class Member(StateMachine):
 
     def run_on(self, host: Host) -> None:
         self._host = host
+        self._started_ms = self._active_ms = host.now_ms()
         self.replace_state(ServerState())
 
     def replace_state(self, state: ServerState[Connection]) -> None:
@@ -107,6 +121,14 @@ class Member(StateMachine):
     @property
     def has_leader(self) -> bool:
         return self._known_leader is not None
+
+    @property
+    def uptime_ms(self) -> int:
+        return self._host.now_ms() - self._started_ms
+
+    @property
+    def leader_uptime_ms(self) -> int:
+        return 0 if self.leader is None else self._host.now_ms() - self._active_ms
 
     def wall_ms_at(self, at_ms: int) -> int:
         return self._host.wall_ms() - self._host.now_ms() + at_ms
@@ -229,6 +251,7 @@ class Member(StateMachine):
 
     def on_active(self, epoch: Epoch, next_offset: Offset) -> None:
         self.leader = Leader(self.state, epoch, self.settings, self._host, self._rng)
+        self._active_ms, self.proposal_sizes = self._host.now_ms(), Sizes()
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
         was_in_turn, self._in_turn = self._in_turn, True
@@ -236,7 +259,10 @@ class Member(StateMachine):
         self._has_backlog = False
         self._serve()
         self._in_turn, self._has_proposals = was_in_turn, False
-        return () if self.leader is None else self.leader.take_turn(log_end, now_ms)
+        batches = () if self.leader is None else self.leader.take_turn(log_end, now_ms)
+        for batch in batches:
+            self.proposal_sizes = self.proposal_sizes.after(len(batch.data))
+        return batches
 
     def next_deadline(self) -> int | None:
         self._wakes_ms = self._due_ms()

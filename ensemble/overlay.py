@@ -41,6 +41,11 @@ class Overlay:
         """The oldest record, if it has these bytes. So the leader does not decode what it has encoded."""
         return self._proposals[0].entry if self._proposals and self._proposals[0].data == data else None
 
+    def syncs(self) -> int:
+        """The requests that wait for their commit, and neither change anything nor were refused."""
+        entries = [one.entry for one in self._proposals]
+        return sum(bool(one.number) and not (one.error or one.transaction.changes) for one in entries)
+
     def remove_applied(self, zxid: int) -> Steps[None]:
         while self._proposals and self._proposals[0].entry.transaction.zxid <= zxid:
             proposal = self._proposals.popleft()

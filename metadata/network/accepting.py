@@ -48,14 +48,17 @@ class ConnectionBudget:
 
 def connection_budget() -> ConnectionBudget:
     """The budget of this node, now. The nodes of one process get equal shares."""
+    (in_use, limit), nodes = file_descriptors(), NODES_IN_PROCESS.get()
+    return ConnectionBudget.of(limit // nodes, in_use // nodes)
+
+
+def file_descriptors() -> tuple[int, int]:
+    """Those that the process has open, and their limit."""
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     in_use = 0
     with contextlib.suppress(OSError):
         in_use = len(os.listdir("/dev/fd"))
-    nodes = NODES_IN_PROCESS.get()
-    return ConnectionBudget.of(
-        (2**31 if limit == resource.RLIM_INFINITY else limit) // nodes, in_use // nodes
-    )
+    return in_use, 2**31 if limit == resource.RLIM_INFINITY else limit
 
 
 class RateLimitedWarnings:

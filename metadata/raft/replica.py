@@ -278,6 +278,11 @@ class Replica(ABC):
         return self._core.leads
 
     @property
+    def was_removed(self) -> bool:
+        """It was a voter, and does not ask to become one again."""
+        return self._core.election.was_voter and not self._core.is_voter
+
+    @property
     def disk_low(self) -> bool:
         """Below the free-space floor."""
         return self._core.disk_low

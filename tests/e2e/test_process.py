@@ -138,8 +138,8 @@ async def test_controller_without_stdout_and_stderr_keeps_its_files_off_their_de
 async def test_zookeeper_serves_although_its_ready_line_cannot_be_written(tmp_path):
     def answers():
         with contextlib.suppress(OSError), socket.create_connection((LOOPBACK, port), WITHIN_S) as client:
-            client.sendall(b"ruok")
-            return client.recv(4) == b"imok"
+            client.sendall(b"isro")
+            return client.recv(4) == b"rw"
 
     with HeldPorts() as ports, open("/dev/full", "wb") as full:  # noqa: ASYNC230
         port = ports.reserve(random.Random())

@@ -28,7 +28,7 @@ class Members:
         self.running: dict[int, Running] = {}
         self.ports = dict(enumerate(ports, 1))
         """For peers, by id. Those that no member has are spare."""
-        self._directory, self._nursery, self._stack = directory, nursery, stack
+        self._directory, self._nursery, self.stack = directory, nursery, stack
         self._tasks: dict[Any, tuple[trio.CancelScope, trio.Event]] = {}
 
     def lines(self, voters: Iterable[int], observers: Iterable[int] = ()) -> dict[str, object]:
@@ -91,7 +91,7 @@ class Members:
         return (self.directory(name) / "meta.properties").exists()
 
     def port(self, name: Any) -> Port:
-        return Port(self.running[name].address.port, self._stack)
+        return Port(self.running[name].address.port, self.stack)
 
     async def client(self, name: Any) -> RawClient:
         return await self.port(name).connected(timeout_ms=40_000)

@@ -5,6 +5,7 @@ A ready controller counts towards the majority, so a rolling restart may go on t
 
 from typing import Final
 
+from quorate.metadata.ids import Offset
 from quorate.metadata.raft.core.roles import Follower, Leader
 from quorate.metadata.raft.core.state import CoreState
 from quorate.metadata.raft.disk.disk_speed import overdue
@@ -19,10 +20,21 @@ def readiness_checks(
     """`applied`: the offset after the last applied record. A check that fails has its reason, the others None."""
     return {
         "quorum": _quorum(core, now_ms),
-        "voter": None if core.is_voter else "this controller is an observer",
+        "voter": _voter(core, applied),
         "metadata": _metadata(core, applied),
         "disk": _disk(core, flush_overdue_ms),
     }
+
+
+def _voter(core: CoreState, applied: int) -> str | None:
+    """An uncommitted vote may be truncated. Once its record is applied, the replica also has all that came before."""
+    if not core.is_voter:
+        return "this controller is an observer"
+    history = core.log.voters
+    settled = history.truncated_to(Offset(applied)).sets or history.sets[:1]
+    if not settled or settled[-1][1].contains(core.config.replica):
+        return None
+    return "the record that makes it a voter is not committed and applied yet"
 
 
 def _disk(core: CoreState, flush_overdue_ms: int | None) -> str | None:

@@ -54,17 +54,34 @@ def _upload_configset(port: int) -> None:
     )
 
 
+def _start_solr(members: Members, start: Callable[..., Program], home: pathlib.Path, *ports: int) -> Program:
+    needs("mvn")
+    options = [f"-D{key}={home}" for key in ("solr.install.dir", "solr.log.dir", "java.io.tmpdir")]
+    solr = start([*software.java("SolrNodes", *options, "-Djetty.testMode=true"), members.hosts, *ports])
+    assert solr.next_line(3 * WITHIN_S) == "started"
+    wait_until(lambda: _live_nodes(ports[-1]) == len(ports), "the nodes do not register")
+    return solr
+
+
+def test_solr_shows_a_healthy_ensemble_in_green_and_a_lost_member_in_yellow(
+    members: Members, start: Callable[..., Program], free_port: Callable[[], int], tmp_path: pathlib.Path
+) -> None:
+    def status() -> tuple[str, list[str]]:
+        found = _ask(port, "admin/zookeeper/status")["zkStatus"]
+        return found["status"], found.get("errors", [])
+
+    port = free_port()
+    _start_solr(members, start, tmp_path, port)
+    assert status() == ("green", [])
+    members.follower().kill()
+    wait_until(lambda: status()[0] == "yellow", "the leader still counts the lost follower")
+
+
 def test_solr_indexes_through_failovers_and_the_loss_of_its_overseer(
     members: Members, start: Callable[..., Program], free_port: Callable[[], int], tmp_path: pathlib.Path
 ) -> None:
-    needs("mvn")
     first, second = free_port(), free_port()
-    options = [f"-D{key}={tmp_path}" for key in ("solr.install.dir", "solr.log.dir", "java.io.tmpdir")]
-    solr = start(
-        [*software.java("SolrNodes", *options, "-Djetty.testMode=true"), members.hosts, first, second]
-    )
-    assert solr.next_line(3 * WITHIN_S) == "started"
-    wait_until(lambda: _live_nodes(second) == 2, "the nodes do not register")
+    solr = _start_solr(members, start, tmp_path, first, second)
     _upload_configset(first)
     _ask(first, f"{CREATE}&name=books&numShards=2&replicationFactor=2")
 

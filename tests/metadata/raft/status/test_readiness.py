@@ -6,6 +6,8 @@ from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.events import ResponseReceived
 from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse, LeaderAndEpoch
 from quorate.metadata.raft.status.readiness import MAX_LAG_RECORDS, readiness_checks
+from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.control import VotersRecord
 from tests.paper.rig import LOG, CoreRig, ElectionState, endpoint
 
 
@@ -57,3 +59,19 @@ def test_an_observer_and_a_full_disk_do_not_count_towards_the_majority() -> None
     rig = fetched(follower(me=4), high_watermark=LOG.offset)
     rig.core.disk_low = True
     assert failing(rig) == {"voter", "disk"}
+
+
+def test_a_new_voter_is_ready_only_once_the_record_of_its_vote_is_applied() -> None:
+    voters = tuple(CoreRig(voters=(1, 2, 3, 4)).core.voters.voters.values())
+    batch = RecordBatch.seal(
+        [VotersRecord(voters=voters)],
+        base_offset=LOG.offset,
+        epoch=LOG.epoch,
+        append_time_ms=0,
+        is_control=True,
+    )
+    rig = fetched(follower(me=4), high_watermark=LOG.offset, batches=(batch,))
+
+    assert rig.core.is_voter
+    assert failing(rig) == {"voter"}
+    assert failing(rig, applied=batch.end_offset) == set()
