@@ -12,6 +12,7 @@ import structlog
 import trio
 
 from quorate.ensemble.config import MemberConfig
+from quorate.ensemble.records import READ_FORMATS, why_incompatible
 from quorate.ensemble.settings import Server
 from quorate.ensemble.zoo_keys import parse_member_id, parse_server
 from quorate.metadata.ids import NodeId
@@ -24,7 +25,8 @@ from quorate.metadata.raft.core.voters import VoterSet
 _ASK_EVERY_TIMEOUTS: Final = 5
 """Fetch timeouts between two questions of a running member to a peer."""
 _ASK_AGAIN_S: Final = 0.5
-"""The pause instead, while its ensemble is not known to have a majority of the listed servers."""
+"""The pause instead, while its ensemble is not known to have a majority of the listed servers, or the peer
+to have this member's newest format."""
 _NOT_ASKED: Final = "it has not asked the other members yet"
 
 Answers = Mapping[NodeId, DescribeMemberResponse | str]
@@ -35,7 +37,13 @@ _log = structlog.get_logger("zookeeper")
 
 def describe_member(config: MemberConfig, cluster_id: str) -> DescribeMemberResponse:
     servers = config.settings.server_lines()
-    return DescribeMemberResponse(member_id=config.member_id, cluster_id=cluster_id, servers=servers)
+    return DescribeMemberResponse(
+        member_id=config.member_id,
+        cluster_id=cluster_id,
+        servers=servers,
+        oldest_format=READ_FORMATS[0],
+        newest_format=READ_FORMATS[-1],
+    )
 
 
 async def ask(
@@ -129,6 +137,12 @@ def other_members(config: MemberConfig, answers: Answers) -> Iterator[str]:
                 f"members {config.member_id} and {peer} have different server lines: member {config.member_id} "
                 f"lists {own:.200}, and member {peer} lists {theirs:.200}"
             )
+
+
+def other_formats(config: MemberConfig, answers: Answers) -> Iterator[str]:
+    for peer, one in responses(answers).items():
+        if (why := why_incompatible(one.oldest_format, one.newest_format)) is not None:
+            yield f"members {peer} and {config.member_id} cannot work together: {why}"
 
 
 def other_addresses(config: MemberConfig, answers: Answers) -> Iterator[str]:
@@ -225,6 +239,7 @@ class Findings:
             *strangers(config, self._cluster_id, answers),
             *(() if why is None else [f"member {config.member_id} serves no clients: {why}"]),
             *other_members(config, answers),
+            *other_formats(config, answers),
             *(() if voters is None else other_voters(config, voters)),
         )
         found = (*self.problems, *other_addresses(config, answers))
@@ -234,9 +249,13 @@ class Findings:
         self._logged = set(found)
 
     async def keep_asking(
-        self, security: ClientSecurity, voters: Callable[[], VoterSet], allow_clients: Callable[[bool], None]
+        self,
+        security: ClientSecurity,
+        voters: Callable[[], VoterSet],
+        allow_clients: Callable[[bool], None],
+        formats: dict[NodeId, int],
     ) -> None:
-        """Each peer has its own task, so a silent one delays no other's answer."""
+        """Each peer has its own task, so a silent one delays no other's answer. It fills `formats`."""
         config, rivals = self._config, self.rivals
 
         async def follow(peer: NodeId) -> None:
@@ -246,6 +265,8 @@ class Findings:
                 )
                 before = rivals.why_not_serving
                 rivals.note(peer, answer)
+                if not isinstance(answer, str) and answer.member_id == peer:
+                    formats[peer] = answer.newest_format
                 self.update(dict(sorted(self._answers.items())), voters())
                 allow_clients(rivals.why_not_serving is None)
                 if rivals.why_not_serving is None and before not in (None, _NOT_ASKED):
@@ -254,7 +275,8 @@ class Findings:
                     )
                 due = trio.current_time() + _ASK_EVERY_TIMEOUTS * config.fetch_timeout_ms / 1000
                 await trio.sleep(_ASK_AGAIN_S)
-                while rivals.has_majority and trio.current_time() < due:  # noqa: ASYNC110
+                is_current = formats.get(peer, 0) >= READ_FORMATS[-1]
+                while is_current and rivals.has_majority and trio.current_time() < due:  # noqa: ASYNC110
                     await trio.sleep(_ASK_AGAIN_S)
 
         async with trio.open_nursery() as nursery:

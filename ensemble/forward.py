@@ -4,7 +4,8 @@ import enum
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
-from quorate.ensemble.records import FORMAT
+from quorate.ensemble.limits import MAX_REQUEST_BYTES
+from quorate.ensemble.records import FORMAT, why_incompatible
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.zookeeper.acls import Identity
@@ -18,6 +19,7 @@ RETRY_MS: Final = 10
 """After a Forward that the leader has not taken."""
 _MAX_IDENTITIES: Final = 1024
 _MULTI: Final = Kind.MULTI.to_bytes(4, "big")
+_HEADER_BYTES: Final = 8
 _OP_BYTES: Final = 24
 """A short op of a multi."""
 _DATA_BYTES: Final = 4096
@@ -93,6 +95,24 @@ Send: TypeAlias = Callable[[LeaderAndEpoch, Forward, OnResult], None]
 """Calls `OnResult` exactly once, possibly before it returns."""
 
 
+def in_format_1(forward: Forward) -> Forward:
+    """For a leader of release 0.2, which rejects a whole Forward with a large request. Without one: the same object.
+
+    A large request keeps only its header. So the leader refuses it in its turn, and later writes keep their numbers.
+    """
+    if all(len(frame) <= JUTE_MAXBUFFER for writes in forward.writes for frame in writes.frames):
+        return forward
+    return forward._replace(
+        writes=[
+            writes._replace(
+                frames=[one if len(one) <= JUTE_MAXBUFFER else one[:_HEADER_BYTES] for one in writes.frames],
+                requests=(),
+            )
+            for writes in forward.writes
+        ]
+    )
+
+
 def write_forward(forward: Forward) -> bytes:
     writer = Writer().byte(FORMAT).i32(len(forward.handshakes))
     for one in forward.handshakes:
@@ -116,7 +136,9 @@ def write_forward(forward: Forward) -> bytes:
 def read_forward(epoch: int, data: bytes) -> Forward:
     """Raises: RemoteProtocolError: no member would have sent it."""
     reader = Reader(data)
-    reader.byte()  # the sender's newest format of records
+    form = reader.byte()
+    if (why := why_incompatible(form, form)) is not None:
+        raise RemoteProtocolError(f"a member and its leader cannot work together: {why}")
     handshakes = [
         Handshake(reader.i64(), reader.i64(), reader.buffer() or b"", reader.i32(), reader.i64())
         for _ in _items(reader, MAX_ITEMS)
@@ -126,8 +148,8 @@ def read_forward(epoch: int, data: bytes) -> Forward:
         session, attachment = reader.i64(), reader.i64()
         identities = tuple([Identity(reader.text(), reader.text()) for _ in _items(reader, _MAX_IDENTITIES)])
         first_number, frames = reader.i64(), [reader.buffer() or b"" for _ in _items(reader, room)]
-        if max(map(len, frames), default=0) > JUTE_MAXBUFFER:
-            raise RemoteProtocolError(f"a forwarded request has more than {JUTE_MAXBUFFER} bytes")
+        if max(map(len, frames), default=0) > MAX_REQUEST_BYTES:
+            raise RemoteProtocolError(f"a forwarded request has more than {MAX_REQUEST_BYTES} bytes")
         room -= len(frames)
         writes.append(Writes(session, attachment, identities, first_number, frames))
     touches = [Touch(reader.i64(), reader.i64()) for _ in _items(reader, MAX_ITEMS)]

@@ -7,7 +7,7 @@ A long job takes several turns. Expiries and handshakes go before writes; a hand
 import hmac
 import random
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, Final, NamedTuple, Protocol
 
@@ -17,13 +17,14 @@ from quorate.ensemble.expiry import SessionExpiry
 from quorate.ensemble.forward import MAX_ITEMS, Forward, Handshake, NotTaken, OnResult, Taken, Touch, Writes
 from quorate.ensemble.intake import Intake, Queued
 from quorate.ensemble.overlay import Overlay
-from quorate.ensemble.records import Entry, write_entry
+from quorate.ensemble.records import FORMAT, FORMAT_1_BYTES, LARGE_FORMAT, Entry, write_entry
 from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.errors import RemoteProtocolError
-from quorate.metadata.ids import Epoch, Offset
+from quorate.metadata.ids import Epoch, NodeId, Offset
 from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
 from quorate.metadata.records import OpaqueRecord
-from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.batch import MAX_STORED_BATCH_BYTES, RecordBatch
+from quorate.metadata.zookeeper.acls import acl_bytes
 from quorate.metadata.zookeeper.messages import PASSWORD_BYTES, InvalidRequest, Kind, Multi, read_request
 from quorate.metadata.zookeeper.paths import CONFIG
 from quorate.metadata.zookeeper.pending_write import PendingWrite, Write
@@ -40,12 +41,19 @@ from quorate.metadata.zookeeper.transactions import (
     Transaction,
 )
 from quorate.metadata.zookeeper.tree import Node, signed_32
-from quorate.metadata.zookeeper.znodes import CONTAINER, ErrorCode, MultiFailed, ZooKeeperError
+from quorate.metadata.zookeeper.znodes import (
+    CONTAINER,
+    JUTE_MAXBUFFER,
+    ErrorCode,
+    MultiFailed,
+    ZooKeeperError,
+    path_bytes,
+)
 
 SESSION_ID_BITS: Final = 55
 """The highest byte stays 0: ZooKeeper marks containers and TTL nodes there."""
 _BATCH_BYTES: Final = 512 * 1024
-"""A turn ends with the record that reaches this size. The largest record has 6 MiB: a request and its expanded ACLs."""
+"""A turn ends with the record that reaches this size. `MAX_REQUEST_BYTES` bounds that record."""
 _REQUESTS_PER_STEP: Final = 32
 """A step of a long job takes as long as this many short ones."""
 _PULSE_MS: Final = 250
@@ -55,6 +63,9 @@ _VERSION_LINE: Final = b"\nversion="
 
 class LeaderHost(Protocol):
     """The part of a `Replica` that a leader needs."""
+
+    @property
+    def id(self) -> NodeId: ...
 
     @property
     def voters(self) -> VoterHistory: ...
@@ -100,14 +111,15 @@ class Leader:
         settings: MemberSettings,
         host: LeaderHost,
         rng: random.Random,
+        formats: Mapping[NodeId, int],
     ) -> None:
-        """`state` has all committed records."""
+        """`state` has all committed records. `formats`: see `Member.formats`."""
         self.epoch: Final = epoch
         self.overlay: Final = Overlay()
         self.expired = 0
         """Sessions, in this epoch."""
         self._state, self._settings, self._limits = state, settings, settings.limits
-        self._host, self._rng = host, rng
+        self._host, self._rng, self._formats = host, rng, formats
         self._now_ms = self._pulse_ms = host.now_ms()
         self._zxid = self._recorded_zxid = self._committed_zxid = state.last_zxid
         self._appended: deque[_Appended] = deque()
@@ -234,7 +246,13 @@ class Leader:
             return ()
         records, self._records, self._record_bytes = self._records, [], 0
         wall_ms = self._host.wall_ms()
-        batch = RecordBatch.seal(records, base_offset=log_end, epoch=self.epoch, append_time_ms=wall_ms)
+        batch = RecordBatch.seal(
+            records,
+            base_offset=log_end,
+            epoch=self.epoch,
+            append_time_ms=wall_ms,
+            max_bytes=MAX_STORED_BATCH_BYTES,
+        )
         self._appended.append(_Appended(batch.end_offset, self._recorded_zxid, now_ms))
         return (batch,)
 
@@ -327,6 +345,8 @@ class Leader:
                 changes = (pending.add(request.body),)
             elif isinstance(request.body, Multi):
                 changes = yield from pending.add_all(request.body.ops)
+            if len(frame) > JUTE_MAXBUFFER:
+                yield from self._check_all_read(changes, pending)
         except (ZooKeeperError, InvalidRequest, RemoteProtocolError) as e:
             error = ErrorCode.MARSHALLING_ERROR if isinstance(e, RemoteProtocolError) else e.code
             index = e.index if isinstance(e, MultiFailed) else -1
@@ -344,6 +364,29 @@ class Leader:
             if isinstance(change, Created) and change.owner:
                 self._add_ephemeral(session, change.path)
         yield from self._propose(session_id, changes, pending, origin, number)
+
+    def _check_all_read(self, changes: Sequence[Change], pending: PendingWrite) -> Steps[None]:
+        """A member could never fetch past a batch that is too large for it, in the log or in a snapshot.
+
+        Raises:
+            ZooKeeperError: the record, or the row of a znode, needs a format that some member may not read.
+        """
+        members = {*self._settings.servers, *self._host.voters.last.ids} - {self._host.id}
+        older = sorted(one for one in members if self._formats.get(one, FORMAT) < LARGE_FORMAT)
+        if not older:
+            return
+        size = len((yield from write_entry(Entry(Transaction(0, 0, 0, tuple(changes))))))
+        for done, change in enumerate(changes, 1):
+            if isinstance(change, DataSet) and (node := pending.find(change.path)) is not None:
+                size = max(size, path_bytes(change.path) + node.data_bytes + acl_bytes(node.acl))
+            if is_step_end(done):
+                yield
+        if size > FORMAT_1_BYTES:
+            self._host.note(
+                f"refuses a write of {size:,} bytes: above {FORMAT_1_BYTES:,}, every member must be known to run "
+                f"release 0.3 or later. Upgrade or start member {', '.join(map(str, older))}"
+            )
+            raise ZooKeeperError(ErrorCode.MARSHALLING_ERROR)
 
     def _add_ephemeral(self, session: _LiveSession, path: str) -> None:
         new = session.new_ephemerals = session.new_ephemerals or deque()

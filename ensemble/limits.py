@@ -7,11 +7,20 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
+
 _MIB: Final = 1024 * 1024
+MAX_REQUEST_BYTES: Final = 11 * _MIB
+"""The highest `request_bytes`: 10 MiB of data with any path and ACL.
+
+Its record has up to 17 MiB, with sequence numbers and 4 MiB of expanded ACLs. That fits `MAX_STORED_BATCH_BYTES`.
+"""
 
 
 @attrs.frozen(kw_only=True)
 class ServerLimits:
+    request_bytes: int = JUTE_MAXBUFFER
+    """Of this member's own clients (jute.maxbuffer). A leader takes what other members have admitted."""
     tree_bytes: int = 2048 * _MIB
     """See `ZnodeTree.size_bytes`. Above it, the tree may only shrink."""
     sessions: int = 100_000

@@ -369,7 +369,11 @@ async def _serve_peers(
     listener = security.listener(PeerService(config, node, running.member, findings))
     await nursery.start(listener.serve, sources)
     asking = partial(
-        findings.keep_asking, security.login, lambda: node.voters.last, running.member.allow_clients
+        findings.keep_asking,
+        security.login,
+        lambda: node.voters.last,
+        running.member.allow_clients,
+        running.member.formats,
     )
     supervise(nursery, "comparing the members' configurations", asking)
     return [listener]

@@ -13,10 +13,10 @@ from typing import Final, NamedTuple, Protocol
 
 from quorate.ensemble.connection import Connection
 from quorate.ensemble.connections import LINGER_MS, Connections, Traffic, Warn
-from quorate.ensemble.forward import Forward, NotTaken, OnResult, Result, Send, Taken
+from quorate.ensemble.forward import Forward, NotTaken, OnResult, Result, Send, Taken, in_format_1
 from quorate.ensemble.leader import Leader, LeaderHost
 from quorate.ensemble.leases import may_send
-from quorate.ensemble.records import Entry, read_entry
+from quorate.ensemble.records import FORMAT, LARGE_FORMAT, Entry, read_entry
 from quorate.ensemble.settings import MemberSettings
 from quorate.ensemble.snapshot import SnapshotEncoder, load_state
 from quorate.ensemble.turns import Share
@@ -39,13 +39,13 @@ _REQUESTS_PER_SHARED_STEP: Final = 4
 """A step serves up to 32 requests, so the share of clients is eight full turns."""
 _ELECTION_MS: Final = 1000
 """A new client waits this long for an election. After that it is turned away at once, and tries another member."""
+_LEADER_TOO_OLD: Final = (
+    "a request above 1 MiB was refused, because the leader is not known to run release 0.3"
+)
 
 
 class Host(LeaderHost, Protocol):
     """The part of a `Replica` that a member needs."""
-
-    @property
-    def id(self) -> NodeId: ...
 
     def request_turn(self) -> None: ...
 
@@ -77,6 +77,8 @@ class Member(StateMachine):
         """While this member is the active leader."""
         self.proposal_sizes = Sizes()
         """Of the batches of its last leadership."""
+        self.formats: Final[dict[NodeId, int]] = {}
+        """The newest format that each peer reads, by its last answer."""
         self.end = LOG_START
         """Of the last batch that is applied."""
         self._send_to_peer, self._warn, self._rng = send, warn, rng
@@ -208,6 +210,10 @@ class Member(StateMachine):
         if leader.leader_id == self._host.id:
             self._take(forward, on_result)
             return
+        if leader.leader_id is not None and self.formats.get(leader.leader_id, FORMAT) < LARGE_FORMAT:
+            whole, forward = forward, in_format_1(forward)
+            if forward is not whole:
+                self._warn(_LEADER_TOO_OLD, leader=leader.leader_id)
         self._send_to_peer(leader, forward, partial(self._on_result, on_result))
         if not self._host.voters.last.voters.get(self._host.id):
             self._host.await_commit()
@@ -250,8 +256,8 @@ class Member(StateMachine):
         self.connections.on_leader_change(self._known_leader)
 
     def on_active(self, epoch: Epoch, next_offset: Offset) -> None:
-        self.leader = Leader(self.state, epoch, self.settings, self._host, self._rng)
         self._active_ms, self.proposal_sizes = self._host.now_ms(), Sizes()
+        self.leader = Leader(self.state, epoch, self.settings, self._host, self._rng, self.formats)
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
         was_in_turn, self._in_turn = self._in_turn, True

@@ -21,6 +21,7 @@ from quorate.ensemble.forward import (
     write_forward,
     write_taken,
 )
+from quorate.ensemble.limits import MAX_REQUEST_BYTES
 from quorate.ensemble.member import Member
 from quorate.ensemble.settings import LISTENER
 from quorate.metadata.clock import wall_ms
@@ -28,7 +29,7 @@ from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.accepting import connection_budget
+from quorate.metadata.network.accepting import RateLimitedWarnings, connection_budget
 from quorate.metadata.network.addresses import Address, SecurityProtocol
 from quorate.metadata.network.call import Call, Service
 from quorate.metadata.network.connection import ClientSecurity, Connection, Failure, connect
@@ -73,6 +74,11 @@ MAX_CONNECTIONS: Final = 256
 """Of the peers' listener. A member makes five to another."""
 _MAX_PASSWORD_BYTES: Final = 1024
 """A client's whole first message is not longer."""
+_MIB: Final = 1024 * 1024
+_MAX_FRAME_BYTES: Final = MAX_REQUEST_BYTES + _MIB
+"""A Forward: the largest request, after shorter ones."""
+_FORWARD_REJECTED: Final = "a member's Forward was rejected"
+_REJECTED_BY_LEADER: Final = "the leader has rejected a Forward, so requests of this member's clients wait"
 _DESCRIBING: Final = (DescribeMemberRequest, DescribeQuorumRequest, MetadataRequest)
 _OWN_REQUESTS: Final = (*_DESCRIBING, ForwardRequest, DescribeClusterRequest, DescribeConfigsRequest)
 
@@ -87,7 +93,9 @@ class PeerSecurity:
         budget = connection_budget()
         self.connections: Final = max(1, min(MAX_CONNECTIONS, budget.connections // 4))
         """Its share of the process's connections."""
-        self._limits = Limits(connections=self.connections, spare_connections=budget.spare)
+        self._limits = Limits(
+            connections=self.connections, spare_connections=budget.spare, frame_bytes=_MAX_FRAME_BYTES
+        )
 
     def listener(self, service: Service) -> Listener:
         security = None
@@ -132,7 +140,7 @@ class PeerService:
 
     def __init__(self, config: MemberConfig, node: RaftNode, member: Member, findings: Findings) -> None:
         self._config, self._node, self._member, self._findings = config, node, member, findings
-        self._quorum = QuorumService(node)
+        self._quorum, self._warnings = QuorumService(node), RateLimitedWarnings(LISTENER)
         self.serves = self._quorum.raft.serves | {kind.api_key for kind in _OWN_REQUESTS}
 
     def api_versions(
@@ -218,6 +226,7 @@ class PeerService:
             forward = read_forward(request.epoch, request.data)
             _check_values(forward)
         except RemoteProtocolError as error:
+            self._warnings.warn(_FORWARD_REJECTED, sender=call.client_id, why=str(error))
             call.reject(ErrorCode.invalid_request, str(error))
         else:
             self._member.serve_forward(forward, call.guard(respond))
@@ -248,7 +257,7 @@ class ForwardLinks:
         node: Callable[[], RaftNode],
     ) -> None:
         self._config, self._cluster_id, self._security, self._node = config, cluster_id, security, node
-        self._timeout_ms = config.quorum.request_timeout_ms
+        self._timeout_ms, self._warnings = config.quorum.request_timeout_ms, RateLimitedWarnings(LISTENER)
         self.pool: Final = LinkPool(
             self._connect, self._put, lambda sent, failure: _on_response(sent[1], failure)
         )
@@ -279,9 +288,12 @@ class ForwardLinks:
         def on_response(response: Any) -> None:
             if isinstance(response, Failure) or response.error_code is not ErrorCode.none:
                 connection.pass_over()
+            if not isinstance(response, Failure) and response.error_code is ErrorCode.invalid_request:
+                self._warnings.warn(_REJECTED_BY_LEADER, why=f"{response.error_message!s:.300}")
             _on_response(on_result, response)
 
-        connection.send(request, on_response, timeout_ms=self._timeout_ms)
+        # A fixed timeout would end every attempt to send a large request over a slow link.
+        connection.send(request, on_response, timeout_ms=self._timeout_ms * (1 + len(request.data) // _MIB))
 
 
 def _on_response(on_result: OnResult, response: Any) -> None:

@@ -4,6 +4,11 @@
     transaction  zxid i64 · time i64 · session i64 · count i32 · (type u8 · fields) for each change
 
 The journal of releases 0.1 had transactions in the same form.
+
+Members tell each other which formats they read (DescribeMember), and use a later one only where it is read:
+
+    1  release 0.2
+    2  the same bytes, also above `FORMAT_1_BYTES` in a record or a row, and above 1 MiB in a forwarded request
 """
 
 import enum
@@ -31,7 +36,11 @@ from quorate.metadata.zookeeper.tree import Node
 from quorate.metadata.zookeeper.znodes import ErrorCode
 
 FORMAT: Final = 1
-"""Members announce it with each Forward. A later format must wait until all voters announce that one."""
+"""The first byte of a record and of a Forward."""
+LARGE_FORMAT: Final = 2
+READ_FORMATS: Final = range(FORMAT, LARGE_FORMAT + 1)
+FORMAT_1_BYTES: Final = 7 * 1024 * 1024
+"""Release 0.2 reads batches of 8 MiB. A record or a row shares its batch with up to 512 KiB of others."""
 _STEP_BYTES: Final = 32 * STEP_ITEMS
 _ENTRY: Final = Struct("!Bqqii")
 _TRANSACTION: Final = Struct("!qqqi")
@@ -64,6 +73,17 @@ class _ChangeType(enum.IntEnum):
     CREATED_WITH_LIFETIME = 8
     SESSION_RESUMED = 9
     ENSEMBLE_FOUNDED = 10
+
+
+def why_incompatible(oldest: int, newest: int) -> str | None:
+    """Of a member that has these formats, and this one."""
+    if oldest <= READ_FORMATS[-1] and newest >= READ_FORMATS[0]:
+        return None
+    theirs = f"format {oldest}" if oldest == newest else f"formats {oldest} to {newest}"
+    return (
+        f"one has {theirs}, and the other reads only formats {READ_FORMATS[0]} to {READ_FORMATS[-1]}: "
+        "run the same release on both, and upgrade by one release at a time"
+    )
 
 
 def write_entry(entry: Entry) -> Steps[bytes]:

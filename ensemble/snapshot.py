@@ -26,8 +26,8 @@ from quorate.metadata.zookeeper.tree import Node
 
 BLOCK_BYTES: Final = 32 * 1024
 """A block ends with the row that reaches this size. Writing or loading it takes a few milliseconds."""
-MAX_ROW_BYTES: Final = 6 * 1024 * 1024
-"""Path, data and ACL of an imported znode. Its block fits a batch, also after a client has changed its data and ACL."""
+MAX_PATH_AND_ACL_BYTES: Final = 6 * 1024 * 1024
+"""Path and ACL of an imported znode. With data of `MAX_REQUEST_BYTES` its block fits `MAX_STORED_BATCH_BYTES`."""
 _HEADER: Final = b"H"
 _SESSIONS: Final = b"S"
 _ZNODES: Final = b"Z"

@@ -16,7 +16,6 @@ from quorate.metadata import system
 from quorate.metadata.network.direct_socket import DirectSocket
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.zookeeper.acls import Identity
-from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
 
 _LINGER_POLL_S: Final = 0.02
 _RESET: Final = struct.pack("ii", 1, 0)
@@ -37,7 +36,7 @@ class BufferBudget:
     def __init__(self, limits: ServerLimits, on_closed: Callable[["ClientSocket"], None]) -> None:
         """`on_closed`: called with each connection that is closed for the limit."""
         self.total_bytes = 0
-        self._limits = limits
+        self.limits: Final = limits
         self._on_closed = on_closed
         self._bytes: dict[ClientSocket, int] = {}
 
@@ -48,18 +47,18 @@ class BufferBudget:
         Once a quarter of the budget is used, each client gets one response at a time, so that many clients that do read
         do not reach the limit.
         """
-        return self._limits.client_queue_bytes if 4 * self.total_bytes < self._limits.buffer_bytes else 0
+        return self.limits.client_queue_bytes if 4 * self.total_bytes < self.limits.buffer_bytes else 0
 
     @property
     def has_spare_bytes(self) -> bool:
-        return 8 * self.total_bytes < self._limits.buffer_bytes
+        return 8 * self.total_bytes < self.limits.buffer_bytes
 
     def update(self, connection: "ClientSocket", size: int) -> None:
         """Records what a connection holds; above the limit, aborts those that hold the most."""
         self.total_bytes += size - self._bytes.pop(connection, 0)
         if size:
             self._bytes[connection] = size
-        if self.total_bytes > self._limits.buffer_bytes:
+        if self.total_bytes > self.limits.buffer_bytes:
             largest = max(self._bytes, key=self._bytes.__getitem__)
             self._on_closed(largest)
             largest.abort()
@@ -91,7 +90,7 @@ class ClientSocket:
     ) -> None:
         self.host: Final = host
         self.connection: Final = Connection(self, f"{host}:{port}", (Identity("ip", host),))
-        self.frames: Final = FrameBuffer(JUTE_MAXBUFFER)
+        self.frames: Final = FrameBuffer(budget.limits.request_bytes)
         self.reading: Final = trio.CancelScope()
         self._lingering: Final = trio.CancelScope()
         self.is_closing = False

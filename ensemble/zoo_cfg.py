@@ -2,6 +2,7 @@
 
 Apache's server turns the keys that it does not know into system properties with the prefix `zookeeper.`. So both are
 one set of keys here, with or without the prefix. Every key is used, ignored with a warning, or refused with its line.
+The properties in the JVM's flags are keys too. zoo.cfg overrides them, as in Apache's server.
 """
 
 import contextlib
@@ -16,6 +17,7 @@ import attrs
 
 from quorate.ensemble import four_letter_words, zoo_keys
 from quorate.ensemble.config import STANDALONE_ID, MemberConfig
+from quorate.ensemble.limits import MAX_REQUEST_BYTES, ServerLimits
 from quorate.ensemble.settings import LISTENER, MemberSettings, Server
 from quorate.ensemble.zoo_keys import parse_host, parse_number, parse_switch
 from quorate.metadata.clock import wall_ms
@@ -26,6 +28,7 @@ from quorate.metadata.network.security.file_names import parse_path
 from quorate.metadata.network.security.settings import StoreKeys, StoreSource, TlsSettings, TlsUse
 from quorate.metadata.network.security.tls_contexts import TlsContexts
 from quorate.metadata.server.config import files
+from quorate.metadata.server.config.jvm_flags import read_jvm_flags
 from quorate.metadata.server.config.settings import (
     InvalidSettings,
     Problem,
@@ -35,6 +38,7 @@ from quorate.metadata.server.config.settings import (
 )
 from quorate.metadata.zookeeper.acls import SCHEMES
 from quorate.metadata.zookeeper.sessions import MAX_TIMEOUT_TICKS, MIN_TIMEOUT_TICKS, TICK_MS
+from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
 
 JAAS_FILE: Final = "java.security.auth.login.config"
 OWN_KEYS: Final = {
@@ -46,6 +50,15 @@ OWN_KEYS: Final = {
     "quorate.free.space.floor.bytes": ("free_space_floor_bytes", 0, 2**62),
 }
 """The field of `MemberConfig`, and its range."""
+LIMIT_KEYS: Final = {
+    "quorate.tree.max.bytes": ("tree_bytes", 1024, 2**62),
+    "quorate.watches.max.bytes": ("watch_bytes", 1024, 2**62),
+    "quorate.watches.connection.max.bytes": ("client_watch_bytes", 1024, 2**62),
+    "quorate.watches.max.events": ("transaction_events", 1, 2**62),
+}
+"""The same for `ServerLimits`."""
+_MIN_REQUEST_BYTES: Final = 64
+"""A handshake has 45."""
 _CLIENTS: Final = "ZOOKEEPER"
 """The name of the clients' listener."""
 _SCHEMES: Final = sorted(SCHEMES)
@@ -93,7 +106,7 @@ def read_zoo_cfg(
         max_connections_per_host=keys.number("maxClientCnxns", 60, 0),
         max_connections=keys.number("maxCnxns", 0, -zoo_keys.MAX_INT),
         whitelist=_whitelist(keys),
-        **_own_values(keys),
+        **_own_values(keys, OWN_KEYS),
     )
     _check_role(keys, config)
     _check_ports(keys, config)
@@ -115,6 +128,24 @@ class _Keys:
         self._asked: set[str] = set()
         self.add(self.read(path))
         self.add({key: Text(value, "-D") for key, value in overrides.items()})
+        self._of_flags: set[str] = set()
+        self._add_flags(path.parent)
+
+    def _add_flags(self, directory: pathlib.Path) -> None:
+        properties, warnings = read_jvm_flags(directory)
+        self.warnings.extend(warnings)
+        for key, text in {key.removeprefix("zookeeper."): text for key, text in properties.items()}.items():
+            if zoo_keys.ONLY_IN_FILE.fullmatch(key):
+                why = "it is ignored: Apache's server reads it only from zoo.cfg too"
+            elif key not in self.texts:
+                self.texts[key] = text
+                self._of_flags.add(key)
+                continue
+            elif self.texts[key].value.strip() == text.value:
+                continue
+            else:
+                why = f"it is ignored: {self.texts[key].origin} has another value"
+            self.warnings.append(SettingsWarning(origin=text.origin, key=key[:200], why=why))
 
     def read(self, path: pathlib.Path) -> Mapping[str, Text]:
         raw = files.read_java_properties(path)
@@ -168,6 +199,13 @@ class _Keys:
         origin = self._file if text is None else text.origin
         self.problems.setdefault(key, Problem(origin=origin, key=key[:200], value=value, why=why))
 
+    def refuse(self, key: str, why: str, *, hide: bool = False) -> None:
+        """For what is not offered. A flag only gets a warning: other Java programs may share its variable."""
+        if key in self._of_flags:
+            self.warn(key, f"it is ignored. {why.removesuffix('.')}")
+        else:
+            self.problem(key, why, hide=hide)
+
     def ignore(self, key: str, why: str) -> None:
         self._asked.add(key)
         self.warn(key, f"it is ignored: {why}")
@@ -178,28 +216,28 @@ class _Keys:
     def judge_the_rest(self) -> None:
         for key, why in zoo_keys.REFUSED_IF_ON.items():
             if self.is_on(key):
-                self.problem(key, why)
+                self.refuse(key, why)
         for key, why in zoo_keys.IGNORED_IF_ON.items():
             if self.is_on(key):
                 self.ignore(key, why)
         for key, only in zoo_keys.ONLY_VALUE.items():
             if self.get(key, str, only).lower() != only.lower():
-                self.problem(key, f"Only {only} is offered.")
+                self.refuse(key, f"Only {only} is offered.")
         known = sorted(self._asked)
         for key in [key for key in self.texts if key not in self._asked]:
             self._judge(key, known)
 
     def _judge(self, key: str, known: list[str]) -> None:
         if (why := zoo_keys.reason(zoo_keys.REFUSED, key)) is not None:
-            self.problem(key, why)
+            self.refuse(key, why)
         elif (why := zoo_keys.reason(zoo_keys.IGNORED, key)) is not None:
             self.ignore(key, why)
         elif key.startswith("quorum.auth.") or key == "quorum.cnxn.threads.size":
             self.ignore(key, "members do not use SASL")
         elif (meant := closest_key(key, known)) is not None:
-            self.problem(key, f"There is no such key. Did you mean {meant}?", hide=True)
+            self.refuse(key, f"There is no such key. Did you mean {meant}?", hide=True)
         elif zoo_keys.ABOUT_SECURITY.search(key) or key.startswith("quorate."):
-            self.problem(
+            self.refuse(
                 key, "There is no such key here. Remove it; docs/ensemble.md lists the keys.", hide=True
             )
         else:
@@ -349,10 +387,10 @@ def _warn_of_peers_port(keys: _Keys, config: MemberConfig, *, has_tls: bool) -> 
         )
 
 
-def _own_values(keys: _Keys) -> dict[str, Any]:
+def _own_values(keys: _Keys, table: Mapping[str, tuple[str, int, int]]) -> dict[str, Any]:
     return {
         field: keys.number(key, lowest, lowest, highest)
-        for key, (field, lowest, highest) in OWN_KEYS.items()
+        for key, (field, lowest, highest) in table.items()
         if keys.is_given(key)
     }
 
@@ -407,7 +445,25 @@ def _settings(keys: _Keys, servers: Mapping[NodeId, Server], tick_ms: int) -> Me
         sasl_users=sasl_users,
         schemes=_schemes(keys, has_users=bool(sasl_users)),
         required_schemes=_required_schemes(keys, has_users=bool(sasl_users)),
+        limits=ServerLimits(request_bytes=_request_bytes(keys), **_own_values(keys, LIMIT_KEYS)),
     )
+
+
+def _request_bytes(keys: _Keys) -> int:
+    """No value stops the start: Apache's server takes its default for one that it cannot read."""
+    key = "jute.maxbuffer"
+    if not keys.is_given(key):
+        return JUTE_MAXBUFFER
+    try:
+        size = zoo_keys.parse_java_number(keys.texts[key].value.strip())
+        if size < _MIN_REQUEST_BYTES:
+            raise ValueError(f"It must be at least {_MIN_REQUEST_BYTES}")
+    except ValueError as error:
+        keys.warn(key, f"it is ignored, so a request has at most {JUTE_MAXBUFFER} bytes. {error}")
+        return JUTE_MAXBUFFER
+    if size > MAX_REQUEST_BYTES:
+        keys.warn(key, f"it is above the limit, so a request has at most {MAX_REQUEST_BYTES} bytes (11 MiB)")
+    return min(size, MAX_REQUEST_BYTES)
 
 
 def _schemes(keys: _Keys, *, has_users: bool) -> frozenset[str]:
@@ -418,12 +474,12 @@ def _schemes(keys: _Keys, *, has_users: bool) -> frozenset[str]:
         if (name := keys.get(key, str, None)) in zoo_keys.AUTH_PROVIDERS:
             schemes.add(zoo_keys.AUTH_PROVIDERS[name])
         elif name is not None:
-            keys.problem(
+            keys.refuse(
                 key, f"Java classes cannot be loaded. The schemes {', '.join(_SCHEMES)} are built in."
             )
     if (skip := keys.get("skipACL", str, "no")) == "yes":
         why = "ACLs are always checked. Use DigestAuthenticationProvider.superDigest for an administrator."
-        keys.problem("skipACL", why)
+        keys.refuse("skipACL", why)
     elif skip.lower() not in ("no", "false"):
         keys.ignore(
             "skipACL", "ACLs are always checked, and Apache's server skips them only for the value yes"

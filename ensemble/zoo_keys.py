@@ -27,15 +27,19 @@ IGNORED: Final[Mapping[str, str]] = {
     "verify theirs",
     r"client\.secure|sasl\.client(config|\..*)?": "only clients read it",
     r"leaderServes": "the leader serves clients too",
-    r"jute\.maxbuffer(\.extrasize)?": "a request has at most 1 MiB",
+    r"jute\.maxbuffer\.extrasize": "the record of every request within jute.maxbuffer can be read",
+    r"(db|datadir)\.autocreate": "an empty member fetches the log before it votes, and only empty ones found an "
+    "ensemble",
+    r"globalOutstandingLimit|(connection|request)_throttle.*|request_stale_.*|throttled_op_wait_time"
+    r"|largeRequest\w+": "under load requests wait, and are not refused; docs/ensemble.md has the limits",
     r"extendedTypesEnabled|emulate353TTLNodes": "containers and TTL nodes are always offered",
     r"ssl\.(quorum\.)?(protocol|handshakeDetectionTimeoutMillis|sslProvider)|(client\.cert|sslQuorumReloadCertFiles)"
     r"(Reload)?|fips-mode": "OpenSSL negotiates TLS, and changed certificates are always read again",
-    r"serverCnxnFactory|clientCnxnSocket|globalOutstandingLimit|clientPortListenBacklog|tcpKeepAlive"
-    r"|(nio|netty|commitProcessor|learner|leader|observer|follower|connection_throttle_.*|request_.*|digest|serializeLastProcessedZxid"
+    r"serverCnxnFactory|clientCnxnSocket|clientPortListenBacklog|tcpKeepAlive"
+    r"|(nio|netty|commitProcessor|learner|leader|observer|follower|digest|serializeLastProcessedZxid"
     r"|metricsProvider|jvm\.pause|jmx|log|root|pathStats|fsync|watch(er)?[A-Z]\w*|flushDelay|observerMasterPort)(\..*)?"
     r"|max(BatchSize|WriteQueuePollTime|(GetChildren)?ResponseCacheSize)|commitLogCount|electionPortBindRetry"
-    r"|znode\.container\.maxPerMinute|jaasLoginRenew|closeSessionTxn\.enabled|largeRequest\w+|traceFile"
+    r"|znode\.container\.maxPerMinute|jaasLoginRenew|closeSessionTxn\.enabled|traceFile"
     r"|enableEagerACLCheck": _TUNING,
 }
 """By a pattern of the key: why it has no effect."""
@@ -86,6 +90,12 @@ ONLY_VALUE: Final[Mapping[str, str]] = {
     "sasl.serverconfig": "Server",
 }
 
+ONLY_IN_FILE: Final = re.compile(
+    r"data(Log)?Dir|(secureC|c)lientPort(Address)?|tickTime|maxClientCnxns|(min|max)SessionTimeout|server\..*|peerType"
+    r"|dynamicConfigFile|quorumListenOnAllIPs|standaloneEnabled|sslQuorum|metricsProvider\..*"
+)
+"""Apache's server does not read these from system properties."""
+
 ABOUT_SECURITY: Final = re.compile(
     r"ssl|sasl|auth|acl|secur|super|jaas|kerberos|passw|^server\b", re.IGNORECASE
 )
@@ -107,6 +117,14 @@ def parse_number(text: str, lowest: int, highest: int = MAX_INT) -> int:
     if not re.fullmatch(r"[+-]?[0-9]{1,19}", text) or not lowest <= int(text) <= highest:
         raise ValueError(f"It must be a whole number from {lowest} to {highest}")
     return int(text)
+
+
+def parse_java_number(text: str) -> int:
+    """As `Integer.decode`, but of any size: decimal, hexadecimal after 0x or #, octal after 0."""
+    match = re.fullmatch(r"([+-]?)(?:(?:0[xX]|#)([0-9a-fA-F]{1,99})|(0[0-7]{0,99})|([1-9][0-9]{0,99}))", text)
+    if match is None:
+        raise ValueError("It must be a number without a unit, as in 4194304 or 0x400000")
+    return int(match[1] + (match[2] or match[3] or match[4]), 16 if match[2] else 8 if match[3] else 10)
 
 
 def parse_switch(text: str) -> bool:

@@ -12,15 +12,17 @@ from typing import Any, Final
 
 from crc32c import crc32c
 
+from quorate.ensemble.records import FORMAT_1_BYTES
 from quorate.ensemble.storage.apache_format import LogReader, Snapshot, Transaction, Unreadable, read_snapshot
 from quorate.ensemble.storage.apache_replay import Replay
 from quorate.ensemble.storage.compression import TooLarge, unpacked
 from quorate.ensemble.storage.old_journal import FENCE
 from quorate.ensemble.storage.source import Source, SourceRefused
 from quorate.metadata.raft.log.files import Files, failing_storage, read_whole
+from quorate.metadata.zookeeper.acls import acl_bytes
 from quorate.metadata.zookeeper.paths import QUOTA, name_of, parent_of
 from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER, shortened
+from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER, path_bytes, shortened
 
 VERSION_2: Final = "version-2"
 _MAX_SNAPSHOT_BYTES: Final = 2 * 1024**3
@@ -173,17 +175,20 @@ def _epoch(files: Files, directory: Path) -> int:
 
 
 def _without_effect(state: ServerState[Any]) -> Iterator[str]:
-    quotas, large, foreign = [], [], []
+    quotas, large, huge, foreign = [], [], [], []
     for path, node in state.tree.nodes.items():
         if path.startswith(f"{QUOTA}/") and name_of(path) == "zookeeper_limits":
             quotas.append(parent_of(path).removeprefix(QUOTA))
         if len(node.data or b"") > JUTE_MAXBUFFER:
             large.append(path)
+            if len(node.data or b"") + path_bytes(path) + acl_bytes(node.stored_acl) > FORMAT_1_BYTES:
+                huge.append(path)
         if any(entry.scheme not in _SCHEMES for entry in node.stored_acl):
             foreign.append(path)
     for paths, text in (
         (quotas, "quotas have no effect, but their znodes are kept"),
-        (large, f"znodes above {JUTE_MAXBUFFER:,} bytes can be read, but not written at that size"),
+        (large, f"znodes above {JUTE_MAXBUFFER:,} bytes can be read; to write them, raise jute.maxbuffer"),
+        (huge, f"znodes above {FORMAT_1_BYTES:,} bytes need release 0.3 or later on every member"),
         (foreign, "ACL entries of other authentication providers match no client"),
     ):
         if paths:

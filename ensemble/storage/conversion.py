@@ -18,8 +18,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorate.ensemble.config import NO_ENDPOINT, MemberConfig
+from quorate.ensemble.limits import MAX_REQUEST_BYTES
 from quorate.ensemble.settings import LISTENER
-from quorate.ensemble.snapshot import MAX_ROW_BYTES, SnapshotEncoder
+from quorate.ensemble.snapshot import MAX_PATH_AND_ACL_BYTES, SnapshotEncoder
 from quorate.ensemble.storage.apache_directory import VERSION_2, has_apache_data, log_fingerprint
 from quorate.ensemble.storage.log_trace import check_trace
 from quorate.ensemble.storage.old_journal import FENCE, old_files, read_old_directory
@@ -261,12 +262,15 @@ def _check_fits(state: ServerState[Any], directory: Path) -> None:
             raise refused(f"{shortened(path)} has no parent")
         if node.children:
             seen.add(path)
-        size = path_bytes(path) + len(node.data or b"") + acl_bytes(node.stored_acl)
-        if size > MAX_ROW_BYTES:
-            raise refused(
-                f"{shortened(path)} has {size:,} bytes with its path and ACL, above the limit of {MAX_ROW_BYTES:,}",
-                "start the former server, delete or shorten that znode, and stop the server again",
-            )
+        for what, size, limit in (
+            ("data", len(node.data or b""), MAX_REQUEST_BYTES),
+            ("path and ACL", path_bytes(path) + acl_bytes(node.stored_acl), MAX_PATH_AND_ACL_BYTES),
+        ):
+            if size > limit:
+                raise refused(
+                    f"{shortened(path)} has {size:,} bytes of {what}, above the limit of {limit:,}",
+                    "start the former server, delete or shorten that znode, and stop the server again",
+                )
 
 
 def _batches(

@@ -50,3 +50,6 @@ class DescribeMemberResponse:
     """Empty: the member has no log yet."""
     servers: str = ""
     """The server lines of its configuration."""
+    oldest_format: int = 1
+    newest_format: int = 1
+    """It reads those from the oldest to the newest; see `ensemble.records`. Release 0.2 sends neither."""

@@ -122,3 +122,5 @@ class DescribeMemberResponse:
     member_id: i32 = dataclasses.field(metadata={"kafka_type": "int32"})
     cluster_id: str = dataclasses.field(metadata={"kafka_type": "string"})
     servers: str = dataclasses.field(metadata={"kafka_type": "string"})
+    oldest_format: i16 = dataclasses.field(metadata={"kafka_type": "int16", "tag": 0}, default=i16(1))
+    newest_format: i16 = dataclasses.field(metadata={"kafka_type": "int16", "tag": 1}, default=i16(1))

@@ -26,7 +26,9 @@ from quorate.metadata.values import value_class
 BATCH_FORMAT: Final = 1
 CONTROL: Final = 0b0000_0001
 MAX_BATCH_BYTES: Final = 8 * 1024 * 1024
-"""Kafka's largest metadata batch. Both formats of a batch stay within it."""
+"""Kafka's largest metadata batch. Both formats of a controller's batch stay within it."""
+MAX_STORED_BATCH_BYTES: Final = 20 * 1024 * 1024
+"""Only the batches of an ensemble exceed `MAX_BATCH_BYTES`, which was this limit until release 0.2."""
 MAX_BATCH_RECORDS: Final = 10_000
 
 _HEADER: Final = struct.Struct(">IIBBqiIq")
@@ -122,6 +124,7 @@ class RecordBatch:
         epoch: Epoch,
         append_time_ms: int,
         is_control: bool = False,
+        max_bytes: int = MAX_BATCH_BYTES,
     ) -> Self:
         """Encodes records into a batch that will never change again."""
         check(
@@ -135,6 +138,7 @@ class RecordBatch:
             epoch=epoch,
             append_time_ms=append_time_ms,
             is_control=is_control,
+            max_bytes=max_bytes,
         )
 
     @classmethod
@@ -147,6 +151,7 @@ class RecordBatch:
         epoch: Epoch,
         append_time_ms: int,
         is_control: bool = False,
+        max_bytes: int = MAX_BATCH_BYTES,
     ) -> Self:
         """As `seal`, of a payload that the codec has made of that many records."""
         check(
@@ -159,7 +164,7 @@ class RecordBatch:
             + payload
         )
         size = _LENGTH_AND_CRC.size + len(tail)
-        check(size <= MAX_BATCH_BYTES, f"a batch has at most {MAX_BATCH_BYTES} bytes, not {size}")
+        check(size <= max_bytes, f"a batch has at most {max_bytes} bytes, not {size}")
         data = _LENGTH_AND_CRC.pack(size - _UNCOUNTED, crc32c(tail)) + tail
         return cls(base_offset, epoch, append_time_ms, record_count, is_control, data)
 
@@ -175,7 +180,7 @@ class RecordBatch:
             raise CorruptBatch(f"{len(view)} bytes are left, a batch header has {HEADER_BYTES}")
         length, crc, form, attributes, base_offset, epoch, count, time_ms = _HEADER.unpack_from(view)
         size = length + _UNCOUNTED
-        if size <= HEADER_BYTES or size > MAX_BATCH_BYTES:
+        if size <= HEADER_BYTES or size > MAX_STORED_BATCH_BYTES:
             raise CorruptBatch(f"impossible batch length {size}")
         if size > len(view):
             raise CorruptBatch(f"the batch has {size} bytes, only {len(view)} are left")

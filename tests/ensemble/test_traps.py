@@ -13,7 +13,7 @@ from quorate.ensemble.reads import Reads
 from quorate.ensemble.records import write_entry
 from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.errors import InvariantViolated
-from quorate.metadata.records.batch import MAX_BATCH_BYTES
+from quorate.metadata.records.batch import MAX_BATCH_BYTES, MAX_STORED_BATCH_BYTES
 from quorate.metadata.zookeeper.messages import PING_XID, WATCH_XID
 from quorate.metadata.zookeeper.pending_write import PendingWrite
 from quorate.metadata.zookeeper.state import ServerState
@@ -47,7 +47,7 @@ def largest_record(rig: MemoryRig) -> int:
 def test_close_names_the_session_and_not_its_ephemerals() -> None:
     """ZOOKEEPER-4306: their paths exceed a batch."""
     rig = MemoryRig()
-    paths = [f"/{index}{'x' * 60_000}" for index in range(MAX_BATCH_BYTES // 60_000 + 1)]
+    paths = [f"/{index}{'x' * 60_000}" for index in range(MAX_STORED_BATCH_BYTES // 60_000 + 1)]
     for path in paths:
         rig.client.request(create(path, EPHEMERAL))
     rig.host.take_entries()

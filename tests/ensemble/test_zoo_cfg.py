@@ -5,7 +5,8 @@ import re
 import pytest
 
 from quorate.ensemble import four_letter_words
-from quorate.ensemble.zoo_cfg import JAAS_FILE, OWN_KEYS, read_zoo_cfg
+from quorate.ensemble.limits import ServerLimits
+from quorate.ensemble.zoo_cfg import JAAS_FILE, LIMIT_KEYS, OWN_KEYS, read_zoo_cfg
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.server.config.settings import InvalidSettings
 from tests import ROOT
@@ -276,4 +277,110 @@ def test_the_sample_files_are_read(read, tmp_path, name):
 
 def test_the_manual_has_the_own_keys():
     page = (ROOT / "docs" / "ensemble.md").read_text()
-    assert set(re.findall(r"`(quorate\.[a-z.]+)` \|", page)) == {*OWN_KEYS, "quorate.quorum.listen.address"}
+    assert set(re.findall(r"`(quorate\.[a-z.]+)` \|", page)) == {
+        *OWN_KEYS,
+        *LIMIT_KEYS,
+        "quorate.quorum.listen.address",
+    }
+
+
+@pytest.mark.parametrize(
+    ("value", "size", "warning"),
+    [
+        ("10485760", 10_485_760, None),
+        ("0x9fffff", 10_485_759, None),
+        ("0XA00000", 10_485_760, None),
+        ("#400000", 4_194_304, None),
+        ("+010000", 4096, None),
+        ("11534336", 11_534_336, None),
+        ("11534337", 11_534_336, "at most 11534336 bytes"),
+        ("0xffffffff", 11_534_336, "at most 11534336 bytes"),
+        ("4M", 1_048_575, "without a unit"),
+        ("09000", 1_048_575, "at most 1048575 bytes"),
+        ("-0x1000", 1_048_575, "at least 64"),
+    ],
+)
+def test_jute_maxbuffer_is_read_as_java_reads_it(read, value, size, warning):
+    config, warnings = read(f"jute.maxbuffer={value}")
+
+    assert config.settings.limits.request_bytes == size
+    assert [warning in one.why for one in warnings] == ([True] if warning else [])
+
+
+def test_keys_set_the_limits_of_the_tree_and_of_watches(read):
+    config, _ = read(
+        "quorate.tree.max.bytes=8589934592\nquorate.watches.max.bytes=3000\n"
+        "quorate.watches.connection.max.bytes=2000\nquorate.watches.max.events=7"
+    )
+
+    assert config.settings.limits == ServerLimits(
+        tree_bytes=2**33, watch_bytes=3000, client_watch_bytes=2000, transaction_events=7
+    )
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        'SERVER_JVMFLAGS="-Xmx1g -Djute.maxbuffer=2000"',
+        "# it's a comment\r\nexport JVMFLAGS='-Djute.maxbuffer=2000' # and another\r\n",
+        'JVMFLAGS="-Xms1g \\\n  -Djute.maxbuffer=2000\n  -Dhost=$(hostname -f)"; export JVMFLAGS',
+        'SIZE=2000\nFLAG=-Djute.maxbuffer=${SIZE}\nexport SERVER_JVMFLAGS="$SERVER_JVMFLAGS $UNKNOWN $FLAG"',
+        'JVMFLAGS=-Djute.maxbuffer=${NO_SIZE:-2000}\nJVMFLAGS+=" -Xmx1g"',
+        "JVMFLAGS=-Djute.maxbuffer=2000\nSERVER_JVMFLAGS=-Djute.maxbuffer=3000\nCLIENT_JVMFLAGS=-Djute.maxbuffer=4000",
+        'if [ -z "$A" ]; then\n  A=1\nfi\nf() {\n  A=2\n}\nJVMFLAGS=-Djute.maxbuffer=2000',
+    ],
+)
+@pytest.mark.parametrize("name", ["java.env", "zookeeper-env.sh"])
+def test_flags_in_a_script_beside_the_file_are_keys(read, tmp_path, name, script):
+    (tmp_path / name).write_bytes(script.encode())
+
+    config, warnings = read("")
+
+    assert (config.settings.limits.request_bytes, warnings) == (2000, [])
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        'if [ -n "$A" ]; then\n  JVMFLAGS=-Dzookeeper.superUser=sesame\nfi',
+        "[ -f x ] && JVMFLAGS=-Dzookeeper.superUser=sesame",
+        "JVMFLAGS=-Xmx1g -Dzookeeper.superUser=sesame",
+        'JVMFLAGS="-Dzookeeper.superUser=$(cat sesame)"',
+        'JVMFLAGS="-Dzookeeper.superUser=$NOBODY"',
+        'JVMFLAGS="$(cat flags)"',
+        'JVMFLAGS="-Dzookeeper.superUser=sesame',
+        ". /etc/default/zookeeper",
+        "A=sesame\n" + 'A="$A$A"\n' * 60,
+        "\0",
+        "JVMFLAGS=-Dzookeeper.skipACL=yes",
+        "JVMFLAGS=-Dzookeeper.ssl.crl=true",
+        "JVMFLAGS=-Dzookeeper.ssl.secret=sesame",
+        "JVMFLAGS=-Dzookeeper.server.principal=sesame",
+    ],
+    ids=lambda script: ascii(script[:45]),
+)
+def test_flags_that_are_not_used_get_a_warning_without_their_values(read, tmp_path, script):
+    (tmp_path / "java.env").write_text(script)
+
+    config, (warning,) = read("")
+
+    assert config.settings.super_users == frozenset()
+    assert ("java.env" in warning.origin, "ignored" in warning.why) == (True, True)
+    assert "sesame" not in str(warning)
+
+
+def test_flags_in_the_environment_require_a_login_unless_the_file_overrides_them(read, tmp_path, monkeypatch):
+    monkeypatch.setenv("SERVER_JVMFLAGS", "-Xmx1g -Dzookeeper.sessionRequireClientSASLAuth=true")
+    (problem,) = problems(read, "")
+    assert (problem.origin, "No client could log in" in problem.why) == ("SERVER_JVMFLAGS", True)
+
+    (tmp_path / "jaas").write_text(
+        'Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob="x"; };'
+    )
+    (tmp_path / "java.env").write_text(f'SERVER_JVMFLAGS="$SERVER_JVMFLAGS -D{JAAS_FILE}=$ZOOCFGDIR/jaas"')
+    settings = read("")[0].settings
+    assert (settings.required_schemes, settings.sasl_users) == ({"sasl"}, {"bob": "x"})
+
+    config, (warning,) = read("sessionRequireClientSASLAuth=false")
+    assert config.settings.required_schemes == frozenset()
+    assert warning.why.endswith("zoo.cfg:3 has another value")

@@ -11,7 +11,7 @@ import attrs
 from quorate.metadata.ids import Offset
 from quorate.metadata.raft.log.files import File, only_zeros, read_fully
 from quorate.metadata.raft.log.layout import MAGIC, PREFIX_BYTES, SEALED_HEAD_BYTES, BadPrefix, unpack_prefix
-from quorate.metadata.records.batch import MAX_BATCH_BYTES, CorruptBatch, RecordBatch
+from quorate.metadata.records.batch import MAX_STORED_BATCH_BYTES, CorruptBatch, RecordBatch
 
 _CHUNK: Final = 1024 * 1024
 _LENGTH_BYTES: Final = 4
@@ -78,7 +78,7 @@ def _read_one(window: Window, base: Offset, position: int) -> Found:
     head = window.at(position, SEALED_HEAD_BYTES)
     flushed_to = unpack_prefix(base, position, head)
     length = _LENGTH_BYTES + int.from_bytes(head[PREFIX_BYTES : PREFIX_BYTES + _LENGTH_BYTES], "big")
-    whole = window.at(position, PREFIX_BYTES + min(length, MAX_BATCH_BYTES))
+    whole = window.at(position, PREFIX_BYTES + min(length, MAX_STORED_BATCH_BYTES))
     return Found(position, flushed_to, RecordBatch.decode(whole, PREFIX_BYTES))
 
 

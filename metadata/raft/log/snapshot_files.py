@@ -31,7 +31,7 @@ from quorate.metadata.raft.log.layout import (
 )
 from quorate.metadata.raft.log.scan import Window
 from quorate.metadata.raft.log.snapshot_format import BadSnapshot, SnapshotChecker
-from quorate.metadata.records.batch import MAX_BATCH_BYTES, CorruptBatch, RecordBatch
+from quorate.metadata.records.batch import MAX_STORED_BATCH_BYTES, CorruptBatch, RecordBatch
 
 _LENGTH_BYTES: Final = 4
 _HASHED_AT_START: Final = 16 * 1024 * 1024
@@ -56,7 +56,7 @@ def read_batches(file: File) -> Iterator[tuple[int, RecordBatch]]:
         head = window.at(position, _LENGTH_BYTES)
         length = _LENGTH_BYTES + int.from_bytes(head[:_LENGTH_BYTES], "big")
         try:
-            batch = RecordBatch.decode(window.at(position, min(length, MAX_BATCH_BYTES)))
+            batch = RecordBatch.decode(window.at(position, min(length, MAX_STORED_BATCH_BYTES)))
         except CorruptBatch as error:
             raise CorruptBatch(f"byte {position}: {error}") from error
         yield position, batch
@@ -186,7 +186,7 @@ class _ChunkChecker:
         if self._problem is None:
             rest += chunk
         while len(rest) >= (
-            size := min(_LENGTH_BYTES + int.from_bytes(rest[:_LENGTH_BYTES]), MAX_BATCH_BYTES)
+            size := min(_LENGTH_BYTES + int.from_bytes(rest[:_LENGTH_BYTES]), MAX_STORED_BATCH_BYTES)
         ):
             self._take(size)
 

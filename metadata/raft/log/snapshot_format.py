@@ -21,7 +21,7 @@ import attrs
 
 from quorate.metadata.errors import check
 from quorate.metadata.ids import Offset, OffsetAndEpoch
-from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.batch import MAX_STORED_BATCH_BYTES, RecordBatch
 from quorate.metadata.records.batching import SNAPSHOT_BATCH, BatchLimit, cut_into_batches
 from quorate.metadata.records.codec import EncodedRecords, MalformedRecord, encode_payload
 from quorate.metadata.records.control import (
@@ -94,6 +94,7 @@ class SnapshotComposer:
             epoch=self._id.epoch,
             append_time_ms=self._wall_ms,
             is_control=is_control,
+            max_bytes=MAX_STORED_BATCH_BYTES,
         )
         self._next = batch.end_offset
         self._digest.update(batch.data)

@@ -173,7 +173,7 @@ def test_large_znodes_and_foreign_schemes_are_named(tmp_path: Path) -> None:
     log = apache_log(apache_create(1, "/a", bytes(2**20)), apache_create(2, "/b", acl=(Acl(1, "key", "x"),)))
     large, foreign = read(tmp_path, {"log.1": log}).notes
 
-    assert (large[-16:], foreign[-20:]) == ("at that size: /a", " match no client: /b")
+    assert (large[-24:], foreign[-20:]) == ("raise jute.maxbuffer: /a", " match no client: /b")
 
 
 def test_a_closed_session_changes_the_parent_of_an_ephemeral_that_the_snapshot_lacks(tmp_path: Path) -> None:

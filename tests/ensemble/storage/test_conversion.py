@@ -12,8 +12,8 @@ import attrs
 import pytest
 
 from quorate.ensemble.config import MemberConfig
+from quorate.ensemble.limits import MAX_REQUEST_BYTES
 from quorate.ensemble.settings import MemberSettings, Server
-from quorate.ensemble.snapshot import MAX_ROW_BYTES
 from quorate.ensemble.storage.conversion import ASIDE, import_tree, prepare_directory
 from quorate.ensemble.storage.old_journal import FENCE, old_files, read_old_directory
 from quorate.ensemble.storage.source import Source, SourceRefused
@@ -293,9 +293,9 @@ class TestRefusals:
             prepare_directory(attrs.evolve(CONFIG, settings=MemberSettings(servers=servers)), old_disk())
 
     def test_a_znode_that_is_too_large_for_a_batch(self, tmp_path: Path) -> None:
-        large = Transaction(1, 5, 0, (Created("/large", bytes(MAX_ROW_BYTES), OPEN, 0),))
+        large = Transaction(1, 5, 0, (Created("/large", bytes(MAX_REQUEST_BYTES + 1), OPEN, 0),))
         (tmp_path / FIRST).write_bytes(journal([large]))
 
-        with pytest.raises(SourceRefused, match="/large has 6,291,485 bytes"):
+        with pytest.raises(SourceRefused, match="/large has 11,534,337 bytes of data"):
             prepare_directory(MemberConfig(directory=tmp_path))
         assert not (tmp_path / FENCE).exists()

@@ -12,9 +12,9 @@ import trio
 
 from quorate.admin.cli.ports import HeldPorts
 from quorate.ensemble.config import MemberConfig
+from quorate.ensemble.limits import MAX_REQUEST_BYTES
 from quorate.ensemble.main import Running, running_member, running_server
 from quorate.ensemble.settings import MemberSettings, Server
-from quorate.ensemble.snapshot import MAX_ROW_BYTES
 from quorate.ensemble.storage.conversion import ASIDE, prepare_directory
 from quorate.ensemble.storage.old_journal import FENCE
 from quorate.metadata.ids import NodeId
@@ -101,7 +101,7 @@ async def test_empty_members_join_a_converted_one_and_fetch_its_tree(tmp_path: P
     served, serving = artefacts.unpack("2c718cc", tmp_path), list[Running]()
     (newest,) = (tmp_path / "data").glob("journal.*")
     zxid = max(max(stat[0], stat[1], stat[10]) for _, stat, _ in served["tree"].values())
-    largest = Created("/zookeeper/large", bytes(MAX_ROW_BYTES - 100), OPEN, 0)
+    largest = Created("/zookeeper/large", bytes(MAX_REQUEST_BYTES), OPEN, 0)
     newest.with_name(f"journal.{zxid:016x}").write_bytes(journal([Transaction(zxid + 1, 5, 0, (largest,))]))
 
     async def run(config: MemberConfig) -> None:

@@ -12,6 +12,7 @@ from quorate.metadata.records.batch import (
     HEADER_BYTES,
     MAX_BATCH_BYTES,
     MAX_BATCH_RECORDS,
+    MAX_STORED_BATCH_BYTES,
     CorruptBatch,
     RecordBatch,
     decode_batches,
@@ -128,7 +129,7 @@ def test_decode_rejects_an_invalid_header_with_a_matching_crc(position: int, new
         RecordBatch.decode(forged(position, new))
 
 
-@pytest.mark.parametrize("size", [0, HEADER_BYTES - 4, MAX_BATCH_BYTES - 3, 2**32 - 1])
+@pytest.mark.parametrize("size", [0, HEADER_BYTES - 4, MAX_STORED_BATCH_BYTES - 3, 2**32 - 1])
 def test_decode_rejects_an_invalid_length_before_reading_the_batch(size: int) -> None:
     with pytest.raises(CorruptBatch, match="impossible batch length"):
         RecordBatch.decode(size.to_bytes(4, "big") + SMALL.data[4:])
