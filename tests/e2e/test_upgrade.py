@@ -1,12 +1,8 @@
 """A rolling upgrade from release 2c718cc and the way back, with real processes of both. It needs the git history."""
 
-import io
 import json
-import pathlib
 import random
-import subprocess
 import sys
-import tarfile
 
 import pytest
 import trio
@@ -22,13 +18,12 @@ from quorate.metadata.network.addresses import parse_servers
 from quorate.metadata.network.cluster_client import NoResponse, open_client
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.server.snapshot_formats import is_packed
+from tests.compatibility.releases import check_out
 from tests.e2e.conftest import WITHIN_S, needs
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 
-ROOT = pathlib.Path(__file__).parents[2]
 RELEASE = "2c718cc"
-PACKAGES = ("admin", "broker", "controller", "lab", "metadata", "zookeeper_mode")
 PARTITIONS = 20
 SETTINGS = {
     "metadata.log.max.record.bytes.between.snapshots": "8000",
@@ -41,12 +36,7 @@ SETTINGS = {
 def release(tmp_path_factory):
     """A directory for PYTHONPATH with the released source."""
     needs("git")
-    directory = tmp_path_factory.mktemp("release")
-    for tree, paths in ((RELEASE, PACKAGES), (f"{RELEASE}:tools/package", ())):
-        archive = subprocess.run(["git", "archive", tree, *paths], cwd=ROOT, capture_output=True, check=True)
-        with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
-            files.extractall(directory / "quorate")
-    return directory
+    return check_out(RELEASE, tmp_path_factory.mktemp("release"))
 
 
 class EitherRelease(NodeProcess):

@@ -60,7 +60,7 @@ class Server:
         config = home / "zoo.cfg"
         lines = {**settings, "clientPortAddress": LOOPBACK, "4lw.commands.whitelist": "*"}
         config.write_text("".join(f"{key}={value}\n" for key, value in lines.items()))
-        self._command = command(config, properties or {})
+        self.command = command(config, properties or {})
         self._process: subprocess.Popen[bytes] | None = None
 
     @property
@@ -70,7 +70,7 @@ class Server:
     def start(self) -> None:
         """Returns when it listens. It may still wait for its peers."""
         with self.log.open("ab") as log:
-            self._process = subprocess.Popen(self._command, stdin=subprocess.PIPE, stdout=log, stderr=log)
+            self._process = subprocess.Popen(self.command, stdin=subprocess.PIPE, stdout=log, stderr=log)
         self._wait_until("listen", self._is_listening)
 
     def wait_until_serving(self) -> None:

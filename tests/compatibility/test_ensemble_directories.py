@@ -1,0 +1,42 @@
+"""Members start on the directories that release 7ec3180 has written (`record_ensemble.py`)."""
+
+import json
+import pathlib
+
+import pytest
+from kazoo.protocol import serialization as kazoo
+
+from quorate.metadata.zookeeper.znodes import CONTAINER, MAX_TTL_MS, ErrorCode
+from tests import ROOT, unpack
+from tests.compatibility.record_ensemble import KEYS, PARTS, SEQUENTIAL, SESSION_TIMEOUT_MS
+from tests.ensemble.cluster import members
+from tests.ensemble.raw_client import until
+from tests.ensemble.requests import create, digest
+from tests.ensemble.storage.artefacts import LOGIN, of_clients, picture
+
+
+@pytest.mark.parametrize(("name", "ids"), [("standalone", [1]), ("three", [1, 2, 3])])
+async def test_released_directories_open_whole(tmp_path: pathlib.Path, name: str, ids: list[int]) -> None:
+    unpack(ROOT / "tests/artefacts/quorate/ensemble-7ec3180.tar.xz", tmp_path)
+    served = json.loads((tmp_path / name / "served.json").read_text())
+    async with members(tmp_path / name) as ensemble:
+        await ensemble.start_all({**KEYS, **(ensemble.lines(ids) if name == "three" else {})}, *ids)
+        for one in ensemble.running.values():
+            await until(lambda one=one: f"{PARTS[1]}/ttl" in one.member.state.tree.nodes)
+            nodes = one.member.state.tree.nodes
+            assert of_clients(picture(one.member.state)) == of_clients(served["tree"])
+            lifetimes = [nodes[f"{top}/{kind}"].lifetime for top in PARTS for kind in ("container", "ttl")]
+            assert (lifetimes, one.replayed > 0) == ([CONTAINER, MAX_TTL_MS] * 2, True)
+
+        for top, (session, password) in served["sessions"].items():
+            owner = await ensemble.port(ids[-1]).connected(
+                session=session, password=bytes.fromhex(password), timeout_ms=SESSION_TIMEOUT_MS
+            )
+            assert owner.session == session
+            created = await owner.call(create(f"{top}/queue/item-", SEQUENTIAL))
+            assert created.read().text() == f"{top}/queue/item-0000000003"
+            assert created.zxid > max(stat[1] for _, stat, _ in served["tree"].values())
+            secret = kazoo.GetData(f"{top}/secret", None)
+            assert (await owner.call(secret)).error == ErrorCode.NO_AUTH
+            await owner.do(digest(LOGIN[1]), secret, kazoo.CloseInstance)
+            assert f"{top}/lock" not in ensemble.running[ids[-1]].member.state.tree.nodes

@@ -1,0 +1,156 @@
+"""A rolling upgrade of an ensemble from release 7ec3180, with real processes of both. It needs the git history."""
+
+import contextlib
+import pathlib
+from collections.abc import Iterator, Mapping
+
+import pytest
+from kazoo.client import KazooClient, KazooState
+from kazoo.exceptions import ConnectionLoss, MarshallingError, NodeExistsError
+
+from quorate.ensemble.records import FORMAT_1_BYTES
+from tests.admin.command import quorate
+from tests.compatibility.releases import check_out, member_command
+from tests.e2e.conftest import needs
+from tests.e2e.ensemble import servers
+from tests.e2e.ensemble.servers import WITHIN_S, Server, wait_until
+from tests.e2e.ensemble_clients.members import Members
+from tests.e2e.ensemble_clients.writer import Writer
+from tests.ensemble.storage.artefacts import client, served_by
+
+pytestmark = [pytest.mark.e2e, pytest.mark.full]
+
+MIB = 1024 * 1024
+KEYS = {
+    "jute.maxbuffer": 11 * MIB,
+    "quorate.snapshot.after.bytes": MIB,
+    "quorate.segment.bytes": MIB,
+    "quorate.retention.bytes": 0,
+}
+
+
+class Upgrading(Members):
+    def __init__(self, members: list[Server], source: pathlib.Path) -> None:
+        super().__init__(members)
+        self._source = source
+
+    def restart(self, member: Server, *, is_upgraded: bool) -> None:
+        """By the steps of docs/ensemble.md."""
+        self._wait_until_healthy(member)
+        member.stop()
+        config = member.log.with_name("zoo.cfg")
+        member.command = servers.quorate(config, {}) if is_upgraded else member_command(self._source, config)
+        member.start()
+        member.wait_until_serving()
+        self._wait_until_healthy(member)
+
+    def _wait_until_healthy(self, member: Server) -> None:
+        lines = member.log.with_name("zoo.cfg").read_text().splitlines()
+        address = (
+            next(one for one in lines if one.startswith("server.1=")).partition("=")[2].rpartition(":")[0]
+        )
+        wait_until(lambda: quorate("quorum", "status", "--bootstrap", address).code == 0, "it is not healthy")
+
+
+@pytest.fixture
+def members(tmp_path: pathlib.Path) -> Iterator[Upgrading]:
+    needs("git")
+    source = check_out("7ec3180", tmp_path / "source")
+
+    def command(config: pathlib.Path, _properties: Mapping[str, object]) -> list[str]:
+        return member_command(source, config)
+
+    with servers.ensemble(tmp_path, command, lambda _: KEYS) as started:
+        assert all("a request has at most 1 MiB" in one.log.read_text() for one in started), "not the release"
+        yield Upgrading(started, source)
+
+
+@contextlib.contextmanager
+def session(members: Members, states: list[str]) -> Iterator[KazooClient]:
+    zk = KazooClient(members.hosts, timeout=30, connection_retry={"max_tries": -1, "max_delay": 0.5})
+    zk.start(WITHIN_S)
+    zk.add_listener(states.append)
+    try:
+        yield zk
+    finally:
+        zk.remove_listener(states.append)
+        zk.stop()
+        zk.close()
+
+
+def test_upgrade_and_way_back_lose_no_write_and_no_lock(members: Upgrading) -> None:
+    states: list[str] = []
+    with (
+        session(members, states) as holder,
+        session(members, states) as rival,
+        session(members, states) as zk,
+    ):
+        held, wanted = holder.Lock("/lock"), rival.Lock("/lock")
+        assert held.acquire(timeout=WITHIN_S)
+        (token,) = holder.get_children("/lock")
+
+        def write(number: int) -> None:
+            try:
+                zk.create(f"/write-{number}", b"%d" % number)
+            except NodeExistsError:
+                pass  # the attempt before lost only its response
+            except ConnectionLoss as error:
+                raise OSError from error
+
+        with Writer(write) as writer:
+            for is_upgraded in (True, False, True):
+                leader = members.leader()
+                for member in sorted(members.all, key=lambda one: one is leader):
+                    members.restart(member, is_upgraded=is_upgraded)
+                    writer.wait_for_more()
+                    assert not rival.retry(wanted.acquire, blocking=False)
+                    assert holder.retry(holder.exists, f"/lock/{token}").ephemeralOwner == holder.client_id[0]
+
+        assert KazooState.LOST not in states
+        held.release()
+        assert wanted.acquire(timeout=WITHIN_S)
+        trees = []
+        for member in members.all:
+            with client(member.port) as reader:
+                trees.append(served_by(reader))
+    assert trees[0] == trees[1] == trees[2]
+    assert all(trees[0][f"/write-{one}"][0] == (b"%d" % one).hex() for one in range(writer.acknowledged))
+
+
+def test_large_writes_wait_for_the_members_that_they_need(members: Upgrading) -> None:
+    old = members.leader()
+    first, second = (one for one in members.all if one is not old)
+    for member in (first, second):
+        members.restart(member, is_upgraded=True)
+    assert members.leader() is old
+    with client(first.port) as zk:
+        with pytest.raises(MarshallingError):
+            zk.create("/a", bytes(2 * MIB))
+        zk.create("/a")
+        assert "the leader is not known to run release 0.3" in first.log.read_text()
+
+        old.stop()
+        leader, fitting = members.leader(), b"x" * (FORMAT_1_BYTES - 100)
+        for _ in range(3):  # the old member will need a snapshot
+            zk.retry(zk.set, "/a", fitting)
+        wait_until(lambda: not any(leader.log.with_name("data").glob(f"{0:020}.log")), "the log stays")
+        old.start()
+        old.wait_until_serving()
+        with pytest.raises(MarshallingError):
+            zk.set("/a", bytes(10 * MIB))
+        assert "every member must be known to run release 0.3" in leader.log.read_text()
+        zk.create("/b", fitting)
+        with client(old.port) as reader:
+            assert reader.get("/a")[0] == reader.get("/b")[0] == fitting
+        assert "installs snapshot" in old.log.read_text()
+
+        members.restart(old, is_upgraded=True)
+
+        def is_written() -> bool:
+            with contextlib.suppress(MarshallingError):
+                return bool(zk.set("/a", bytes(10 * MIB)))
+            return False
+
+        wait_until(is_written, "the leader does not learn of the upgrade")
+        with client(old.port) as reader:
+            assert reader.get("/a")[0] == bytes(10 * MIB)
