@@ -4,10 +4,13 @@ Only the leader knows the lag of the others. But it may not have noticed yet tha
 leader. So every voter is asked too, and every one is listed, with the reason if it does not respond. A voter that
 rejects this client is running: its status is the leader's report. Every given server is also asked for its quorum,
 since they may belong to several (`reported_quorums`).
+
+A vote belongs to a directory. So a process at a voter's address counts only if it reports the voter's directory id.
 """
 
+import re
 import uuid
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
@@ -15,19 +18,32 @@ import trio
 
 from quorate.admin.cli.command import Session
 from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.node_client import ACCEPTED_CONNECTION, RequestOptions, call_node, failure_text
+from quorate.admin.cli.node_client import (
+    ACCEPTED_CONNECTION,
+    API_VERSIONS,
+    RequestOptions,
+    call_node,
+    failure_text,
+)
+from quorate.admin.cli.quorum_health import QuorumView, Replica
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import QUORATE_TOPIC_ID, ZERO_UUID, NodeId, ReplicaKey, uuid_to_text
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import CONTROLLERS, NoResponse
 from quorate.metadata.network.connection import Failure, FailureKind
-from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest
+from quorate.metadata.protocol.cluster import (
+    ApiVersionsResponse,
+    DescribeClusterRequest,
+    MetadataRequest,
+    MetadataResponse,
+)
 from quorate.metadata.protocol.configs import (
     DescribeConfigsRequest,
     DescribeConfigsResource,
     DescribeConfigsResponse,
 )
+from quorate.metadata.protocol.ensemble import DescribeMemberRequest
 from quorate.metadata.protocol.raft import (
     DescribeQuorumReplicaState,
     DescribeQuorumResponse,
@@ -41,184 +57,18 @@ from quorate.metadata.raft.disk.disk_speed import (
     OBSERVED_FLUSH,
     OBSERVED_OVERDUE,
     SLOW_FLUSH,
-    is_slow,
-    verdict,
 )
 from quorate.metadata.server.reported_quorums import (
     DESCRIBE_QUORUM,
-    SEVERAL_QUORUMS_REMEDY,
     ReportedQuorum,
-    describe_conflict,
     group_by_quorum,
 )
 
 NO_REPLICA: Final = ReplicaKey(NodeId(-1))
 """The key of readers that are not replicas."""
-LAGGING_MS: Final = 5_000
-"""A voter that has not caught up for this time is lagging, and would be a poor leader."""
-SHOWN_WORDS: Final = {
-    "in step": "in sync",
-    "answers": "reachable",
-    "silent": "not fetching",
-    "asked": "unknown",
-}
-"""The roles and states that people see, where the JSON document keeps an older word."""
 _PER_NODE_MS: Final = 3_000
 IDENTITY_REQUEST: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
 """A request that every node responds to in any state, except Kafka's controllers."""
-
-
-@attrs.frozen(kw_only=True)
-class Replica:
-    """One node of the quorum. Times are measured by the leader's clock; None: never."""
-
-    id: int | None
-    role: str
-    address: str | None
-    directory_id: uuid.UUID | None = None
-    leads: bool = False
-    log_end_offset: int | None = None
-    lag: int | None = None
-    fetched_ms_ago: int | None = None
-    caught_up_ms_ago: int | None = None
-    flush_median_ms: int | None = None
-    """The median flush time that the node reports; None: not reported."""
-    flush_slow_ms: int | None = None
-    """From this time on the node considers its disk slow."""
-    disk_stalled: bool = False
-    """It reports a flush that is overdue. Its remark says for how long."""
-    error: str | None = None
-    not_asked: str | None = None
-    """Why it could not be asked, although it is probably running."""
-    leaderless: bool = False
-    """There is no leader that reports its lag."""
-
-    @property
-    def state(self) -> str:
-        """The state in one word. A node that does not respond is unreachable, whatever the leader reports."""
-        if self.error is not None:
-            return "unreachable"
-        if self.disk_stalled:
-            return "disk stalled"
-        if self.leaderless:
-            return "answers"
-        if self.fetched_ms_ago is not None and self.fetched_ms_ago > LAGGING_MS:
-            return "silent"
-        if self.caught_up_ms_ago is None:
-            return "catching up"
-        return "lagging" if self.caught_up_ms_ago > LAGGING_MS else "in step"
-
-    def document(self) -> dict[str, Any]:
-        directory = None if self.directory_id is None else uuid_to_text(self.directory_id)
-        return {
-            "id": self.id,
-            "role": self.role,
-            "address": self.address,
-            "directory_id": directory,
-            "leader": self.leads,
-            "state": self.state,
-            "log_end_offset": self.log_end_offset,
-            "lag": self.lag,
-            "last_fetch_ms_ago": self.fetched_ms_ago,
-            "last_caught_up_ms_ago": self.caught_up_ms_ago,
-            "flush_median_ms": self.flush_median_ms,
-            "error": self.error,
-            "not_asked": self.not_asked,
-        }
-
-
-@attrs.frozen(kw_only=True)
-class QuorumView:
-    """The status of the quorum at one moment."""
-
-    cluster_id: str | None
-    leader_id: int | None
-    leader_epoch: int | None
-    high_watermark: int | None
-    recovery_id: uuid.UUID | None = None
-    """The id of the last recovery without a majority; None: there was none."""
-    replicas: tuple[Replica, ...]
-    quorums: Mapping[ReportedQuorum, tuple[Address, ...]] = attrs.field(factory=dict)
-    """The quorum of each given server."""
-    remarks: tuple[str, ...] = ()
-    """Problems that the leader or a given server reports."""
-    warnings: tuple[str, ...] = ()
-    """What they report that does not make the quorum unhealthy."""
-
-    @property
-    def voters(self) -> list[Replica]:
-        return [one for one in self.replicas if one.role == "voter"]
-
-    @property
-    def is_reachable(self) -> bool:
-        return self.leader_id is not None or any(one.error is None for one in self.replicas)
-
-    def problems(self) -> list[str]:
-        """Problems for the operator; empty: the quorum is healthy."""
-        found = [] if (several := describe_conflict(self.quorums)) is None else [several]
-        if self.leader_id is None and self.is_reachable:
-            found += ["there is no active controller", *self._votes()]
-        found += self.remarks
-        for one in self.replicas:
-            role = "controller" if one.role == "asked" else one.role
-            name = f"{role} {one.id}" if one.id is not None else f"{one.address}"
-            if one.error is not None:
-                found.append(f"{name} does not respond: {one.error}")
-            elif one.role == "voter" and one.caught_up_ms_ago is None and not one.leaderless:
-                found.append(f"{name} has not caught up since this leader was elected")
-            elif one.role == "voter" and (one.caught_up_ms_ago or 0) > LAGGING_MS:
-                found.append(
-                    f"{name} lags by {one.lag} records, for {(one.caught_up_ms_ago or 0) / 1000:.1f} s"
-                )
-            taken, slow_ms = one.flush_median_ms, one.flush_slow_ms
-            if taken is not None and slow_ms is not None and is_slow(taken, slow_ms):
-                found.append(f"{name} has a slow disk: {verdict(taken, slow_ms)}")
-        return found
-
-    def _votes(self) -> list[str]:
-        """How many voters are needed, and how many are reachable."""
-        total, reachable = len(self.voters), sum(one.error is None for one in self.voters)
-        if total == 0:
-            return []
-        needed = total // 2 + 1
-        outcome = "a leader should be elected soon" if reachable >= needed else "there is no majority"
-        return [f"{reachable} of {total} voters are reachable, {needed} are needed: {outcome}"]
-
-    @property
-    def remedy(self) -> str | None:
-        """The remedy, if there is one for the whole quorum."""
-        if len(self.quorums) > 1:
-            return SEVERAL_QUORUMS_REMEDY
-        unreachable = [one for one in self.voters if one.error is not None]
-        if self.leader_id is None and 2 * len(unreachable) >= len(self.voters) > 0:
-            return "start the voters that do not respond, or repair the network to them"
-        return None
-
-    def document(self) -> dict[str, Any]:
-        problems = self.problems()
-        return {
-            "cluster_id": self.cluster_id,
-            "leader_id": self.leader_id,
-            "leader_epoch": self.leader_epoch,
-            "high_watermark": self.high_watermark,
-            "recovery_id": None if self.recovery_id is None else uuid_to_text(self.recovery_id),
-            "healthy": not problems,
-            "problems": problems,
-            "warnings": list(self.warnings),
-            "nodes": [one.document() for one in self.replicas],
-            "quorums": [
-                {
-                    "leader_id": quorum.leader_id,
-                    "leader_epoch": quorum.epoch,
-                    "voters": [
-                        {"id": key.id, "directory_id": uuid_to_text(key.directory_id or ZERO_UUID)}
-                        for key in sorted(quorum.voters, key=lambda key: key.id)
-                    ],
-                    "servers": [str(address) for address in servers],
-                }
-                for quorum, servers in self.quorums.items()
-            ],
-        }
 
 
 async def describe_quorum(
@@ -278,9 +128,9 @@ async def quorum_view(session: Session) -> QuorumView:
     addresses = _addresses(response)
     voters = [one.replica_id for one in partition.current_voters]
     requests = {id: (addresses[id], flush_times_request(id)) for id in voters if id in addresses}
-    quorum_requests = {address: (address, DESCRIBE_QUORUM) for address, _ in requests.values()}
+    of_voters = [address for address, _ in requests.values()]
     responses = await call_nodes(
-        {**requests, **quorum_requests, **_of_servers(session)}, session.request_options
+        {**requests, **_about([*of_voters, *session.servers])}, session.request_options
     )
     unreachable = {id: unreachable_reason(responses[id], has_leader=True) for id in requests}
     return QuorumView(
@@ -290,18 +140,61 @@ async def quorum_view(session: Session) -> QuorumView:
         high_watermark=partition.high_watermark,
         recovery_id=await recovery_id(session, partition, addresses.get(partition.leader_id)),
         replicas=tuple(
-            with_flushes(one, responses[one.id]) if one.role == "voter" and one.id in responses else one
+            _with_vote(with_flushes(one, responses[one.id]), addresses[one.id], responses)
+            if one.role == "voter" and one.id in requests
+            else one
             for one in replicas_of(partition, addresses, unreachable)
         ),
         quorums=_quorums(session, responses),
         remarks=remarks([response, *responses.values()]),
+        is_ensemble=has_members(responses.values()),
         warnings=warnings([response, *responses.values()]),
     )
 
 
-def _of_servers(session: Session) -> dict[Any, tuple[Address, Any]]:
-    """The request for the quorum of each given server."""
-    return {address: (address, DESCRIBE_QUORUM) for address in session.servers}
+def _about(addresses: Iterable[Address]) -> dict[Any, tuple[Address, Any]]:
+    """The requests for the quorum of each server, and for the replica that it is."""
+    requests: dict[Any, tuple[Address, Any]] = {}
+    for address in addresses:
+        requests |= {address: (address, DESCRIBE_QUORUM), (address, API_VERSIONS): (address, API_VERSIONS)}
+    return requests
+
+
+def has_members(responses: Iterable[Any]) -> bool:
+    """Whether a response to ApiVersions among these is from a member of a ZooKeeper ensemble."""
+    offered = [api for one in responses if isinstance(one, ApiVersionsResponse) for api in one.api_keys]
+    return any(api.api_key == DescribeMemberRequest.api_key for api in offered)
+
+
+def _with_vote(voter: Replica, address: Address, responses: Mapping[Any, Any]) -> Replica:
+    return with_identity(voter, responses[address, API_VERSIONS], responses[address])
+
+
+def with_identity(
+    voter: Replica, versions: ApiVersionsResponse | Failure, quorum: DescribeQuorumResponse | Failure
+) -> Replica:
+    """With what the process at its address says of itself. Kafka's controllers say nothing, and count."""
+    if isinstance(versions, Failure) or voter.directory_id is None:
+        return voter
+    process, directory = f"the process at {voter.address}", versions.replica_directory_id
+    if versions.replica_id < 0:
+        if not has_members([versions]):
+            return voter
+        return attrs.evolve(
+            voter, no_vote=f"{process} has a new directory, and waits for its peers", is_replaced=True
+        )
+    if versions.replica_id != voter.id:
+        return attrs.evolve(voter, no_vote=f"{process} is node {versions.replica_id}")
+    if directory in (voter.directory_id, ZERO_UUID):
+        return voter
+    # If its own log lets it vote, that log is a newer one or another quorum's, and may still elect a leader.
+    its_voters = [] if isinstance(quorum, Failure) else voters_known([quorum])
+    return attrs.evolve(
+        voter,
+        no_vote=f"{process} has the directory id {uuid_to_text(directory)}, not {uuid_to_text(voter.directory_id)}",
+        is_replaced=not isinstance(quorum, Failure)
+        and all(one.directory_id != directory for one, _ in its_voters),
+    )
 
 
 def _quorums(session: Session, responses: Mapping[Any, Any]) -> dict[ReportedQuorum, tuple[Address, ...]]:
@@ -310,9 +203,14 @@ def _quorums(session: Session, responses: Mapping[Any, Any]) -> dict[ReportedQuo
     })  # fmt: skip
 
 
-def remarks(responses: Iterable[Any]) -> tuple[str, ...]:
+def remarks(responses: Collection[Any]) -> tuple[str, ...]:
     """The problems that these responses report, each once. Failures are skipped."""
-    return _distinct_lines(one.remarks for one in responses if isinstance(one, DescribeQuorumResponse))
+    texts = [one.remarks for one in responses if isinstance(one, DescribeQuorumResponse)]
+    if has_members(responses):  # Raft words its remedies for controllers
+        texts = [
+            re.sub(r"format (\w+ directory[\w ]*?) again", r"empty \1 except for myid", one) for one in texts
+        ]
+    return _distinct_lines(texts)
 
 
 def warnings(responses: Iterable[Any]) -> tuple[str, ...]:
@@ -402,12 +300,8 @@ def _ago(now_ms: int, then_ms: int) -> int | None:
 async def _leaderless(session: Session) -> QuorumView:
     """Without a known leader: the status of each given address, and of each voter that one of them knows."""
     requests = {str(address): (address, IDENTITY_REQUEST) for address in session.servers}
-    responses = await call_nodes({**requests, **_of_servers(session)}, session.request_options)
-    voters = voters_known(
-        [responses[address] for address in session.servers if failure_text(responses[address]) is None]
-    )
-    others = {one.address: (where, DESCRIBE_QUORUM) for one, where in voters if one.address not in requests}
-    responses |= await call_nodes(others, session.request_options)
+    responses = await call_nodes({**requests, **_about(session.servers)}, session.request_options)
+    voters = await _find_voters(session, responses)
     controllers, of_kafka = await _kafka_controllers(session, responses)
     responses |= of_kafka
     received = [responses[address] for address in requests if failure_text(responses[address]) is None]
@@ -419,8 +313,11 @@ async def _leaderless(session: Session) -> QuorumView:
         high_watermark=None,
         replicas=(
             *(
-                attrs.evolve(one, error=unreachable_reason(responses[one.address], has_leader=False))
-                for one, _ in voters
+                attrs.evolve(
+                    _with_vote(one, where, responses),
+                    error=unreachable_reason(responses[where], has_leader=False),
+                )
+                for one, where in voters
             ),
             *(
                 Replica(
@@ -436,8 +333,36 @@ async def _leaderless(session: Session) -> QuorumView:
         ),
         quorums=_quorums(session, responses),
         remarks=remarks(responses.values()),
+        is_ensemble=has_members(responses.values()),
         warnings=warnings(responses.values()),
     )
+
+
+async def _find_voters(session: Session, responses: dict[Any, Any]) -> list[tuple[Replica, Address]]:
+    """Asks the voters that the given servers know, then those that these know. Adds their responses.
+
+    An emptied member knows no voters, but it has the addresses of the other members.
+    """
+
+    def known() -> list[tuple[Replica, Address]]:
+        return voters_known([one for one in responses.values() if isinstance(one, DescribeQuorumResponse)])
+
+    async def ask(addresses: Iterable[Address]) -> None:
+        responses.update(
+            await call_nodes(
+                _about(one for one in addresses if one not in responses), session.request_options
+            )
+        )
+
+    if not known() and has_members(responses.values()):
+        listed = [
+            node for one in responses.values() if isinstance(one, MetadataResponse) for node in one.brokers
+        ]
+        await ask(Address(node.host, node.port) for node in listed)
+    await ask(where for _, where in known())
+    voters = known()
+    await ask(where for _, where in voters)
+    return voters
 
 
 async def _kafka_controllers(

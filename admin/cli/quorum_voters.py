@@ -14,11 +14,14 @@ import trio
 
 from quorate.admin.cli.command import Session
 from quorate.admin.cli.errors import Refused, TimedOut
-from quorate.admin.cli.quorum_view import QuorumView, describe_quorum, quorum_view
+from quorate.admin.cli.node_client import API_VERSIONS, call_node
+from quorate.admin.cli.quorum_health import EMPTY_MEMBER, QuorumView
+from quorate.admin.cli.quorum_view import describe_quorum, has_members, quorum_view
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, ReplicaKey, uuid_to_text
 from quorate.metadata.network import cluster_client
 from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.connection import Failure
 from quorate.metadata.protocol.cluster import DescribeClusterRequest
 from quorate.metadata.protocol.raft import AddRaftVoterRequest, Listener, RemoveRaftVoterRequest
 
@@ -27,6 +30,9 @@ _RETRIABLE: Final = frozenset(
     (ErrorCode.request_timed_out, ErrorCode.not_leader_or_follower, ErrorCode.not_controller)
 )
 _CONTROLLERS: Final = 2  # DescribeCluster's endpoint type
+_PROBE_TIMEOUT_MS: Final = 2_000
+_UNKNOWN_ID: Final = -1
+"""Kafka's controllers do not report their node id."""
 
 
 @attrs.frozen(kw_only=True)
@@ -38,6 +44,7 @@ class VoterReport:
     observers: tuple[ReplicaKey, ...]
     endpoints: Mapping[int, Endpoint]
     """The voters' endpoints on the controller listener."""
+    is_ensemble: bool = False
 
     @property
     def listener(self) -> str:
@@ -121,6 +128,9 @@ def _key(node_id: int, directory_id: uuid.UUID) -> ReplicaKey:
 async def describe_for_change(session: Session, node_id: int, *, adds: bool) -> VoterReport:
     """As `describe_voters`. Raises: Refused: the voters cannot change, or the node to add is a broker."""
     report = await describe_voters(session)
+    if adds and (leader := report.endpoints.get(report.leader_id)) is not None:
+        versions = await call_node(Address(leader.host, leader.port), API_VERSIONS, session.request_options)
+        report = attrs.evolve(report, is_ensemble=has_members([versions]))
     if all(key.directory_id is None for key in report.voters.values()):
         raise Refused(
             "This quorum has static voters.",
@@ -215,7 +225,9 @@ async def plan_to_replace(
             f"The leader knows no new directory of node {node_id}.",
             where=f"the current voter is {known}",
             why="a replaced controller must first be an observer with a new directory id",
-            remedy="format its new directory with --no-initial-controllers, start it, then repeat this command",
+            remedy=f"stop the member, {EMPTY_MEMBER}: it then replaces its former vote by itself"
+            if report.is_ensemble
+            else "format its new directory with --no-initial-controllers, start it, then repeat this command",
         )
     key = _observer(report, node_id, directory_id)
     add = Step(adds=True, key=key, endpoint=await _endpoint(session, report, node_id, address))
@@ -238,7 +250,9 @@ def _observer(report: VoterReport, node_id: int, directory_id: uuid.UUID | None)
     raise Refused(
         f"The leader, controller {report.leader_id}, has no observer {node_id}.",
         why="a controller can become a voter only after it has caught up",
-        remedy="start it first, formatted with --no-initial-controllers and with "
+        remedy="add its server line to every zoo.cfg, restart the members in turn, and start it"
+        if report.is_ensemble
+        else "start it first, formatted with --no-initial-controllers and with "
         "controller.quorum.bootstrap.servers of this cluster",
     )
 
@@ -263,14 +277,17 @@ async def _endpoint(session: Session, report: VoterReport, node_id: int, given: 
 async def check_majority(session: Session, steps: tuple[Step, ...]) -> None:
     """Refuses a removal if the remaining voters that respond are not a majority: it could never be committed."""
     view = await quorum_view(session)
-    alive = {one.id for one in view.voters if one.error is None}
+    alive = {one.id for one in view.voters if one.can_vote}
     for left, removed in _voters_after_removals(view, steps):
         reachable = len(left & alive)
         if reachable < len(left) // 2 + 1:
             raise Refused(
                 f"Without controller {removed} there would be no majority.",
                 where=f"{len(left)} voters would remain, and {reachable} of them respond",
-                why="\n".join(f"{one.id}: {one.error}" for one in view.voters if one.error) or None,
+                why="\n".join(
+                    f"{one.id}: {one.error or one.no_vote}" for one in view.voters if not one.can_vote
+                )
+                or None,
                 remedy="restart the voters that do not respond, or remove one of them instead",
             )
 
@@ -327,3 +344,50 @@ async def _is_applied(session: Session, step: Step) -> bool:
         return step.done_in(await describe_voters(session))
     except (cluster_client.NoResponse, RequestRejected):
         return False
+
+
+# ---- after a removal ---------------------------------------------------------------------------------
+
+
+async def check_stopped(session: Session, node_id: int) -> bool:
+    """Returns whether the controller is registered; True also if that is unknown.
+
+    A feature upgrade needs the support of every registered controller, so a removed one is unregistered (KIP-1312).
+    Kafka's controllers reject that only for the active one, and newer releases also for voters.
+
+    Raises:
+        Refused: the controller is a voter, or responds at its registered address.
+    """
+    report = await describe_voters(session)
+    if node_id in report.voters:
+        raise Refused(
+            f"Controller {node_id} is a voter.",
+            why="voters must stay registered, even while stopped",
+            remedy=f"remove it from the voters first: `quorate quorum remove-controller {node_id}`; or, if "
+            "controller.quorum.voters lists the voters, remove it there",
+        )
+    leader = report.endpoints.get(report.leader_id)
+    if leader is None:
+        return True
+    request_options = attrs.evolve(
+        session.request_options, timeout_ms=min(session.timeout_ms, _PROBE_TIMEOUT_MS)
+    )
+    registered = await call_node(
+        Address(leader.host, leader.port), DescribeClusterRequest(endpoint_type=_CONTROLLERS), request_options
+    )
+    if isinstance(registered, Failure) or registered.error_code is not ErrorCode.none:
+        return True
+    for one in registered.brokers:
+        if one.broker_id != node_id:
+            continue
+        address = Address(one.host, one.port)
+        response = await call_node(address, API_VERSIONS, request_options)
+        if not isinstance(response, Failure) and response.replica_id in (node_id, _UNKNOWN_ID):
+            raise Refused(
+                f"Controller {node_id} is running.",
+                where=str(address),
+                why="it would register again at once",
+                remedy="stop it first",
+            )
+        return True
+    return False

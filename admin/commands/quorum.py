@@ -13,16 +13,9 @@ from quorate.admin.cli.errors import CommandError, Refused, TimedOut, Unhealthy,
 from quorate.admin.cli.explain import translate
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Table, plural
-from quorate.admin.cli.quorum_registrations import check_stopped
-from quorate.admin.cli.quorum_view import (
-    SHOWN_WORDS,
-    QuorumView,
-    Replica,
-    describe_quorum,
-    quorum_view,
-    recovery_id,
-    replicas_of,
-)
+from quorate.admin.cli.quorum_health import SHOWN_WORDS, QuorumView, Replica
+from quorate.admin.cli.quorum_view import describe_quorum, quorum_view, recovery_id, replicas_of
+from quorate.admin.cli.quorum_voters import check_stopped
 from quorate.admin.cli.results import check_response, error_document
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, uuid_from_text, uuid_to_text

@@ -7,7 +7,7 @@ from typing import Any, Final
 import trio
 
 from quorate.admin.cli.errors import WrongUsage
-from quorate.admin.cli.quorum_view import SHOWN_WORDS
+from quorate.admin.cli.quorum_health import SHOWN_WORDS
 from quorate.admin.console import history_views, state_views
 from quorate.admin.console.actions import Actions
 from quorate.admin.console.query import Document, Query

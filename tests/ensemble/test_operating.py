@@ -81,6 +81,27 @@ async def test_the_quorum_commands_show_and_change_the_voters(tmp_path):
         assert "member 3 votes, but member 3 does not list it as a participant" in "".join(status["problems"])
 
 
+@pytest.mark.slow
+async def test_status_names_the_recovery_once_a_majority_of_the_members_is_emptied(tmp_path):
+    async with members(tmp_path) as m:
+        lines = m.lines([1, 2, 3])
+        await m.start_all(lines, 1, 2, 3)
+        await m.until_voters(1, 1, 2, 3)
+        await m.kill(1, 2, 3)
+        for one in (2, 3):
+            m.wipe(one)
+        for one in (1, 2, 3):
+            m.start(one, lines)
+        await until(lambda: len(m.running) == 3, 0.02)
+
+        words = ("quorum", "status", "--timeout", "6", "--bootstrap", m.address(3))  # it knows no voters
+        ran = await trio.to_thread.run_sync(quorate, *words)
+        said = " ".join(ran.err.split())
+        assert (ran.code, ran.out.count("no vote")) == (10, 2)
+        assert "1 of 3 voters can vote, 2 are needed: no leader can be elected" in said
+        assert "stop all members, and run `quorate storage recover DIRECTORY`" in said
+
+
 async def test_probes_answer_from_the_first_start_on_and_metrics_count(tmp_path):
     async with members(tmp_path) as m:
         lines, http, of_observer = m.lines([1, 2], observers=[3]), m.ports[5], m.ports[6]

@@ -8,7 +8,7 @@ import { dateTime, duration } from "./time.js";
 
 /** `words` has the names that `quorate quorum status` prints, where the JSON document keeps an older word. */
 const shown = (word, words) => words[word] ?? word;
-const stateTone = (state) => ({ "in step": "good", unreachable: "bad", silent: "bad", "disk stalled": "bad" })[state] ?? "warn";
+const stateTone = (state) => ({ "in step": "good", unreachable: "bad", silent: "bad", "no vote": "bad", "disk stalled": "bad" })[state] ?? "warn";
 
 export async function quorumView(query, status) {
   const live = !query.at && status.quorum;

@@ -5,25 +5,26 @@ import uuid
 import attrs
 import pytest
 
+from quorate.admin.cli.quorum_health import LAGGING_MS, QuorumView, Replica
 from quorate.admin.cli.quorum_view import (
-    LAGGING_MS,
-    QuorumView,
-    Replica,
     remarks,
     replicas_of,
     unreachable_reason,
     voters_known,
     with_flushes,
+    with_identity,
 )
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC, NodeId, ReplicaKey
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Failure, FailureKind
+from quorate.metadata.protocol.cluster import ApiVersion, ApiVersionsResponse
 from quorate.metadata.protocol.configs import (
     DescribeConfigsResourceResult,
     DescribeConfigsResponse,
     DescribeConfigsResult,
 )
+from quorate.metadata.protocol.ensemble import DescribeMemberRequest
 from quorate.metadata.protocol.raft import (
     DescribeQuorumNode,
     DescribeQuorumReplicaState,
@@ -229,6 +230,90 @@ def test_without_a_leader_status_names_the_voters_and_the_needed_majority():
     assert "start the voters" in lost.remedy
     assert "2 of 3 voters are reachable, 2 are needed: a leader should be elected soon" in voting.problems()
     assert voting.remedy is None
+
+
+_OF_MEMBER = ApiVersionsResponse(
+    api_keys=(ApiVersion(api_key=DescribeMemberRequest.api_key, min_version=0, max_version=0),)
+)
+
+
+def _with_processes(*kinds):
+    """Three voters without a leader, and what runs at their addresses."""
+    replicas = []
+    for one, kind in zip(_leaderless().replicas, kinds, strict=True):
+        versions = {
+            "same": ApiVersionsResponse(replica_id=one.id, replica_directory_id=_DIRECTORY),
+            "emptied": ApiVersionsResponse(replica_id=one.id, replica_directory_id=uuid.UUID(int=9)),
+            "other node": ApiVersionsResponse(replica_id=7, replica_directory_id=_DIRECTORY),
+            "waiting": _OF_MEMBER,
+            "kafka": ApiVersionsResponse(),
+            "down": Failure(kind=FailureKind.UNREACHABLE, written=False, text="refused"),
+        }[kind]
+        voter = attrs.evolve(one, directory_id=_DIRECTORY, error="refused" if kind == "down" else None)
+        replicas.append(with_identity(voter, versions, DescribeQuorumResponse()))
+    return _view(replicas, leader=None)
+
+
+@pytest.mark.parametrize(
+    ("kinds", "count", "remedy"),
+    [
+        (
+            ("same", "emptied", "emptied"),
+            "1 of 3 voters can vote, 2 are needed: no leader can",
+            "storage recover",
+        ),
+        (
+            ("down", "waiting", "emptied"),
+            "0 of 3 voters can vote, 2 are needed: no leader can",
+            "storage recover",
+        ),
+        (("same", "emptied", "down"), "1 of 3 voters can vote, 2 are needed: there is no", "do not respond"),
+        (
+            ("same", "emptied", "other node"),
+            "1 of 3 voters can vote, 2 are needed: there is no",
+            "own address",
+        ),
+        (("same", "same", "emptied"), "2 of 3 voters can vote, 2 are needed: a leader should", None),
+        (("kafka", "kafka", "down"), "2 of 3 voters are reachable, 2 are needed: a leader should", None),
+    ],
+)
+def test_status_counts_votes_and_names_the_recovery_only_if_nothing_else_helps(kinds, count, remedy):
+    view = _with_processes(*kinds)
+
+    assert view.problems()[1].startswith(count)
+    assert view.remedy is None if remedy is None else remedy in view.remedy
+    assert ("storage recover" in (view.remedy or "")) == (remedy == "storage recover")
+
+
+def test_a_process_that_votes_in_its_own_log_is_no_reason_for_a_recovery():
+    voter = attrs.evolve(_leaderless().replicas[1], directory_id=uuid.UUID(int=9))
+    newer = DescribeQuorumResponse(
+        topics=(
+            DescribeQuorumResponseTopicData(
+                topic_name=METADATA_TOPIC, partitions=(_partition(_state(2, 0, 0)),)
+            ),
+        ),
+        nodes=(DescribeQuorumNode(node_id=2, listeners=(Listener(name="C", host="h", port=2),)),),
+    )
+    found = with_identity(voter, ApiVersionsResponse(replica_id=2, replica_directory_id=_DIRECTORY), newer)
+
+    assert (found.state, found.is_replaced) == ("no vote", False)
+
+
+def test_remedies_for_members_do_not_format():
+    view = attrs.evolve(_with_processes("same", "emptied", "emptied"), is_ensemble=True)
+    copy = DescribeQuorumResponse(remarks="Stop it, and format its directory again")
+
+    assert ("except for myid" in view.remedy, "format" in view.remedy) == (True, False)
+    assert remarks([copy, _OF_MEMBER]) == ("Stop it, and empty its directory except for myid",)
+    assert remarks([copy]) == (copy.remarks,)
+
+
+def test_with_a_leader_an_emptied_controller_is_to_be_replaced():
+    view = attrs.evolve(_with_processes("same", "same", "emptied"), leader_id=1)
+
+    assert view.problems()[0].startswith("voter 3 has no vote: the process at h:3 has the directory id")
+    assert "replace-controller 3" in view.remedy
 
 
 def test_servers_of_two_healthy_quorums_are_a_problem():

@@ -1,0 +1,230 @@
+"""The status of a quorum at one moment, its problems and their remedy. `quorum_view` asks the nodes for it."""
+
+import uuid
+from collections.abc import Mapping
+from typing import Any, Final
+
+import attrs
+
+from quorate.metadata.ids import ZERO_UUID, uuid_to_text
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.raft.disk.disk_speed import (
+    is_slow,
+    verdict,
+)
+from quorate.metadata.server.reported_quorums import (
+    SEVERAL_QUORUMS_REMEDY,
+    ReportedQuorum,
+    describe_conflict,
+)
+
+LAGGING_MS: Final = 5_000
+"""A voter that has not caught up for this time is lagging, and would be a poor leader."""
+SHOWN_WORDS: Final = {
+    "in step": "in sync",
+    "answers": "reachable",
+    "silent": "not fetching",
+    "asked": "unknown",
+}
+"""The roles and states that people see, where the JSON document keeps an older word."""
+EMPTY_MEMBER: Final = "empty its directory except for myid, and start it"
+"""What a member of an ensemble needs where a controller is formatted again."""
+_SEVERAL_ENSEMBLES_REMEDY: Final = (
+    f"keep one of them. On every member of the others: stop it, {EMPTY_MEMBER}. Changes that were written to the "
+    "other ensembles are lost"
+)
+_RECOVER: Final = (
+    "if the voters' directories still exist, start the voters on them. Otherwise stop all {nodes}, and run "
+    "`quorate storage recover DIRECTORY` on an intact one; {then} (docs/recovery.md). "
+    "Writes that only the lost directories had are lost"
+)
+
+
+@attrs.frozen(kw_only=True)
+class Replica:
+    """One node of the quorum. Times are measured by the leader's clock; None: never."""
+
+    id: int | None
+    role: str
+    address: str | None
+    directory_id: uuid.UUID | None = None
+    leads: bool = False
+    log_end_offset: int | None = None
+    lag: int | None = None
+    fetched_ms_ago: int | None = None
+    caught_up_ms_ago: int | None = None
+    flush_median_ms: int | None = None
+    """The median flush time that the node reports; None: not reported."""
+    flush_slow_ms: int | None = None
+    """From this time on the node considers its disk slow."""
+    disk_stalled: bool = False
+    """It reports a flush that is overdue. Its remark says for how long."""
+    error: str | None = None
+    not_asked: str | None = None
+    """Why it could not be asked, although it is probably running."""
+    leaderless: bool = False
+    """There is no leader that reports its lag."""
+    no_vote: str | None = None
+    """Why the process at this voter's address cannot cast its vote."""
+    is_replaced: bool = False
+    """That process is the same node on a new directory, so starting or reaching it brings no vote back."""
+
+    @property
+    def can_vote(self) -> bool:
+        return self.error is None and self.no_vote is None
+
+    @property
+    def state(self) -> str:
+        """The state in one word. A node that does not respond is unreachable, whatever the leader reports."""
+        if self.error is not None:
+            return "unreachable"
+        if self.no_vote is not None:
+            return "no vote"
+        if self.disk_stalled:
+            return "disk stalled"
+        if self.leaderless:
+            return "answers"
+        if self.fetched_ms_ago is not None and self.fetched_ms_ago > LAGGING_MS:
+            return "silent"
+        if self.caught_up_ms_ago is None:
+            return "catching up"
+        return "lagging" if self.caught_up_ms_ago > LAGGING_MS else "in step"
+
+    def document(self) -> dict[str, Any]:
+        directory = None if self.directory_id is None else uuid_to_text(self.directory_id)
+        return {
+            "id": self.id,
+            "role": self.role,
+            "address": self.address,
+            "directory_id": directory,
+            "leader": self.leads,
+            "state": self.state,
+            "log_end_offset": self.log_end_offset,
+            "lag": self.lag,
+            "last_fetch_ms_ago": self.fetched_ms_ago,
+            "last_caught_up_ms_ago": self.caught_up_ms_ago,
+            "flush_median_ms": self.flush_median_ms,
+            "error": self.error,
+            "not_asked": self.not_asked,
+        }
+
+
+@attrs.frozen(kw_only=True)
+class QuorumView:
+    """The status of the quorum at one moment."""
+
+    cluster_id: str | None
+    leader_id: int | None
+    leader_epoch: int | None
+    high_watermark: int | None
+    recovery_id: uuid.UUID | None = None
+    """The id of the last recovery without a majority; None: there was none."""
+    replicas: tuple[Replica, ...]
+    quorums: Mapping[ReportedQuorum, tuple[Address, ...]] = attrs.field(factory=dict)
+    """The quorum of each given server."""
+    remarks: tuple[str, ...] = ()
+    """Problems that the leader or a given server reports."""
+    warnings: tuple[str, ...] = ()
+    """What they report that does not make the quorum unhealthy."""
+    is_ensemble: bool = False
+    """Its nodes are members of a ZooKeeper ensemble."""
+
+    @property
+    def voters(self) -> list[Replica]:
+        return [one for one in self.replicas if one.role == "voter"]
+
+    @property
+    def is_reachable(self) -> bool:
+        return self.leader_id is not None or any(one.error is None for one in self.replicas)
+
+    def problems(self) -> list[str]:
+        """Problems for the operator; empty: the quorum is healthy."""
+        found = [] if (several := describe_conflict(self.quorums)) is None else [several]
+        if self.leader_id is None and self.is_reachable:
+            found += ["there is no active controller", *self._votes()]
+        found += self.remarks
+        for one in self.replicas:
+            role = "controller" if one.role == "asked" else one.role
+            name = f"{role} {one.id}" if one.id is not None else f"{one.address}"
+            if one.error is not None:
+                found.append(f"{name} does not respond: {one.error}")
+            elif one.no_vote is not None:
+                found.append(f"{name} has no vote: {one.no_vote}")
+            elif one.role == "voter" and one.caught_up_ms_ago is None and not one.leaderless:
+                found.append(f"{name} has not caught up since this leader was elected")
+            elif one.role == "voter" and (one.caught_up_ms_ago or 0) > LAGGING_MS:
+                found.append(
+                    f"{name} lags by {one.lag} records, for {(one.caught_up_ms_ago or 0) / 1000:.1f} s"
+                )
+            taken, slow_ms = one.flush_median_ms, one.flush_slow_ms
+            if taken is not None and slow_ms is not None and is_slow(taken, slow_ms):
+                found.append(f"{name} has a slow disk: {verdict(taken, slow_ms)}")
+        return found
+
+    @property
+    def _needed(self) -> int:
+        return len(self.voters) // 2 + 1
+
+    @property
+    def _has_lost_majority(self) -> bool:
+        """Even all the voters that are stopped or cut off would not make one."""
+        return 0 < len(self.voters) < self._needed + sum(one.is_replaced for one in self.voters)
+
+    def _votes(self) -> list[str]:
+        """How many votes are needed, and how many there are."""
+        total, votes = len(self.voters), sum(one.can_vote for one in self.voters)
+        if total == 0:
+            return []
+        outcome = "a leader should be elected soon" if votes >= self._needed else "there is no majority"
+        if self._has_lost_majority:
+            outcome = "no leader can be elected"
+        counted = "can vote" if any(one.no_vote for one in self.voters) else "are reachable"
+        return [f"{votes} of {total} voters {counted}, {self._needed} are needed: {outcome}"]
+
+    @property
+    def remedy(self) -> str | None:
+        """The remedy, if there is one for the whole quorum."""
+        if len(self.quorums) > 1:
+            return _SEVERAL_ENSEMBLES_REMEDY if self.is_ensemble else SEVERAL_QUORUMS_REMEDY
+        if self.leader_id is not None:
+            replaced = [one.id for one in self.voters if one.is_replaced]
+            if replaced and not self.is_ensemble:  # a member asks for its vote by itself
+                return f"if its former disk is lost, run `quorate quorum replace-controller {replaced[0]}`"
+            return None
+        if self._has_lost_majority and self.is_ensemble:
+            then = "then empty the other members' directories except for myid, and start all members"
+            return _RECOVER.format(nodes="members", then=then)
+        if self._has_lost_majority:
+            then = "then format the others with --no-initial-controllers, and add them as voters"
+            return _RECOVER.format(nodes="controllers", then=then)
+        if not self.voters or sum(one.can_vote for one in self.voters) >= self._needed:
+            return None
+        if any(one.no_vote and not one.is_replaced for one in self.voters):
+            return "start each voter on its own directory, at its own address"
+        return "start the voters that do not respond, or repair the network to them"
+
+    def document(self) -> dict[str, Any]:
+        problems = self.problems()
+        return {
+            "cluster_id": self.cluster_id,
+            "leader_id": self.leader_id,
+            "leader_epoch": self.leader_epoch,
+            "high_watermark": self.high_watermark,
+            "recovery_id": None if self.recovery_id is None else uuid_to_text(self.recovery_id),
+            "healthy": not problems,
+            "problems": problems,
+            "warnings": list(self.warnings),
+            "nodes": [one.document() for one in self.replicas],
+            "quorums": [
+                {
+                    "leader_id": quorum.leader_id,
+                    "leader_epoch": quorum.epoch,
+                    "voters": [
+                        {"id": key.id, "directory_id": uuid_to_text(key.directory_id or ZERO_UUID)}
+                        for key in sorted(quorum.voters, key=lambda key: key.id)
+                    ],
+                    "servers": [str(address) for address in servers],
+                }
+                for quorum, servers in self.quorums.items()
+            ],
+        }
