@@ -84,6 +84,18 @@ class ClientPorts:
     def connections(self) -> int:
         return len(self._sockets)
 
+    @property
+    def mode(self) -> Mode | None:
+        """None: the member does not serve."""
+        if self._started is None:
+            return None
+        member, node, _ = self._started
+        return (
+            _mode(self._config, node)
+            if member.is_serving and member.has_leader and is_current(node)
+            else None
+        )
+
     async def serve(
         self,
         sources: Sequence[trio.SocketListener],
@@ -207,8 +219,7 @@ class ClientPorts:
         if self._started is None:
             return NotServing()
         config, (member, node, rivals) = self._config, self._started
-        mode = _mode(config, node) if member.is_serving and member.has_leader and is_current(node) else None
-        if mode is None:
+        if (mode := self.mode) is None:
             return NotServing(rivals.found)
         return Status(
             member=member,

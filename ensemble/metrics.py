@@ -10,9 +10,13 @@ from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.server.metrics.families import Sample, counter, gauge
 from quorate.metadata.server.metrics.health import Checks
 
-SERVING: Final = gauge("zookeeper_serving", "1 while the member accepts sessions and knows a leader.")
+SERVING: Final = gauge("zookeeper_serving", "1 while the member serves, and `srvr` therefore has a mode.")
+LEADER: Final = gauge("zookeeper_leader", "1 while the member is the active leader.")
 ZNODES: Final = gauge("zookeeper_znodes", "Znodes in the tree.")
 TREE_BYTES: Final = gauge("zookeeper_tree_bytes", "Size of the tree, as its limit counts it.", unit="bytes")
+TREE_LIMIT: Final = gauge(
+    "zookeeper_tree_limit_bytes", "Above this size the tree may only shrink.", unit="bytes"
+)
 SESSIONS: Final = gauge("zookeeper_sessions", "Sessions of the whole ensemble.")
 EXPIRED: Final = counter("zookeeper_expired_sessions", "Sessions that the leader has expired in its epoch.")
 CONNECTIONS: Final = gauge("zookeeper_connections", "Connections of clients to this member.")
@@ -29,9 +33,11 @@ WRITE_TIME: Final = counter(
 
 def member_samples(member: Member, ports: ClientPorts) -> Iterator[Sample]:
     state, traffic = member.state, member.traffic
-    yield SERVING.of(member.is_serving and member.has_leader)
+    yield SERVING.of(ports.mode is not None)
+    yield LEADER.of(member.leader is not None)
     yield ZNODES.of(len(state.tree))
     yield TREE_BYTES.of(state.tree.size_bytes)
+    yield TREE_LIMIT.of(member.settings.limits.tree_bytes)
     yield SESSIONS.of(len(state.sessions))
     yield EXPIRED.of(0 if member.leader is None else member.leader.expired)
     yield CONNECTIONS.of(ports.connections)

@@ -1,16 +1,18 @@
 #!/bin/sh
 # Replaces the outdated pods of the StatefulSet after `kubectl apply` or `kubectl rollout restart`. It may be repeated.
 # Arguments go to kubectl, such as --namespace=kafka. WITHIN: seconds to wait for the pods before giving up.
+# STATEFULSET: quorate, or quorate-ensemble for the members of a ZooKeeper ensemble.
 #
 # A ready pod is replaced only while all pods are ready. Kubernetes' own rolling update does not check that.
 set -eu
 within=${WITHIN:-600}
+name=${STATEFULSET:-quorate}
 
-set_field() { field=$1; shift; kubectl "$@" get statefulset quorate --output "jsonpath={$field}"; }
+set_field() { field=$1; shift; kubectl "$@" get statefulset "$name" --output "jsonpath={$field}"; }
 
 # Prints a line "NAME READY REVISION" for each pod. A pod that is being deleted is left out.
 pods() {
-  kubectl "$@" get pods --selector app.kubernetes.io/name=quorate --sort-by .metadata.name --output 'go-template=
+  kubectl "$@" get pods --selector "app.kubernetes.io/name=$name" --sort-by .metadata.name --output 'go-template=
     {{- range .items}}{{if not .metadata.deletionTimestamp}}{{.metadata.name}} {{$ready := "False"}}
     {{- range .status.conditions}}{{if eq .type "Ready"}}{{$ready = .status}}{{end}}{{end}}
     {{- $ready}} {{index .metadata.labels "controller-revision-hash"}}{{"\n"}}{{end}}{{end}}'
@@ -25,7 +27,7 @@ evict() {
 }
 
 generation=$(set_field .metadata.generation "$@")
-kubectl "$@" wait statefulset quorate --for "jsonpath={.status.observedGeneration}=$generation" >/dev/null
+kubectl "$@" wait statefulset "$name" --for "jsonpath={.status.observedGeneration}=$generation" >/dev/null
 revision=$(set_field .status.updateRevision "$@")
 replicas=$(set_field .spec.replicas "$@")
 pause=$(set_field .spec.minReadySeconds "$@")

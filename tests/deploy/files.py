@@ -5,17 +5,36 @@ import pathlib
 import re
 from typing import Any, Final
 
+import pytest
 import yaml
 
 DEPLOY: Final = pathlib.Path(__file__).parents[2] / "configs" / "deploy"
-MANIFESTS: Final = {
-    (one["kind"], one["metadata"]["name"]): one
-    for one in yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text())
-}
-STATEFUL_SET: Final = MANIFESTS["StatefulSet", "quorate"]["spec"]
-POD: Final = STATEFUL_SET["template"]["spec"]
 UNIT: Final = (DEPLOY / "systemd" / "quorate@.service").read_text()
-DASHBOARD: Final = json.loads((DEPLOY / "grafana-dashboard.json").read_text())
+MEMBER_DROP_IN: Final = DEPLOY / "systemd" / "quorate@zookeeper.service.d" / "member.conf"
+
+
+class Deployment:
+    """The files for one kind of node. `name` is that of its StatefulSet, and of its job in Prometheus."""
+
+    def __init__(self, name: str, manifest: str, dashboard: str) -> None:
+        self.name: Final = name
+        self.file: Final = DEPLOY / manifest
+        self.manifests: Final = {
+            (one["kind"], one["metadata"]["name"]): one for one in yaml.safe_load_all(self.file.read_text())
+        }
+        self.stateful_set: Final = self.manifests["StatefulSet", name]["spec"]
+        self.pod: Final = self.stateful_set["template"]["spec"]
+        self.config: Final = self.manifests["ConfigMap", name]["data"]
+        self.dashboard: Final = json.loads((DEPLOY / dashboard).read_text())
+        self.panels: Final = {
+            panel["title"]: [target["expr"] for target in panel["targets"]]
+            for panel in self.dashboard["panels"]
+        }
+
+
+CONTROLLERS: Final = Deployment("quorate", "kubernetes.yaml", "grafana-dashboard.json")
+MEMBERS: Final = Deployment("quorate-ensemble", "kubernetes-ensemble.yaml", "grafana-ensemble-dashboard.json")
+BOTH: Final = [pytest.param(CONTROLLERS, id="controllers"), pytest.param(MEMBERS, id="members")]
 
 
 def instruction(name: str) -> str:
@@ -24,11 +43,11 @@ def instruction(name: str) -> str:
     return re.findall(rf"^{name} (.*)", text, re.MULTILINE)[-1]
 
 
-def pod_variables(pod: int, config_maps: dict[tuple[str, str], str]) -> dict[str, str]:
+def pod_variables(of: Deployment, pod: int, config_maps: dict[tuple[str, str], str]) -> dict[str, str]:
     """The environment that Kubernetes gives a pod in the namespace kafka."""
     fields = {"metadata.namespace": "kafka", "metadata.labels['apps.kubernetes.io/pod-index']": str(pod)}
     variables: dict[str, str] = {}
-    for entry in POD["containers"][0]["env"]:
+    for entry in of.pod["containers"][0]["env"]:
         match entry.get("valueFrom"):
             case None:
                 variables[entry["name"]] = re.sub(
@@ -48,4 +67,5 @@ def prometheus_file(name: str) -> Any:
 
 def alerts() -> dict[str, str]:
     """The expression of each alert."""
-    return {rule["alert"]: rule["expr"] for rule in prometheus_file("alerts.yml")["groups"][0]["rules"]}
+    groups = prometheus_file("alerts.yml")["groups"]
+    return {rule["alert"]: rule["expr"] for group in groups for rule in group["rules"]}

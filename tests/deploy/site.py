@@ -23,18 +23,10 @@ import yaml
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import Address
-from tests.deploy.files import (
-    DEPLOY,
-    MANIFESTS,
-    POD,
-    STATEFUL_SET,
-    instruction,
-    pod_variables,
-    prometheus_file,
-)
+from tests.deploy.files import CONTROLLERS, DEPLOY, Deployment, instruction, pod_variables, prometheus_file
 from tests.e2e.test_metrics import ask
 
-PODS: Final = range(STATEFUL_SET["replicas"])
+PODS: Final = range(CONTROLLERS.stateful_set["replicas"])
 MOST_PODS: Final = 5
 WITHIN_S: Final = 180
 
@@ -52,12 +44,16 @@ def until(condition: Callable[[], object]) -> None:
 class Site:
     """The pods of the StatefulSet, and a Prometheus that scrapes them."""
 
-    def __init__(self, directory: pathlib.Path, stack: contextlib.ExitStack) -> None:
+    def __init__(
+        self, directory: pathlib.Path, stack: contextlib.ExitStack, of: Deployment = CONTROLLERS
+    ) -> None:
         ports, rng = stack.enter_context(HeldPorts()), random.Random()
+        self.of: Final = of
         self._directory = directory
         self._stack = stack
         self._listeners = [f"{LOOPBACK}:{ports.reserve(rng)}" for _ in range(MOST_PODS)]
         self._metrics = [Address(LOOPBACK, ports.reserve(rng)) for _ in range(MOST_PODS)]
+        self.clients: Final = [Address(LOOPBACK, ports.reserve(rng)) for _ in range(MOST_PODS)]
         self._prometheus = Address(LOOPBACK, ports.reserve(rng))
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         cluster_id, *directory_ids = (uuid_to_text(random_uuid(rng)) for _ in range(4))
@@ -73,20 +69,22 @@ class Site:
         for pod in pods:
             config = pathlib.Path(self._local("/etc/quorate", pod))
             config.mkdir(exist_ok=True)
-            for name, text in MANIFESTS["ConfigMap", "quorate"]["data"].items():
+            for name, text in self.of.config.items():
                 (config / name).write_text(self._local(text, pod))
-        inits = [self._in_pod(pod, POD["initContainers"][0]["command"]) for pod in pods]
+        inits = [self._in_pod(pod, self.of.pod["initContainers"][0]["command"]) for pod in pods]
         assert not any(init.wait(WITHIN_S) for init in inits)
         for pod in pods:
             with (self._directory / f"pod-{pod}.log").open("w") as log:
-                self.processes[pod] = self._in_pod(pod, ["quorate", *POD["containers"][0]["args"]], log)
+                self.processes[pod] = self._in_pod(
+                    pod, ["quorate", *self.of.pod["containers"][0]["args"]], log
+                )
 
     def kill(self, pod: int) -> None:
         self.processes[pod].kill()
         self.processes[pod].wait()
 
     def passes(self, pod: int, probe: str) -> bool:
-        return ask(self._metrics[pod], path=POD["containers"][0][probe]["httpGet"]["path"])[0] == 200
+        return ask(self._metrics[pod], path=self.of.pod["containers"][0][probe]["httpGet"]["path"])[0] == 200
 
     def execute(self, pod: int, *command: str) -> int:
         """As `kubectl exec`; returns the exit code."""
@@ -106,6 +104,7 @@ class Site:
         config = prometheus_file("prometheus.yml")
         config["global"] = {"scrape_interval": "1s", "evaluation_interval": "1s"}
         (job,) = config["scrape_configs"]
+        job["job_name"] = self.of.name
         job["static_configs"] = [{"targets": [str(self._metrics[pod]) for pod in PODS]}]
         (self._directory / "prometheus.yml").write_text(yaml.safe_dump(config))
         shutil.copy(DEPLOY / "prometheus" / "alerts.yml", self._directory)
@@ -115,13 +114,13 @@ class Site:
     def query(self, expression: str) -> list[dict[str, Any]]:
         """The series of an expression, which may have the dashboard's variables."""
         until(lambda: ask(self._prometheus, path="/-/ready")[0] == 200)
-        expression = expression.replace("$job", "quorate").replace("$__rate_interval", "5m")
+        expression = expression.replace("$job", self.of.name).replace("$__rate_interval", "5m")
         status, _, body = ask(self._prometheus, path=f"/api/v1/query?query={urllib.parse.quote(expression)}")
         assert status == 200, body
         return json.loads(body)["data"]["result"]
 
     def _local(self, text: str, pod: int) -> str:
-        peer = rf"quorate-(\d)\.(?:\$DOMAIN|{STATEFUL_SET['serviceName']}\.kafka\.svc):9093"
+        peer = rf"quorate-(\d)\.(?:\$DOMAIN|{self.of.stateful_set['serviceName']}\.kafka\.svc):9093"
         text = (
             re.sub(peer, lambda found: self._listeners[int(found[1])], text)
             .replace("quorate:9093", ",".join(self._listeners[: len(PODS)]))
@@ -129,11 +128,26 @@ class Site:
             .replace("/etc/quorate", str(self._directory / f"config-{pod}"))
             .replace("/var/lib/quorate", str(self.volume(pod)))
         )
-        assert ":9093" not in text, "an address that no Service provides"
+        member = rf"{self.of.name}-(\d)\.{self.of.stateful_set['serviceName']}:2888"
+        text = (
+            re.sub(member, lambda found: self._listeners[int(found[1])], text)
+            .replace("localhost:2888", self._listeners[pod])
+            .replace("quorumListenOnAllIPs=true", "quorumListenOnAllIPs=false")
+            .replace("clientPort=2181", f"clientPortAddress={LOOPBACK}\nclientPort={self.clients[pod].port}")
+            .replace(
+                "httpPort=9464", f"httpHost={LOOPBACK}\nmetricsProvider.httpPort={self._metrics[pod].port}"
+            )
+        )
+        assert not re.search(r":(9093|2888)\b", text), "an address that no Service provides"
         return str(self._metrics[pod]) if text.endswith(":9464") else text
 
     def _in_pod(self, pod: int, command: list[str], log: IO[str] | None = None) -> subprocess.Popen[bytes]:
-        variables = {"PATH": f"{sys.prefix}/bin:{os.defpath}", **pod_variables(pod, self.config_maps)}
+        name, _, value = instruction("ENV").partition("=")
+        variables = {
+            "PATH": f"{sys.prefix}/bin:{os.defpath}",
+            name: value,
+            **pod_variables(self.of, pod, self.config_maps),
+        }
         environment = {name: self._local(value, pod) for name, value in variables.items()}
         return self._spawn([self._local(word, pod) for word in command], environment, log)
 

@@ -9,12 +9,15 @@ import pytest
 
 import quorate
 from quorate.controller.config import ControllerConfig
+from quorate.ensemble.zoo_cfg import read_zoo_cfg
 from tests.deploy.files import (
+    BOTH,
+    CONTROLLERS,
     DEPLOY,
-    MANIFESTS,
-    POD,
-    STATEFUL_SET,
+    MEMBER_DROP_IN,
+    MEMBERS,
     UNIT,
+    Deployment,
     alerts,
     instruction,
     pod_variables,
@@ -31,78 +34,124 @@ def output(program: str, *words: str | pathlib.Path) -> str:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("role", ["controller", "broker"])
+@pytest.mark.parametrize("role", ["controller", "broker", "zookeeper"])
 def test_the_systemd_unit_is_valid_and_hardened(role: str, tmp_path: pathlib.Path) -> None:
     unit = tmp_path / f"quorate@{role}.service"
     unit.write_text(UNIT.replace("/opt/quorate", sys.prefix))
+    drop_in = tmp_path / MEMBER_DROP_IN.relative_to(DEPLOY / "systemd")
+    drop_in.parent.mkdir()
+    drop_in.write_text(MEMBER_DROP_IN.read_text().replace("/opt/quorate", sys.prefix))
 
     # An unknown key is only a warning, which names the unit.
     assert unit.name not in output("systemd-analyze", "verify", unit)
     assert "exposure level" in output("systemd-analyze", "security", "--offline=true", "--threshold=15", unit)
 
 
-def test_the_kubernetes_manifests_match_their_schemas() -> None:
-    said = output(f"{sys.prefix}/bin/kubernetes-validate", "--strict", "-k", "1.31", "kubernetes.yaml")
+@pytest.mark.parametrize("of", BOTH)
+def test_the_kubernetes_manifests_match_their_schemas(of: Deployment) -> None:
+    said = output(f"{sys.prefix}/bin/kubernetes-validate", "--strict", "-k", "1.31", of.file)
 
-    assert said.count("passed for resource") == len(MANIFESTS), said
+    assert said.count("passed for resource") == len(of.manifests), said
 
 
-def test_the_statefulset_can_restart_a_quorum_without_a_majority() -> None:
-    peers = MANIFESTS["Service", STATEFUL_SET["serviceName"]]["spec"]
-    (container,) = POD["containers"]
+@pytest.mark.parametrize("of", BOTH)
+def test_the_statefulset_can_restart_a_quorum_without_a_majority(of: Deployment) -> None:
+    peers = of.manifests["Service", of.stateful_set["serviceName"]]["spec"]
+    (container,) = of.pod["containers"]
 
-    assert STATEFUL_SET["podManagementPolicy"] == "Parallel"
+    assert of.stateful_set["podManagementPolicy"] == "Parallel"
     assert (peers["clusterIP"], peers["publishNotReadyAddresses"]) == ("None", True)
-    assert peers["selector"] == STATEFUL_SET["template"]["metadata"]["labels"]
+    assert peers["selector"] == of.stateful_set["template"]["metadata"]["labels"]
     assert {container[probe]["httpGet"]["path"] for probe in ("startupProbe", "livenessProbe")} == {"/livez"}
 
 
-def test_updates_and_drains_wait_for_the_quorum_and_the_dns_cache() -> None:
+@pytest.mark.parametrize("of", BOTH)
+def test_updates_and_drains_wait_for_the_quorum_and_the_dns_cache(of: Deployment) -> None:
     dns_cache_s = 30
 
-    assert STATEFUL_SET["updateStrategy"] == {"type": "OnDelete"}
-    assert STATEFUL_SET["minReadySeconds"] > dns_cache_s
-    assert POD["containers"][0]["readinessProbe"]["initialDelaySeconds"] > dns_cache_s
+    assert of.stateful_set["updateStrategy"] == {"type": "OnDelete"}
+    assert of.stateful_set["minReadySeconds"] > dns_cache_s
+    assert of.pod["containers"][0]["readinessProbe"]["initialDelaySeconds"] > dns_cache_s
 
 
-def test_the_client_service_and_the_disruption_budget_follow_readiness() -> None:
-    labels = STATEFUL_SET["template"]["metadata"]["labels"]
-    clients = MANIFESTS["Service", "quorate"]["spec"]
-    spread = POD["topologySpreadConstraints"][0]
+@pytest.mark.parametrize("of", BOTH)
+def test_the_client_service_and_the_disruption_budget_follow_readiness(of: Deployment) -> None:
+    labels = of.stateful_set["template"]["metadata"]["labels"]
+    clients = of.manifests["Service", of.name]["spec"]
+    spread = of.pod["topologySpreadConstraints"][0]
 
     assert (clients["selector"], clients.get("publishNotReadyAddresses")) == (labels, None)
-    assert MANIFESTS["PodDisruptionBudget", "quorate"]["spec"] == {
+    assert of.manifests["PodDisruptionBudget", of.name]["spec"] == {
         "maxUnavailable": 1,
         "selector": {"matchLabels": labels},
     }
     assert (spread["minDomains"], spread["labelSelector"]["matchLabels"]) == (
-        STATEFUL_SET["replicas"],
+        of.stateful_set["replicas"],
         labels,
     )
 
 
 def test_a_pods_configuration_is_valid_with_its_real_addresses(tmp_path: pathlib.Path) -> None:
     path = tmp_path / "controller.toml"
-    path.write_text(MANIFESTS["ConfigMap", "quorate"]["data"][path.name])
+    path.write_text(CONTROLLERS.config[path.name])
 
     config, warnings = ControllerConfig.load(
-        path, pod_variables(0, {("quorate-cluster", "id"): "7n8XvgPdowKSvhuEh8JPiA"})
+        path, pod_variables(CONTROLLERS, 0, {("quorate-cluster", "id"): "7n8XvgPdowKSvhuEh8JPiA"})
     )
 
     assert warnings == ()
     assert instruction("ENV") == f"QUORATE_METRICS_LISTENER={config.metrics_listener}"
-    assert {port["name"]: port["containerPort"] for port in POD["containers"][0]["ports"]} == {
+    assert {port["name"]: port["containerPort"] for port in CONTROLLERS.pod["containers"][0]["ports"]} == {
         "controller": config.listeners[0].port,
         "metrics": config.metrics_listener.port,
     }
 
 
-def test_the_pod_spec_matches_the_containerfile() -> None:
-    (container,) = POD["containers"]
-    claim = STATEFUL_SET["volumeClaimTemplates"][0]["metadata"]["name"]
+def test_a_members_configuration_is_valid_with_its_real_addresses(tmp_path: pathlib.Path) -> None:
+    path = tmp_path / "zoo.cfg"
+    path.write_text(MEMBERS.config[path.name])
+    (tmp_path / "myid").write_text(pod_variables(MEMBERS, 2, {})["POD_INDEX"])
 
-    assert instruction("USER") == "{runAsUser}:{runAsGroup}".format(**POD["securityContext"]) != "0:0"
-    assert json.loads(instruction("CMD")) == container["args"]
+    config, warnings = read_zoo_cfg(path, {"dataDir": str(tmp_path)})
+
+    (container,) = MEMBERS.pod["containers"]
+    assert not warnings
+    assert config.settings.voters == set(range(MEMBERS.stateful_set["replicas"]))
+    assert config.address(config.member_id).host == f"{MEMBERS.name}-2.{MEMBERS.stateful_set['serviceName']}"
+    assert instruction("ENV").endswith(f":{config.metrics_address.port}")
+    assert {port["name"]: port["containerPort"] for port in container["ports"]} == {
+        "client": config.client_address.port,
+        "peers": config.quorum_listen_address.port,
+        "metrics": config.metrics_address.port,
+    }
+    assert MEMBER_DROP_IN.read_text().endswith(" ".join(container["args"][:3]) + "\n")
+
+
+def test_only_members_reach_the_peers_port() -> None:
+    policy = MEMBERS.manifests["NetworkPolicy", MEMBERS.name]["spec"]
+    members = {"matchLabels": MEMBERS.stateful_set["template"]["metadata"]["labels"]}
+
+    assert policy["podSelector"] == members
+    assert [rule.get("from") for rule in policy["ingress"] if {"port": "peers"} in rule["ports"]] == [
+        [{"podSelector": members}]
+    ]
+
+
+def test_members_have_the_controllers_probes_and_restrictions() -> None:
+    def shared(of: Deployment) -> list[object]:
+        keys = ("startupProbe", "livenessProbe", "readinessProbe", "securityContext", "volumeMounts")
+        return [of.pod["securityContext"], *(of.pod["containers"][0][key] for key in keys)]
+
+    assert shared(MEMBERS) == shared(CONTROLLERS)
+
+
+@pytest.mark.parametrize("of", BOTH)
+def test_the_pod_spec_matches_the_containerfile(of: Deployment) -> None:
+    (container,) = of.pod["containers"]
+    claim = of.stateful_set["volumeClaimTemplates"][0]["metadata"]["name"]
+
+    assert instruction("USER") == "{runAsUser}:{runAsGroup}".format(**of.pod["securityContext"]) != "0:0"
+    assert of is MEMBERS or json.loads(instruction("CMD")) == container["args"]
     assert {"name": claim, "mountPath": instruction("VOLUME")} in container["volumeMounts"]
     assert container["image"] == f"quorate:{quorate.__version__}"
 

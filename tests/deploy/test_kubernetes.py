@@ -11,16 +11,16 @@ import subprocess
 import pytest
 
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
-from tests.deploy.files import DEPLOY
+from tests.deploy.files import BOTH, DEPLOY
 from tests.deploy.site import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 
-NAMES = ["quorate-0", "quorate-1", "quorate-2"]
-
 
 class ControlPlane:
-    def __init__(self, directory, stack):
+    def __init__(self, directory, stack, of):
+        self.of, self.set = of, f"statefulset/{of.name}"
+        self.names = [f"{of.name}-{pod}" for pod in range(3)]
         self._directory, self._stack = directory, stack
         self._environment = {"PATH": os.environ["PATH"], "HOME": str(directory), "KUBECONFIG": "config"}
 
@@ -96,48 +96,52 @@ class ControlPlane:
         )
 
     def set_image(self, image):
-        self.kubectl("set", "image", "statefulset/quorate", f"controller={image}")
+        self.kubectl("set", "image", self.set, f"{self.of.pod['containers'][0]['name']}={image}")
 
     def update(self, within_s):
         return self._spawn(
-            [DEPLOY / "kubernetes-update.sh", "--namespace=default"], None, WITHIN=str(within_s)
+            [DEPLOY / "kubernetes-update.sh", "--namespace=default"],
+            None,
+            WITHIN=str(within_s),
+            STATEFULSET=self.of.name,
         )
 
 
-@pytest.fixture
-def plane(tmp_path):
+@pytest.fixture(params=BOTH)
+def plane(tmp_path, request):
     for program in ("etcd", "kube-apiserver", "kube-controller-manager", "kubectl", "openssl"):
         if not shutil.which(program):
             pytest.skip(f"{program} is not installed")
     with contextlib.ExitStack() as stack:
         ports, rng = stack.enter_context(HeldPorts()), random.Random()
-        made = ControlPlane(tmp_path, stack)
+        made = ControlPlane(tmp_path, stack, request.param)
         made.start(*(ports.reserve(rng) for _ in range(3)))
-        made.kubectl("apply", "--validate=strict", "--filename", str(DEPLOY / "kubernetes.yaml"))
-        made.kubectl("patch", "statefulset/quorate", "-p", '{"spec": {"minReadySeconds": 1}}')
-        until(lambda: [*made.pods()] == NAMES)
-        for name in NAMES:
+        made.kubectl("apply", "--validate=strict", "--filename", str(made.of.file))
+        made.kubectl("patch", made.set, "-p", '{"spec": {"minReadySeconds": 1}}')
+        until(lambda: [*made.pods()] == made.names)
+        for name in made.names:
             made.report(name, ready=True)
-        made.kubectl(
-            "wait", "statefulset/quorate", "--for=jsonpath={.status.readyReplicas}=3", "--timeout=10m"
-        )
+        made.kubectl("wait", made.set, "--for=jsonpath={.status.readyReplicas}=3", "--timeout=10m")
         yield made
 
 
 def test_an_update_begins_with_the_pod_that_is_down_and_waits_for_each_pod(plane):
-    plane.report("quorate-0", ready=False)
+    plane.report(plane.names[0], ready=False)
     before = plane.pods()
-    plane.kubectl("rollout", "restart", "statefulset/quorate")
+    plane.kubectl("rollout", "restart", plane.set)
 
     assert plane.update(within_s=10).wait() == 1
-    assert plane.replaced_since(before) == ["quorate-0"]
+    assert plane.replaced_since(before) == [plane.names[0]]
 
     update = plane.update(within_s=180)
-    for started, replaced in (("quorate-0", ["quorate-0", "quorate-2"]), ("quorate-2", NAMES)):
+    for started, replaced in (
+        (plane.names[0], [plane.names[0], plane.names[2]]),
+        (plane.names[2], plane.names),
+    ):
         plane.report(started, ready=True)
         until(lambda replaced=replaced: plane.replaced_since(before) == replaced)
     assert update.poll() is None
-    plane.report("quorate-1", ready=True)
+    plane.report(plane.names[1], ready=True)
     assert update.wait() == 0
 
 
@@ -146,23 +150,23 @@ def test_an_update_to_a_bad_image_stops_after_one_pod_and_can_be_reverted(plane)
     plane.set_image("quorate:bad")
 
     assert plane.update(within_s=20).wait() == 1
-    assert plane.replaced_since(before) == ["quorate-2"]
+    assert plane.replaced_since(before) == [plane.names[2]]
 
     broken = plane.pods()
-    plane.kubectl("apply", "--filename", str(DEPLOY / "kubernetes.yaml"))
+    plane.kubectl("apply", "--filename", str(plane.of.file))
     update = plane.update(within_s=180)
-    until(lambda: plane.replaced_since(broken) == ["quorate-2"])
-    plane.report("quorate-2", ready=True)
+    until(lambda: plane.replaced_since(broken) == [plane.names[2]])
+    plane.report(plane.names[2], ready=True)
     assert update.wait() == 0
-    assert plane.replaced_since(before) == ["quorate-2"]
+    assert plane.replaced_since(before) == [plane.names[2]]
 
 
 def test_an_update_replaces_all_pods_if_all_are_down(plane):
-    for name in NAMES:
+    for name in plane.names:
         plane.report(name, ready=False)
     before = plane.pods()
     plane.set_image("quorate:repaired")
 
     plane.update(within_s=180)
 
-    until(lambda: plane.replaced_since(before) == NAMES)
+    until(lambda: plane.replaced_since(before) == plane.names)

@@ -1,4 +1,4 @@
-"""The deploy files at work: the manifests' controllers under faults, watched by a real Prometheus."""
+"""The deploy files at work: the manifests' nodes under faults, watched by a real Prometheus."""
 
 import contextlib
 import pathlib
@@ -7,15 +7,19 @@ import shutil
 from collections.abc import Iterator
 
 import pytest
+from kazoo.client import KazooClient
 
-from tests.deploy.files import DASHBOARD, alerts
+from tests.deploy.files import CONTROLLERS, MEMBERS, alerts
 from tests.deploy.site import PODS, WITHIN_S, Site, until
 from tests.e2e.conftest import full, needs
 from tests.sizes import size
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
-PANELS = {panel["title"]: [target["expr"] for target in panel["targets"]] for panel in DASHBOARD["panels"]}
+OF_THE_OTHER_KIND = {
+    CONTROLLERS: ("quorate_zookeeper_",),
+    MEMBERS: ("quorate_controller_", "quorate_metadata_"),
+}
 
 
 @pytest.fixture
@@ -24,13 +28,19 @@ def site(tmp_path: pathlib.Path) -> Iterator[Site]:
         yield Site(tmp_path, stack)
 
 
+@pytest.fixture
+def ensemble(tmp_path: pathlib.Path) -> Iterator[Site]:
+    with contextlib.ExitStack() as stack:
+        yield Site(tmp_path, stack, MEMBERS)
+
+
 def start_ready(site: Site, *pods: int) -> None:
     site.start(*pods)
     until(lambda: all(site.passes(pod, "readinessProbe") for pod in pods))
 
 
 def shown(site: Site, title: str) -> list[str]:
-    return [series["value"][1] for series in site.query(PANELS[title][0])]
+    return [series["value"][1] for series in site.query(site.of.panels[title][0])]
 
 
 def raised(site: Site) -> set[str]:
@@ -39,11 +49,13 @@ def raised(site: Site) -> set[str]:
 
 
 def check_every_query_has_data(site: Site) -> None:
-    variable = DASHBOARD["templating"]["list"][1]["query"]
+    variable = site.of.dashboard["templating"]["list"][1]["query"]
     selectors = re.findall(r"quorate_\w+(?:\{.*?\})?", " ".join([variable, *alerts().values()]))
     # This site has no TLS; tests/metadata/server/test_node_certificates.py scrapes a node that has.
-    selectors = [one for one in selectors if not one.startswith("quorate_certificate_")]
-    for query in [*(query for queries in PANELS.values() for query in queries), *selectors]:
+    selectors = [
+        one for one in selectors if not one.startswith(("quorate_certificate_", *OF_THE_OTHER_KIND[site.of]))
+    ]
+    for query in [*(query for queries in site.of.panels.values() for query in queries), *selectors]:
         until(lambda query=query: any(series["value"][1] != "NaN" for series in site.query(query)))
 
 
@@ -112,3 +124,42 @@ def test_a_quorum_that_was_scaled_up_and_down_survives_the_loss_of_a_pod(site: S
     committed = site.metric(0, "quorate_quorum_high_watermark")
     until(lambda: site.metric(0, "quorate_quorum_high_watermark") > committed + 2)
     assert site.metric(0, "quorate_quorum_voters") == len(PODS)
+
+
+@contextlib.contextmanager
+def client_of(site: Site, pod: int) -> Iterator[KazooClient]:
+    client = KazooClient(str(site.clients[pod]), timeout=40)
+    client.start(WITHIN_S)
+    try:
+        yield client
+    finally:
+        client.stop()
+        client.close()
+
+
+def test_an_ensemble_keeps_its_tree_while_each_pod_loses_its_volume_in_turn(ensemble: Site) -> None:
+    needs("prometheus")
+    site, data, paths = ensemble, bytes(1_000_000), [f"/{number}" for number in range(size(3, full=60))]
+    site.start_prometheus()
+    site.start(0)
+    until(lambda: site.passes(0, "livenessProbe"))
+    assert (site.passes(0, "readinessProbe"), site.health_check(0)) == (False, 0)
+    until(lambda: {"EnsembleNoLeader", "EnsembleMemberNotServing"} <= raised(site))
+    start_ready(site, 1, 2)
+    until(lambda: shown(site, "Members that serve") == ["3"] and shown(site, "Leaders") == ["1"])
+    until(lambda: not {name for name in raised(site) if not name.startswith("Disk")})
+    with client_of(site, 0) as client:
+        for path in paths:
+            client.create(path, data)
+    check_every_query_has_data(site)
+
+    for pod in PODS[: size(2, full=3)]:
+        site.kill(pod)
+        shutil.rmtree(site.volume(pod))
+        start_ready(site, pod)
+
+    with client_of(site, 0) as client:
+        assert all(client.get(path)[0] == data for path in paths)
+    until(lambda: site.execute(0, "quorate", "quorum", "status", "--bootstrap=localhost:2888") == 0)
+    site.processes[2].terminate()
+    assert site.processes[2].wait(WITHIN_S) == 0

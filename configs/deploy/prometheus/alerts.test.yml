@@ -311,3 +311,83 @@ tests:
       - {alertname: QuorateMinInsyncReplicasLowered, eval_time: 150m, exp_alerts: []}
       - {alertname: QuorateMinInsyncReplicasLowered, eval_time: 210m, exp_alerts: *min-isr-lowered}
       - {alertname: QuorateMinInsyncReplicasLowered, eval_time: 270m, exp_alerts: []}
+
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="quorate-ensemble", instance="a"}', values: 1x19}
+      - {series: 'quorate_zookeeper_leader{job="quorate-ensemble", instance="a"}', values: 1x9 0x9}
+    alert_rule_test:
+      - {alertname: QuorateNoActiveController, eval_time: 18m, exp_alerts: []}
+      - {alertname: QuorateEnsembleNoLeader, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateEnsembleNoLeader
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate-ensemble, severity: critical}
+            exp_annotations:
+              summary: No client is served. Run `quorate quorum status`, which names the remedy.
+
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_zookeeper_leader{job="quorate-ensemble", instance="a"}', values: 1x19}
+      - {series: 'quorate_zookeeper_leader{job="quorate-ensemble", instance="b"}', values: 0x9 1x9}
+    alert_rule_test:
+      - {alertname: QuorateEnsembleSeveralLeaders, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateEnsembleSeveralLeaders
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate-ensemble, severity: critical}
+            exp_annotations:
+              summary: The members form rival ensembles. Run `quorate quorum status`.
+
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="quorate-ensemble", instance="a"}', values: 1x19}
+      - {series: 'quorate_zookeeper_serving{job="quorate-ensemble", instance="a"}', values: 1x9 stale}
+    alert_rule_test:
+      - {alertname: QuorateEnsembleMemberNotServing, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateEnsembleMemberNotServing
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate-ensemble, severity: warning, instance: a}
+            exp_annotations:
+              summary: The member runs, but does not serve or vote. Its /readyz says why. Restart no other member.
+
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_zookeeper_leader{job="quorate-ensemble", instance="a"}', values: 1x19}
+      - {series: 'quorate_quorum_voters{job="quorate-ensemble", instance="a"}', values: 3x9 2x9}
+    alert_rule_test:
+      - {alertname: QuorateEnsembleEvenVoters, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateEnsembleEvenVoters
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate-ensemble, severity: warning}
+            exp_annotations:
+              summary: The number of voters is even, so a member may have lost its vote. Run `quorate quorum status`.
+
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_zookeeper_tree_bytes{job="quorate-ensemble", instance="a"}', values: 80x9 81x9}
+      - {series: 'quorate_zookeeper_tree_limit_bytes{job="quorate-ensemble", instance="a"}', values: 100x19}
+    alert_rule_test:
+      - {alertname: QuorateEnsembleTreeAlmostFull, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateEnsembleTreeAlmostFull
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate-ensemble, severity: warning}
+            exp_annotations:
+              summary: At its limit the tree may only shrink. Delete znodes.
+
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_zookeeper_leader{job="quorate-ensemble", instance="a"}', values: 1x19}
+      - {series: 'quorate_quorum_voters{job="quorate-ensemble", instance="a"}', values: 2x19}
+      - {series: 'quorate_quorum_replica_fetch_age_seconds{job="quorate-ensemble", instance="a", kind="voter"}', values: 0x9 60x9}
+    alert_rule_test:
+      - {alertname: QuorateVoterMissing, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateVoterMissing
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate-ensemble, severity: warning}
+            exp_annotations:
+              summary: A voter does not fetch from the leader. Run `quorate quorum status`.

@@ -21,7 +21,7 @@ groups:
       # A target that does not respond may be a voter, and raises QuorateNodeDown.
       - alert: QuorateVoterWithoutTarget
         expr: |
-          max by (job) (quorate_quorum_voters and on (job, instance) quorate_controller_active == 1)
+          max by (job) (quorate_quorum_voters and on (job, instance) (quorate_controller_active == 1 or quorate_zookeeper_leader == 1))
           > sum by (job) (quorate_quorum_voter) + sum by (job) (up{job=~"quorate.*"} == bool 0)
         for: 1m
         labels: {severity: warning}
@@ -29,7 +29,7 @@ groups:
           summary: A voter is no target. Start its pod, or run `quorate quorum remove-controller` if it was scaled away.
 
       - alert: QuorateNoActiveController
-        expr: count by (job) (up{job=~"quorate.*"}) unless on (job) quorate_controller_active == 1
+        expr: count by (job) (up{job=~"quorate.*", job!~"quorate-ensemble.*"}) unless on (job) quorate_controller_active == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -44,7 +44,7 @@ groups:
 
       - alert: QuorateVoterMissing
         expr: |
-          max by (job) (quorate_quorum_voters and on (job, instance) quorate_controller_active == 1) - 1
+          max by (job) (quorate_quorum_voters and on (job, instance) (quorate_controller_active == 1 or quorate_zookeeper_leader == 1)) - 1
           > sum by (job) (quorate_quorum_replica_fetch_age_seconds{kind="voter"} < bool 10)
         for: 1m
         labels: {severity: warning}
@@ -145,3 +145,42 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A renewal would not work; the node's log says why. Correct it before the next restart.
+
+  # The rules above for targets, voters, elections, disks and certificates also hold for members.
+  - name: quorate-ensemble
+    rules:
+      - alert: QuorateEnsembleNoLeader
+        expr: count by (job) (up{job=~"quorate-ensemble.*"}) unless on (job) quorate_zookeeper_leader == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No client is served. Run `quorate quorum status`, which names the remedy.
+
+      - alert: QuorateEnsembleSeveralLeaders
+        expr: sum by (job) (quorate_zookeeper_leader) > 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The members form rival ensembles. Run `quorate quorum status`.
+
+      # A member that waits for its peers has no metrics yet.
+      - alert: QuorateEnsembleMemberNotServing
+        expr: up{job=~"quorate-ensemble.*"} == 1 unless on (job, instance) quorate_zookeeper_serving == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The member runs, but does not serve or vote. Its /readyz says why. Restart no other member.
+
+      - alert: QuorateEnsembleEvenVoters
+        expr: max by (job) (quorate_quorum_voters and on (job, instance) quorate_zookeeper_leader == 1) % 2 == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The number of voters is even, so a member may have lost its vote. Run `quorate quorum status`.
+
+      - alert: QuorateEnsembleTreeAlmostFull
+        expr: max by (job) (quorate_zookeeper_tree_bytes / quorate_zookeeper_tree_limit_bytes) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: At its limit the tree may only shrink. Delete znodes.

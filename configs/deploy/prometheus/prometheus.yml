@@ -5,7 +5,8 @@ global:
 rule_files:
   - alerts.yml
 
-# One job for each cluster. The alerts expect its name to begin with "quorate".
+# One job for each cluster. The alerts expect its name to begin with "quorate",
+# and with "quorate-ensemble" for a ZooKeeper ensemble.
 scrape_configs:
   - job_name: quorate
     static_configs:
@@ -13,3 +14,8 @@ scrape_configs:
     # On Kubernetes, in place of static_configs:
     # dns_sd_configs:
     #   - names: [_metrics._tcp.quorate-peers.NAMESPACE.svc.cluster.local]
+
+  # - job_name: quorate-ensemble
+  #   static_configs:
+  #     - targets: ["zk1:7000", "zk2:7000", "zk3:7000"]
+  # On Kubernetes the name is _metrics._tcp.quorate-ensemble-peers.NAMESPACE.svc.cluster.local.

@@ -8,6 +8,7 @@ import trio
 import trio.testing
 from prometheus_client.parser import text_string_to_metric_families
 
+from quorate.ensemble import metrics as member_metrics
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.disk.histogram import Histogram
 from quorate.metadata.server.metrics.families import (
@@ -23,7 +24,7 @@ from quorate.metadata.server.metrics.image_metrics import BROKERS, PARTITIONS, T
 from quorate.metadata.server.metrics.page import registry_of, render
 from quorate.metadata.server.metrics.process_metrics import LoopLag, ProcessMetrics
 from tests.controller.cluster_state import ClusterState
-from tests.metadata.server.metrics.page import PAGE, families, page
+from tests.metadata.server.metrics.page import PAGE, declared_in, families, page
 
 
 def series(*sources: Source) -> dict[tuple[str, tuple[tuple[str, str], ...]], float]:
@@ -156,6 +157,8 @@ def test_metric_names_follow_the_conventions_of_prometheus(role) -> None:  # typ
 def test_alerts_name_metrics_that_exist() -> None:
     rules = (pathlib.Path(__file__).parents[4] / "configs/deploy/prometheus/alerts.yml").read_text()
     names = {family.name for role in ("controller", "broker") for family in families(role)}  # type: ignore[arg-type]
+
+    names |= {family.name for family in declared_in(member_metrics)}
 
     found = set(re.findall(r"quorate_\w+", rules))
     assert len(found) >= 8
