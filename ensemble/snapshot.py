@@ -93,6 +93,24 @@ def load_state(batches: Iterable[RecordBatch]) -> Steps[ServerState[Any]]:
     return state
 
 
+def read_block(block: bytes) -> list[tuple[str, Node]] | ServerState[Any]:
+    """One block alone: its znodes, or a state with only its sessions or its header.
+
+    Raises:
+        RemoteProtocolError, InvariantViolated: invalid data, or that of a later release.
+    """
+    if block.startswith(_ZNODES):
+        return list(read_nodes(Reader(block, 1)))
+    state: ServerState[Any] = ServerState()
+    _load_block(state, block)
+    return state
+
+
+def is_block(data: bytes) -> bool:
+    """A record of the log begins with its format instead."""
+    return data[:1] in (_HEADER, _SESSIONS, _ZNODES)
+
+
 def _load_block(state: ServerState[Any], block: bytes) -> None:
     kind, reader = block[:1], Reader(block, 1)
     if kind == _ZNODES:

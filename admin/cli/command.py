@@ -17,18 +17,20 @@ import trio
 
 from quorate.admin.cli import options
 from quorate.admin.cli.client_settings import load_client_settings
-from quorate.admin.cli.errors import WrongUsage, option_value
+from quorate.admin.cli.errors import WrongUsage, belongs_to_ensemble, option_value
 from quorate.admin.cli.make_command import OUTPUT, Common, make_command
-from quorate.admin.cli.node_client import RequestOptions
+from quorate.admin.cli.node_client import API_VERSIONS, RequestOptions, is_member
 from quorate.admin.cli.output import Printer
-from quorate.metadata.errors import RequestRejected
+from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address, parse_server, parse_servers
-from quorate.metadata.network.cluster_client import ClusterClient, NeedsBroker, open_client
+from quorate.metadata.network.cluster_client import ClusterClient, NeedsBroker, NoResponse, open_client
 from quorate.metadata.network.connection import ClientSecurity
+from quorate.metadata.network.failures import CallFailed
 from quorate.metadata.protocol.cluster import DescribeClusterRequest
 
 P = ParamSpec("P")
 
+_ASKING_MS: Final = 3000
 CLUSTER_OPTIONS: Final[tuple[Common, ...]] = (
     ("bootstrap", options.BootstrapOption, None),
     OUTPUT,
@@ -65,6 +67,12 @@ class Session:
         except RequestRejected:
             return await self.read(DescribeClusterRequest()), False
 
+    async def refuse_ensemble(self) -> None:
+        """Raises: Refused: the servers are members of a ZooKeeper ensemble. Silent ones are not refused."""
+        with contextlib.suppress(NoResponse, CallFailed, RequestRejected):
+            if is_member(await self.client.call_any(API_VERSIONS, min(self.timeout_ms, _ASKING_MS))):
+                raise belongs_to_ensemble("This port", ",".join(map(str, self.servers)))
+
     async def read(self, request: Any) -> Any:
         """Sends a request to any node, and returns its response."""
         return await self.client.call_any(request, self.timeout_ms)
@@ -100,7 +108,7 @@ async def open_session(printer: Printer, common: dict[str, Any]) -> AsyncIterato
     servers = _servers(common["bootstrap"], settings.servers)
     security = settings.login()
     async with open_client(servers, client_id=settings.client_id, security=security) as client:
-        yield Session(
+        session = Session(
             servers=servers,
             timeout_ms=options.timeout_ms(common["timeout"], settings.timeout_ms),
             client_id=settings.client_id,
@@ -108,6 +116,12 @@ async def open_session(printer: Printer, common: dict[str, Any]) -> AsyncIterato
             client=client,
             printer=printer,
         )
+        try:
+            yield session
+        except RequestRejected as error:
+            if error.code is ErrorCode.unsupported_version:
+                await session.refuse_ensemble()
+            raise
 
 
 def _servers(text: str | None, configured: tuple[Address, ...] | None) -> tuple[Address, ...]:

@@ -93,6 +93,17 @@ class Unhealthy(CommandError):
     kind = "unhealthy"
 
 
+def belongs_to_ensemble(subject: str, where: object) -> Refused:
+    """For every command that needs Kafka's metadata, and is given a ZooKeeper member's."""
+    return Refused(
+        f"{subject} belongs to a ZooKeeper ensemble.",
+        where=str(where),
+        why="it has a tree of znodes, and this command needs the metadata of a Kafka cluster",
+        remedy="`quorate zookeeper ls`, `get` and `dump` read the tree, with --directory or --zookeeper;\n"
+        "`quorate log` reads a member's records, and `quorate quorum` asks a peers' port",
+    )
+
+
 @contextlib.contextmanager
 def option_value(option: str, remedy: str | None = None) -> Iterator[None]:
     """The block parses the value of an option: its ValueError is wrong usage."""

@@ -11,7 +11,15 @@ from typing import Any, Final
 import typer
 
 from quorate.admin.cli.alias_group import UsageError
-from quorate.admin.cli.errors import CommandError, Fault, Interrupted, Refused, TimedOut, WrongUsage
+from quorate.admin.cli.errors import (
+    CommandError,
+    Fault,
+    Interrupted,
+    Refused,
+    TimedOut,
+    WrongUsage,
+    belongs_to_ensemble,
+)
 
 
 def translate(error: BaseException) -> CommandError:
@@ -180,6 +188,9 @@ TRANSLATIONS: Final[Mapping[str, Callable[[Any], CommandError]]] = {
     "quorate.metadata.network.failures.CallFailed": _failure,
     "quorate.metadata.network.failures.ConnectFailed": _failure,
     "quorate.metadata.raft.core.log_interface.StorageFailed": _with_own_text,
+    "quorate.metadata.raft.log.errors.MemberDirectory": lambda error: belongs_to_ensemble(
+        "This directory", error.where
+    ),
     "quorate.metadata.raft.log.errors.StorageRefused": _storage,
     "quorate.metadata.network.security.tls.TlsConfigError": _with_own_text,
     "quorate.metadata.server.config.settings.InvalidSettings": _with_own_text,

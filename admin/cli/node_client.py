@@ -81,6 +81,13 @@ def is_kafka_controller(versions: ApiVersionsResponse) -> bool:
     return all(api.api_key != MetadataRequest.api_key for api in versions.api_keys)
 
 
+def is_member(versions: ApiVersionsResponse) -> bool:
+    """Only the running members of a ZooKeeper ensemble offer Forward."""
+    from quorate.metadata.protocol.ensemble import ForwardRequest  # most commands never ask
+
+    return any(api.api_key == ForwardRequest.api_key for api in versions.api_keys)
+
+
 def failure_text(response: Any) -> str | None:
     """The reason why there is no response; None if there is one."""
     return response.text if isinstance(response, Failure) else None

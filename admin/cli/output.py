@@ -122,6 +122,15 @@ def plural(count: int, one: str, many: str | None = None) -> str:
     return f"{count:,} {one if count == 1 else many or one + 's'}"
 
 
+def printable(text: str) -> str:
+    """A user's text for one line of a terminal: control characters and line breaks are escaped."""
+    if text.isprintable():
+        return text
+    return "".join(
+        one if one.isprintable() else json.dumps(one)[1:-1].replace("\x7f", "\\u007f") for one in text
+    )
+
+
 def warn(warnings: Iterable[object]) -> None:
     """Prints warnings to stderr, each once."""
     for warning in dict.fromkeys(map(str, warnings)):

@@ -1,6 +1,7 @@
 """Records as text and as JSON, with Kafka's type and field names, as kafka-dump-log prints them.
 
 Fields that a record does not change are omitted. Secrets are never printed: access to the log must not give a login.
+The records of a ZooKeeper member are shown as operations on paths; `reveal` adds their data and secrets.
 """
 
 import base64
@@ -13,6 +14,8 @@ from typing import Any, Final
 
 import attrs
 
+from quorate.admin.cli.output import printable
+from quorate.ensemble.storage.operations import KINDS, operations
 from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.records import (
@@ -21,6 +24,7 @@ from quorate.metadata.records import (
     AnyRecord,
     ConfigRecord,
     DelegationTokenRecord,
+    OpaqueRecord,
     Record,
     RemoveDelegationTokenRecord,
     UserScramCredentialRecord,
@@ -38,17 +42,27 @@ def type_name(record: AnyRecord | type[AnyRecord]) -> str:
     return _WORD.sub("_", kind.__name__.replace("KRaft", "Kraft")).upper()
 
 
+def kind_name(record: AnyRecord) -> str:
+    """As `type_name`, but what a member's record does: `CREATE`, `MULTI`."""
+    return operations(record.data)["kind"] if isinstance(record, OpaqueRecord) else type_name(record)
+
+
 def type_names() -> list[str]:
-    """All record types of logs and snapshots."""
-    return sorted(map(type_name, ALL_RECORDS))
+    """All record types of logs and snapshots, and the kinds of a member's records."""
+    return sorted([*map(type_name, ALL_RECORDS), *KINDS])
 
 
-def record_document(record: AnyRecord) -> dict[str, Any]:
-    """{"type", "version", "data"}."""
-    return {"type": type_name(record), "version": record.version, "data": _data(record)}
+def record_document(record: AnyRecord, *, reveal: bool = False) -> dict[str, Any]:
+    """{"type", "version", "data"}, and "zookeeper" for a member's record."""
+    document = {"type": type_name(record), "version": record.version, "data": _data(record, reveal=reveal)}
+    if isinstance(record, OpaqueRecord):
+        document["zookeeper"] = operations(record.data, reveal=reveal)
+    return document
 
 
-def placed_record_document(batch: RecordBatch, offset: int, record: AnyRecord) -> dict[str, Any]:
+def placed_record_document(
+    batch: RecordBatch, offset: int, record: AnyRecord, *, reveal: bool = False
+) -> dict[str, Any]:
     """A record with its place in the log."""
     return {
         "offset": offset,
@@ -56,7 +70,7 @@ def placed_record_document(batch: RecordBatch, offset: int, record: AnyRecord) -
         "epoch": batch.epoch,
         "time": time_text(batch.append_time_ms),
         "control": batch.is_control,
-        **record_document(record),
+        **record_document(record, reveal=reveal),
     }
 
 
@@ -73,10 +87,20 @@ def batch_document(batch: RecordBatch) -> dict[str, Any]:
     }
 
 
-def record_line(offset: int, record: AnyRecord) -> str:
-    """One line for a record: offset, type, version, fields."""
-    fields = " ".join(f"{name}={_short(value)}" for name, value in _data(record).items())
-    return f"  {offset:>8}  {type_name(record)} v{record.version}  {fields}".rstrip()
+def record_line(offset: int, record: AnyRecord, *, reveal: bool = False) -> str:
+    """One line for a record: offset, type, version, fields. The ops of a multi or a block have a line each."""
+    if not isinstance(record, OpaqueRecord):
+        return f"  {offset:>8}  {type_name(record)} v{record.version}  {_fields(_data(record))}".rstrip()
+    own = operations(record.data, reveal=reveal)
+    kind, ops = own.pop("kind"), [(op.pop("op"), op) for op in own.pop("ops")]
+    if [name for name, _ in ops] == [kind]:
+        own = ops.pop()[1] | own
+    lines = [f"  {offset:>8}  {kind}  {_fields(own)}", *(f"{'':14}{name}  {_fields(op)}" for name, op in ops)]
+    return "\n".join(line.rstrip() for line in lines)
+
+
+def _fields(fields: dict[str, Any]) -> str:
+    return " ".join(f"{name}={_short(value)}" for name, value in fields.items())
 
 
 def batch_line(batch: RecordBatch) -> str:
@@ -92,8 +116,8 @@ def time_text(ms: int) -> str:
     return datetime.datetime.fromtimestamp(ms / 1000, datetime.UTC).isoformat(timespec="milliseconds")
 
 
-def _data(record: Record) -> dict[str, Any]:
-    secret = _secret_fields(record)
+def _data(record: Record, *, reveal: bool = False) -> dict[str, Any]:
+    secret = {"data"} if isinstance(record, OpaqueRecord) and not reveal else _secret_fields(record)
     return {
         _lower_first(field.kafka_name): REDACTED if field.name in secret else _plain(value)
         for field in record.fields_at(record.version)
@@ -154,4 +178,5 @@ def _lower_first(name: str) -> str:
 
 
 def _short(value: Any) -> str:
-    return value if isinstance(value, str) and value and " " not in value else json.dumps(value)
+    is_word = isinstance(value, str) and value and " " not in value and value.isprintable()
+    return value if is_word else printable(json.dumps(value))

@@ -73,6 +73,7 @@ def console(
         given = {name: value for name, value in common.items() if value is not None}
         actions = Actions([f"--{name.replace('_', '-')}={value}" for name, value in given.items()])
         async with open_session(Printer(Form.TABLE), common) as session:
+            await session.refuse_ensemble()
             await serve([LiveSource(session, history_mb << 20)], actions if allow_changes else None)
 
     if paths:

@@ -19,6 +19,7 @@ from quorate.admin.cli.parsing import names
 from quorate.admin.cli.record_text import (
     batch_document,
     batch_line,
+    kind_name,
     placed_record_document,
     record_line,
     time_text,
@@ -29,7 +30,7 @@ from quorate.admin.directories.diff import Divergence, compare
 from quorate.admin.directories.export import exported
 from quorate.admin.directories.log_format import Piece, UnreadableTail
 from quorate.admin.directories.log_source import LogSource, log_command, newest
-from quorate.admin.directories.offline_log import LogFiles, described, note_running
+from quorate.admin.directories.offline_log import LogFiles, described_either, note_running
 from quorate.admin.directories.verify import Verified, verify_directory
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.image.replay import ReplayError
@@ -53,6 +54,12 @@ WholeDirectory = Annotated[
     pathlib.Path, typer.Argument(metavar="DIRECTORY", help="A node's metadata.log.dir.")
 ]
 ChangesOption = Annotated[bool, typer.Option("--changes", help="Hide the no-op records of an idle leader.")]
+ShowDataOption = Annotated[
+    bool,
+    typer.Option(
+        "--show-data", help="For a ZooKeeper member: show znodes' data, digest ids and session passwords."
+    ),
+]
 FromOption = Annotated[
     int | None, typer.Option("--from", metavar="OFFSET", min=0, help="First offset to show.")
 ]
@@ -75,7 +82,7 @@ class _RecordFilter:
                 continue
             if isinstance(record, NoOpRecord) and not self.no_ops:
                 continue
-            if not self.types or type_name(record) in self.types:
+            if not self.types or type_name(record) in self.types or kind_name(record) in self.types:
                 yield offset, record
 
 
@@ -94,11 +101,12 @@ def dump(
     type: TypeOption = None,
     changes: ChangesOption = False,
     batches_only: Annotated[bool, typer.Option("--batches-only", help="Show batch headers only.")] = False,
+    show_data: ShowDataOption = False,
 ) -> None:
     """Prints the records of a metadata directory or a file.
 
     For a directory, prints all log segments. To dump a snapshot, name its file. With --output json, prints one record
-    per line.
+    per line. The records of a ZooKeeper member are shown as operations on paths.
     """
     wanted = _RecordFilter(first=first or 0, last=last, types=_types(type), no_ops=not changes)
     shown_file = None
@@ -114,10 +122,10 @@ def dump(
         if piece.path != shown_file:
             shown_file = piece.path
             _print_heading(printer, str(piece.path))
-        _dump_batch(printer, piece, records)
+        _dump_batch(printer, piece, records, show_data)
 
 
-def _dump_batch(printer: Printer, piece: Piece, records: list[tuple[int, AnyRecord]]) -> None:
+def _dump_batch(printer: Printer, piece: Piece, records: list[tuple[int, AnyRecord]], reveal: bool) -> None:
     batch = piece.batch
     _print_heading(printer, f"{batch_line(batch)}  at byte {piece.position}")
     if not records:
@@ -126,8 +134,8 @@ def _dump_batch(printer: Printer, piece: Piece, records: list[tuple[int, AnyReco
             printer.line(document, "")
     for offset, record in records:
         printer.line(
-            {"file": piece.path.name, **placed_record_document(batch, offset, record)},
-            record_line(offset, record),
+            {"file": piece.path.name, **placed_record_document(batch, offset, record, reveal=reveal)},
+            record_line(offset, record, reveal=reveal),
         )
 
 
@@ -159,6 +167,7 @@ async def tail(
     ] = False,
     type: TypeOption = None,
     changes: ChangesOption = False,
+    show_data: ShowDataOption = False,
 ) -> None:
     """Prints the last records. For a running cluster, prints only committed records."""
     wanted = _RecordFilter(first=first or 0, types=_types(type), no_ops=not changes)
@@ -166,22 +175,27 @@ async def tail(
         batches = await newest(source, lines, lambda batch: len(list(wanted.of(batch))))
         records = [(batch, *found) for batch in batches for found in wanted.of(batch)]
         for found in records[len(records) - min(lines, len(records)) :]:
-            _tail_record(source, *found)
+            _tail_record(source, *found, show_data)
         if not follow:
             return
     else:
         source.rewind()
     while (batch := await source.next(wait=follow)) is not None:
         for offset, record in wanted.of(batch):
-            _tail_record(source, batch, offset, record)
+            _tail_record(source, batch, offset, record, show_data)
 
 
-def _tail_record(source: LogSource, batch: RecordBatch, offset: int, record: AnyRecord) -> None:
-    source.printer.line(placed_record_document(batch, offset, record), _tail_line(batch, offset, record))
+def _tail_record(source: LogSource, batch: RecordBatch, offset: int, record: AnyRecord, reveal: bool) -> None:
+    source.printer.line(
+        placed_record_document(batch, offset, record, reveal=reveal),
+        _tail_line(batch, offset, record, reveal),
+    )
 
 
-def _tail_line(batch: RecordBatch, offset: int, record: AnyRecord) -> str:
-    return f"{time_text(batch.append_time_ms)}  epoch {batch.epoch}{record_line(offset, record)}"
+def _tail_line(batch: RecordBatch, offset: int, record: AnyRecord, reveal: bool) -> str:
+    return (
+        f"{time_text(batch.append_time_ms)}  epoch {batch.epoch}{record_line(offset, record, reveal=reveal)}"
+    )
 
 
 # --- verify
@@ -277,7 +291,9 @@ def _verified_lines(found: Verified) -> list[str]:
 
 @app.command("diff")
 @offline_command
-def diff(printer: Printer, left: WholeDirectory, right: WholeDirectory) -> None:
+def diff(
+    printer: Printer, left: WholeDirectory, right: WholeDirectory, show_data: ShowDataOption = False
+) -> None:
     """Finds where two logs diverge.
 
     Also shows what each log has from there on. A log that only ends earlier has not diverged. Changes nothing. Exit
@@ -286,8 +302,8 @@ def diff(printer: Printer, left: WholeDirectory, right: WholeDirectory) -> None:
     note_running(left, right)
     with printer.progress("Reading"):
         divergence = compare(left, right)
-    document = {"left": str(left), "right": str(right), "parting": divergence.document()}
-    printer.show(document, *_divergence_lines(left, right, divergence))
+    document = {"left": str(left), "right": str(right), "parting": divergence.document(reveal=show_data)}
+    printer.show(document, *_divergence_lines(left, right, divergence, show_data))
     if divergence.diverge:
         raise Unhealthy(
             "The logs diverge.",
@@ -297,7 +313,9 @@ def diff(printer: Printer, left: WholeDirectory, right: WholeDirectory) -> None:
         )
 
 
-def _divergence_lines(left: pathlib.Path, right: pathlib.Path, divergence: Divergence) -> Iterator[str]:
+def _divergence_lines(
+    left: pathlib.Path, right: pathlib.Path, divergence: Divergence, reveal: bool
+) -> Iterator[str]:
     if divergence.compared_from is None:
         yield "The logs have no common offsets: one begins, with a snapshot, after the other's end."
     elif divergence.same:
@@ -307,24 +325,24 @@ def _divergence_lines(left: pathlib.Path, right: pathlib.Path, divergence: Diver
         yield f"Equal from offset {divergence.compared_from} to {divergence.at.offset} (epoch {divergence.at.epoch})."
     for path, tail in ((left, divergence.left), (right, divergence.right)):
         yield f"{path}: {tail.text()}"
-        yield from (record_line(offset, record) for offset, _, record in tail.shown)
+        yield from (record_line(offset, record, reveal=reveal) for offset, _, record in tail.shown)
         if tail.count > len(tail.shown):
             yield f"  … and {tail.count - len(tail.shown)} more (`quorate log dump --from {tail.shown[-1][0] + 1}`)"
 
 
 @app.command("export")
 @offline_command
-def export(printer: Printer, path: WholeDirectory) -> None:
+def export(printer: Printer, path: WholeDirectory, show_data: ShowDataOption = False) -> None:
     """Exports a metadata directory as JSON.
 
     One record per line: the newest snapshot, then the log after it. Every line has a "kind": directory, snapshot,
     record, or end (the last line); see docs/recovery.md. Secrets are omitted.
     """
     note_running(path)
-    info = described(path)
+    info = described_either(path)
     lines = Printer(Form.JSON)
     printer.printed = True
-    for document in exported(path, info):
+    for document in exported(path, info, reveal=show_data):
         lines.line(document, "")
 
 

@@ -13,8 +13,8 @@ import attrs
 
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.output import plural
-from quorate.admin.cli.record_text import record_document, type_name
-from quorate.admin.directories.offline_log import LogFiles, described
+from quorate.admin.cli.record_text import kind_name, record_document
+from quorate.admin.directories.offline_log import LogFiles, described_either
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.image.changes import difference
 from quorate.metadata.image.image import MetadataImage
@@ -46,7 +46,7 @@ class Tail:
         if batch.epoch not in self.epochs:
             self.epochs = (*self.epochs, batch.epoch)
         for offset, record in enumerate(batch.records(), batch.base_offset):
-            name = type_name(record)
+            name = kind_name(record)
             self.types[name] = self.types.get(name, 0) + 1
             if len(self.shown) < FIRST_SHOWN:
                 self.shown.append((Offset(offset), batch.epoch, record))
@@ -61,7 +61,7 @@ class Tail:
             f"{plural(self.count, 'record')}, offsets {self.first} to {self.end - 1}, epoch {epochs}: {kinds}"
         )
 
-    def document(self) -> dict[str, Any]:
+    def document(self, *, reveal: bool = False) -> dict[str, Any]:
         return {
             "records": self.count,
             "first_offset": self.first if self.count else None,
@@ -69,7 +69,7 @@ class Tail:
             "epochs": list(self.epochs),
             "types": dict(sorted(self.types.items())),
             "shown": [
-                {"offset": offset, "epoch": epoch, **record_document(record)}
+                {"offset": offset, "epoch": epoch, **record_document(record, reveal=reveal)}
                 for offset, epoch, record in self.shown
             ],
         }
@@ -95,14 +95,14 @@ class Divergence:
         """Both logs have more records: those of one of them were never committed, or were truncated elsewhere."""
         return bool(self.left.count and self.right.count)
 
-    def document(self) -> dict[str, Any]:
+    def document(self, *, reveal: bool = False) -> dict[str, Any]:
         return {
             "same": self.same,
             "compared_from": self.compared_from,
             "part_at": {"offset": self.at.offset, "epoch": self.at.epoch},
             "diverge": self.diverge,
-            "left": self.left.document(),
-            "right": self.right.document(),
+            "left": self.left.document(reveal=reveal),
+            "right": self.right.document(reveal=reveal),
         }
 
 
@@ -113,7 +113,7 @@ def compare(left: pathlib.Path, right: pathlib.Path) -> Divergence:
         StorageRefused: a node would not start with one of them.
         Refused: they belong to different clusters.
     """
-    infos = described(left), described(right)
+    infos = described_either(left), described_either(right)
     if infos[0].meta.cluster_id != infos[1].meta.cluster_id:
         raise Refused(
             "These logs belong to different clusters.",

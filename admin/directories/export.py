@@ -14,14 +14,18 @@ from typing import Any
 
 from quorate.admin.cli.record_text import placed_record_document
 from quorate.admin.directories.image import ImageBuilder
+from quorate.admin.directories.member_log import TreeBuilder
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import LOG_START
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.directory import DirectoryInfo
+from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT
 from quorate.metadata.server.snapshot_formats import in_format_1
 
 
-def exported(directory: pathlib.Path, info: DirectoryInfo) -> Iterator[dict[str, Any]]:
+def exported(
+    directory: pathlib.Path, info: DirectoryInfo, *, reveal: bool = False
+) -> Iterator[dict[str, Any]]:
     """One document per line.
 
     Raises:
@@ -38,7 +42,7 @@ def exported(directory: pathlib.Path, info: DirectoryInfo) -> Iterator[dict[str,
         "snapshot": str(newest) if newest.offset else None,
     }
     files = LogFiles.at(directory)
-    builder, count = ImageBuilder(), 0
+    builder, count = TreeBuilder() if info.meta.format == ENSEMBLE_FORMAT else ImageBuilder(), 0
     if newest.offset:
         for batch in in_format_1(files.snapshot_batches(newest)):
             for offset, record in enumerate(batch.records(), batch.base_offset):
@@ -46,18 +50,16 @@ def exported(directory: pathlib.Path, info: DirectoryInfo) -> Iterator[dict[str,
                 yield {
                     "kind": "snapshot",
                     "snapshot": str(newest),
-                    **placed_record_document(batch, offset, record),
+                    **placed_record_document(batch, offset, record, reveal=reveal),
                 }
         builder.load_snapshot(newest, files.snapshot_batches(newest))
     for batch in files.batches(newest.offset):
         builder.add(batch)
         for offset, record in enumerate(batch.records(), batch.base_offset):
             count += 1
-            yield {"kind": "record", **placed_record_document(batch, offset, record)}
-    image = builder.image()
-    yield {
-        "kind": "end",
-        "records": count,
-        "image_offset": image.offset,
-        "image_digest": digest(image).hex(),
-    }
+            yield {"kind": "record", **placed_record_document(batch, offset, record, reveal=reveal)}
+    if isinstance(builder, TreeBuilder):
+        last, hashed = builder.end.offset - 1, builder.digest()
+    else:
+        last, hashed = (image := builder.image()).offset, digest(image).hex()
+    yield {"kind": "end", "records": count, "image_offset": last, "image_digest": hashed}

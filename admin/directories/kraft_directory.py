@@ -94,6 +94,7 @@ def read_kraft_directory(directory: Path) -> KraftDirectory:
             remedy=f"name the metadata.log.dir of a stopped controller: the one that holds {PARTITION}",
         )
     if kraft_log.is_quorate_directory(meta_path.parent):
+        LogFiles(path=meta_path.parent, segments=(), snapshots=()).refuse_member()
         raise KraftDirectoryRefused(
             "This is already a directory of a Quorate controller",
             where=meta_path,

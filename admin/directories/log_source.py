@@ -107,6 +107,8 @@ class ClusterSource:
         builder = ImageBuilder()
         at, rewound = Offset(-1), False
         while (piece := await self._log.next(wait=False)) is not None:
+            if at < 0:
+                await self._session.refuse_ensemble()
             if isinstance(piece, LoadedSnapshot):
                 if last is not None and piece.id.offset > last + 1:
                     if not rewound:

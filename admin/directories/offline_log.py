@@ -14,8 +14,9 @@ from typing import Final, Self, TypeVar
 
 import attrs
 
-from quorate.admin.cli.errors import CommandError, Refused
+from quorate.admin.cli.errors import CommandError, Refused, belongs_to_ensemble
 from quorate.admin.directories import kraft_log, quorate_log
+from quorate.admin.directories.backup_file import is_backup, read_backup_file
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.log_format import LogFormat, Piece, UnreadableTail
 from quorate.metadata.errors import InvariantViolated
@@ -28,6 +29,7 @@ from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, read_meta
 from quorate.metadata.raft.log.layout import BOOTSTRAP, segment_base, snapshot_id_of
+from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 
 Read = TypeVar("Read")
@@ -137,6 +139,11 @@ def described_member(directory: pathlib.Path) -> DirectoryInfo | None:
     return read_consistently(directory, lambda: describe_directory(directory, form=ENSEMBLE_FORMAT))
 
 
+def described_either(directory: pathlib.Path) -> DirectoryInfo:
+    """As `described`, also for the directory of a ZooKeeper member."""
+    return described_member(directory) or described(directory)
+
+
 @attrs.frozen(kw_only=True)
 class LogFiles:
     """The log files of a path: a directory's, or a single file."""
@@ -169,6 +176,8 @@ class LogFiles:
             return cls(path=path, format=format, segments=(path,), snapshots=())
         elif is_snapshot(path):
             return cls(path=path, format=format, segments=(), snapshots=())
+        elif is_backup(path) and read_backup_file(path).is_of_ensemble:
+            raise belongs_to_ensemble("This backup", path)
         else:
             why = "it is neither a log segment (20 digits and .log) nor a snapshot (.checkpoint)"
         raise Refused(
@@ -185,6 +194,17 @@ class LogFiles:
     @property
     def directory(self) -> pathlib.Path:
         return self.path if self.path.is_dir() else self.path.parent
+
+    def refuse_member(self) -> None:
+        """For what needs an image. A file may have been copied out of its directory, so its first records decide."""
+        is_file = not self.path.is_dir()
+        with contextlib.suppress(StorageRefused):
+            read_meta(_FILES, self.directory, ENSEMBLE_FORMAT)
+            raise belongs_to_ensemble("This file" if is_file else "This directory", self.path)
+        if is_file and not self.is_kafka:
+            first = next((batch.records()[0] for batch in self.batches() if not batch.is_control), None)
+            if isinstance(first, OpaqueRecord):
+                raise belongs_to_ensemble("This file", self.path)
 
     def pieces(self, start: Offset = LOG_START.offset) -> Iterator[Piece | UnreadableTail]:
         """The batches that end after `start`, in order; of a snapshot file all its own batches.
@@ -232,6 +252,7 @@ class LogFiles:
 
     def built(self, last: Offset | None = None) -> ImageBuilder:
         """As `image`, with the replay's other results."""
+        self.refuse_member()
         return read_consistently(self.path, lambda: LogFiles.at(self.path)._built(last))
 
     def _built(self, last: Offset | None) -> ImageBuilder:

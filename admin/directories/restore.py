@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.cli.errors import Refused
+from quorate.admin.cli.errors import Refused, belongs_to_ensemble
 from quorate.admin.cli.output import plural
 from quorate.admin.directories.backup_file import (
     BackupFile,
@@ -109,12 +109,7 @@ def read_backup(path: pathlib.Path) -> Backup:
 def replay_backup(path: pathlib.Path, file: BackupFile) -> Backup:
     """Raises as `read_backup`."""
     if file.is_of_ensemble:
-        raise Refused(
-            "This is the backup of a ZooKeeper ensemble.",
-            where=str(path),
-            why="it has a tree of znodes, and this command needs a cluster's metadata",
-            remedy="`quorate zookeeper ls --directory` reads it",
-        )
+        raise belongs_to_ensemble("This backup", path)
     load = SnapshotLoad(file.snapshot_id)
     with replaying(path):
         for _ in load.steps(file.batches):

@@ -39,6 +39,7 @@ class StoredLog:
                 cluster_id=backup.cluster_id, node_id=None, is_kafka=False, size=backup.size, content=content
             )
         files = LogFiles.at(path)
+        files.refuse_member()
         try:
             meta = files.format.read_identity(files.directory)
         except StorageRefused:

@@ -10,6 +10,7 @@ import gzip
 import os
 import pathlib
 import time
+import zlib
 from collections.abc import Callable, Mapping
 from typing import Annotated, Any, Concatenate, Final, ParamSpec
 
@@ -28,9 +29,9 @@ from quorate.metadata.server.config.files import read
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
-from quorate.metadata.zookeeper.live_tree import differences, read_tree
-from quorate.metadata.zookeeper.tree_dump import load_lines
-from quorate.metadata.zookeeper.znodes import Tree
+from quorate.metadata.zookeeper.live_tree import ROOTS, differences, read_tree
+from quorate.metadata.zookeeper.tree_dump import Dump, load_lines
+from quorate.metadata.zookeeper.znodes import Tree, shortened
 
 P = ParamSpec("P")
 
@@ -99,9 +100,21 @@ async def load_tree_from_options(printer: Printer, common: Mapping[str, Any]) ->
     dump, zookeeper, zookeeper_config = common["dump"], common["zookeeper"], common["zookeeper_config"]
     secrets = encoder_secrets(zookeeper_config)
     if dump is not None:
-        tree: Tree = read_dump(dump)
+        found = read_dump_file(dump)
+        if missing := _of_kafka(found.unreadable):
+            raise Refused(
+                "The dump lacks some of Kafka's znodes.",
+                where=str(dump),
+                why=f"its client could not read {plural(len(missing), 'znode')}, first {shortened(missing[0])!r}",
+                remedy="dump again, with the brokers' login in --command-config",
+            )
         return LoadedTree(
-            printer=printer, tree=tree, source=str(dump), seconds=None, secrets=secrets, changed_znodes=()
+            printer=printer,
+            tree=found.tree,
+            source=str(dump),
+            seconds=None,
+            secrets=secrets,
+            changed_znodes=_of_kafka(found.changed),
         )
     if not zookeeper:
         raise WrongUsage(
@@ -138,7 +151,12 @@ async def read_with_progress(printer: Printer, session: ZooKeeper) -> Tree:
         return await read_tree(session, progress=progress)
 
 
-def read_dump(path: pathlib.Path) -> Tree:
+def _of_kafka(paths: tuple[str, ...]) -> tuple[str, ...]:
+    below = tuple(f"{root}/" for root in ROOTS)
+    return tuple(path for path in paths if f"{path}/".startswith(below))
+
+
+def read_dump_file(path: pathlib.Path) -> Dump:
     """
     Raises:
         Refused: it is not a dump; the error names the line.
@@ -146,9 +164,9 @@ def read_dump(path: pathlib.Path) -> Tree:
     data = path.read_bytes()
     try:
         text = (gzip.decompress(data) if path.suffix == ".gz" else data).decode()
-    except (OSError, EOFError, UnicodeDecodeError) as error:
+    except (OSError, EOFError, zlib.error, UnicodeDecodeError) as error:
         raise Refused("The file is not a ZooKeeper dump.", where=str(path), why=str(error)) from None
-    return load_lines(text.split("\n"))
+    return load_lines(text.split("\n"))  # `splitlines` would also split a path at U+2028
 
 
 def changed_tree_notes(found: LoadedTree) -> list[str]:

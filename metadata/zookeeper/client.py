@@ -10,7 +10,7 @@ import logging
 import math
 import socket
 import ssl
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -444,16 +444,30 @@ class KazooZooKeeper:
     async def sync(self, path: str = "/") -> None:
         await self._call(path, self._client.sync_async, path)
 
+    async def acls_many(self, paths: Sequence[str]) -> list[tuple[Acl, ...] | None]:
+        """None: no such znode."""
+        found = [
+            one
+            for batch in batches(paths)
+            for one in await self._pipelined(self._client.get_acls_async, batch)
+        ]
+        return [None if one is None else _our_acl(one[0]) for one in found]
+
+    async def set_acls(self, acls: Mapping[str, tuple[Acl, ...]]) -> None:
+        """Not atomic. Missing znodes are skipped."""
+        for batch in batches(list(acls)):
+            await self._pipelined(
+                lambda path: self._client.set_acls_async(path, _kazoo_acl(acls[path])), batch
+            )
+
     async def _acls(self, ops: Sequence[Op]) -> list[list[ACL]]:
         """The ACL for each op. A Create without an explicit one gets it from the settings' rule, based on the ACL of
         its parent: the current one, or that of an earlier op."""
         rule = self._settings.acl
         ruled = [op.path for op in ops if isinstance(op, Create) and op.acl is OPEN and rule is not None]
         parents = sorted({parent_of(path) for path in ruled}.difference(ruled))
-        found = await self._pipelined(self._client.get_acls_async, parents) if parents else []
-        known = {
-            path: OPEN if one is None else _our_acl(one[0]) for path, one in zip(parents, found, strict=True)
-        }
+        found = await self.acls_many(parents)
+        known = {path: OPEN if one is None else one for path, one in zip(parents, found, strict=True)}
         acls: list[list[ACL]] = []
         for op in ops:
             acl = op.acl if isinstance(op, Create) else ()

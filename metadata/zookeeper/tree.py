@@ -213,8 +213,13 @@ def _node_of(znode: Znode) -> Node:
     node = Node(znode.data, OPEN, stat.ephemeral_owner, stat.czxid, stat.ctime)
     node.mzxid, node.pzxid, node.mtime = stat.mzxid, stat.pzxid, stat.mtime
     node.version, node.aversion = stat.version, stat.aversion
-    node.creates = (stat.cversion + stat.num_children) % 2**32 // 2  # cversion overflows first
+    node.creates = sequence_counter(stat)
     return node
+
+
+def sequence_counter(stat: Stat) -> int:
+    """The number of a znode's next sequential child."""
+    return (stat.cversion + stat.num_children) % 2**32 // 2  # cversion overflows first
 
 
 def newest_zxid(tree: ZnodeTree) -> int:

@@ -1,15 +1,22 @@
 """The dump format of trees: one JSON object per line, sorted by path (pure).
 
 `{"path", "data_b64", "stat": {...}}`; `data_b64` is null for null data and "" for empty data; the keys of `stat` are
-ZooKeeper's field names.
+ZooKeeper's field names. A znode has `acl` unless it is open to all, and `lifetime` if it is a container or has a TTL.
+The first line has `dump`: what the writer knew, and what it missed. Readers of releases 0.2 ignore these three keys.
 """
 
 import base64
 import binascii
 import json
-from collections.abc import Iterable, Iterator
-from typing import Final
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final
 
+import attrs
+
+from quorate.metadata.zookeeper.acls import OPEN, Acl
+from quorate.metadata.zookeeper.paths import is_reserved
+from quorate.metadata.zookeeper.tree import ZnodeTree, all_znodes
 from quorate.metadata.zookeeper.znodes import Stat, Tree, Znode
 
 STAT_KEYS: Final = {
@@ -25,6 +32,30 @@ STAT_KEYS: Final = {
     "numChildren": "num_children",
     "pzxid": "pzxid",
 }
+_LINE_BREAK: Final = re.compile("[\x85\u2028\u2029]")
+"""JSON allows these in a string, but some readers end a line there."""
+
+
+@attrs.frozen
+class Dump:
+    tree: Tree
+    acls: Mapping[str, tuple[Acl, ...]] | None = None
+    """Of the znodes that are not open to all. None: unknown, as in the dumps of releases 0.2."""
+    lifetimes: Mapping[str, int] | None = None
+    """Of containers and TTL nodes. None: unknown, because no request tells them from other znodes."""
+    changed: tuple[str, ...] = ()
+    """The znodes that differed between the last two reads. Without any, the tree is that of one moment."""
+    unreadable: tuple[str, ...] = ()
+    """The znodes that the client was not allowed to read. They are missing, with all below them."""
+
+
+def dump_of(tree: ZnodeTree) -> Dump:
+    nodes = {path: node for path, node in tree.nodes.items() if not is_reserved(path)}
+    return Dump(
+        {znode.path: znode for znode in all_znodes(tree)},
+        acls={path: node.stored_acl for path, node in nodes.items() if node.stored_acl != OPEN},
+        lifetimes={path: node.lifetime for path, node in nodes.items() if node.lifetime},
+    )
 
 
 class DumpUnreadable(Exception):
@@ -35,42 +66,78 @@ class DumpUnreadable(Exception):
         self.line: Final = line
 
 
-def dump_lines(tree: Tree) -> Iterator[str]:
+def dump_lines(dump: Dump) -> Iterator[str]:
     """Lines without line breaks."""
-    for path in sorted(tree):
-        node = tree[path]
+    acls, lifetimes = dump.acls or {}, dump.lifetimes or {}
+    for index, path in enumerate(sorted(dump.tree)):
+        node = dump.tree[path]
         data = None if node.data is None else base64.b64encode(node.data).decode()
         stat = {key: getattr(node.stat, name) for key, name in STAT_KEYS.items()}
-        yield json.dumps(
-            {"path": path, "data_b64": data, "stat": stat}, separators=(",", ":"), ensure_ascii=False
-        )
+        row: dict[str, Any] = {"path": path, "data_b64": data, "stat": stat}
+        if path in acls:
+            row["acl"] = [[int(one.permissions), one.scheme, one.id] for one in acls[path]]
+        if path in lifetimes:
+            row["lifetime"] = lifetimes[path]
+        if index == 0 and dump != Dump(dump.tree):
+            row["dump"] = {
+                "acls": dump.acls is not None,
+                "lifetimes": dump.lifetimes is not None,
+                "changed": dump.changed,
+                "unreadable": dump.unreadable,
+            }
+        line = json.dumps(row, separators=(",", ":"), ensure_ascii=False)
+        yield _LINE_BREAK.sub(lambda found: f"\\u{ord(found[0]):04x}", line)
 
 
-def load_lines(lines: Iterable[str]) -> dict[str, Znode]:
+def load_lines(lines: Iterable[str]) -> Dump:
     """
     Raises:
         DumpUnreadable: at the first invalid line or duplicate path.
     """
     tree: dict[str, Znode] = {}
+    acls: dict[str, tuple[Acl, ...]] = {}
+    lifetimes: dict[str, int] = {}
+    dump = Dump(tree)
     for number, line in enumerate(lines, 1):
         if not line.strip():
             continue
-        node = _znode(number, line)
+        try:
+            row = json.loads(line)
+            node = _znode(number, row)
+            if "acl" in row:
+                acls[node.path] = tuple(
+                    Acl(_typed(permissions, int), _typed(scheme, str), _typed(id, str))
+                    for permissions, scheme, id in row["acl"]
+                )
+            if "lifetime" in row:
+                lifetimes[node.path] = _typed(row["lifetime"], int)
+            if (known := row.get("dump")) is not None:
+                dump = Dump(
+                    tree,
+                    acls if known["acls"] else None,
+                    lifetimes if known["lifetimes"] else None,
+                    tuple(_typed(path, str) for path in known["changed"]),
+                    tuple(_typed(path, str) for path in known["unreadable"]),
+                )
+        except (ValueError, KeyError, TypeError, RecursionError, binascii.Error) as e:
+            raise DumpUnreadable(number, f"not a znode of a dump ({type(e).__name__}: {e})") from None
         if node.path in tree:
             raise DumpUnreadable(number, f"duplicate path {node.path}")
         tree[node.path] = node
-    return tree
+    return dump
 
 
-def _znode(number: int, line: str) -> Znode:
-    try:
-        row = json.loads(line)
-        path, data, stat = row["path"], row["data_b64"], row["stat"]
-        numbers = {name: stat[key] for key, name in STAT_KEYS.items()}
-        if not isinstance(path, str) or not path.startswith("/"):
-            raise DumpUnreadable(number, f"the path {path!r} does not begin with /")
-        if any(type(value) is not int for value in numbers.values()):
-            raise DumpUnreadable(number, f"{path}: all values of stat must be integers")
-        return Znode(path, None if data is None else base64.b64decode(data, validate=True), Stat(**numbers))
-    except (ValueError, KeyError, TypeError, RecursionError, binascii.Error) as e:
-        raise DumpUnreadable(number, f"not a znode of a dump ({type(e).__name__}: {e})") from None
+def _znode(number: int, row: Any) -> Znode:
+    path, data, stat = row["path"], row["data_b64"], row["stat"]
+    numbers = {name: stat[key] for key, name in STAT_KEYS.items()}
+    if not isinstance(path, str) or not path.startswith("/"):
+        raise DumpUnreadable(number, f"the path {path!r} does not begin with /")
+    if any(type(value) is not int for value in numbers.values()):
+        raise DumpUnreadable(number, f"{path}: all values of stat must be integers")
+    return Znode(path, None if data is None else base64.b64decode(data, validate=True), Stat(**numbers))
+
+
+def _typed(value: Any, kind: type) -> Any:
+    if type(value) is not kind:
+        raise TypeError(f"{value!r:.100} is not of the type {kind.__name__}")
+    return value

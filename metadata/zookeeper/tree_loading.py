@@ -1,13 +1,22 @@
 """Reads whole trees from a live ensemble, and loads them into one (shell, over `interface.ZooKeeper`)."""
 
 import enum
-from collections.abc import Callable, Iterator
-from typing import Final
+import re
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from typing import Final, Protocol, TypeVar
 
+import attrs
+
+from quorate.metadata.zookeeper.acls import OPEN, Acl
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.paths import ROOT, child_of, is_reserved, parent_of
+from quorate.metadata.zookeeper.sequence import NUMBER
+from quorate.metadata.zookeeper.tree import sequence_counter
+from quorate.metadata.zookeeper.tree_dump import Dump
 from quorate.metadata.zookeeper.znodes import (
     Create,
+    Delete,
     ErrorCode,
     Op,
     SetData,
@@ -17,60 +26,116 @@ from quorate.metadata.zookeeper.znodes import (
     op_bytes,
 )
 
-_ATTEMPTS: Final = 8
+T = TypeVar("T")
+
+COUNTER_STEPS: Final = 1_000_000
+"""The default limit of `counter_steps`."""
+_MAX_READS: Final = 9
+_MAX_ZNODES_READ: Final = 200_000
+"""After so many in all reads together, a tree is not read a third time, or more often."""
 _PATHS_AT_ONCE: Final = 5000
 _MAX_MULTI_OPS: Final = 500
 _MAX_MULTI_BYTES: Final = 500_000
 """Well below the server's limit of a request."""
+_SEQUENTIAL: Final = re.compile(NUMBER)
 
 Progress = Callable[[int], None]
 """Receives the number of processed znodes."""
 
 
-class TreeChanging(Exception):
-    """The tree changed during every attempt to read it."""
+class AclReader(ZooKeeper, Protocol):
+    async def acls_many(self, paths: Sequence[str]) -> list[tuple[Acl, ...] | None]: ...
 
 
 async def read_tree(
-    zookeeper: ZooKeeper, root: str = ROOT, *, progress: Progress = lambda done: None
+    zookeeper: ZooKeeper,
+    root: str = ROOT,
+    *,
+    denied: set[str] | None = None,
+    progress: Progress = lambda done: None,
 ) -> dict[str, Znode]:
     """`root` and all below it, without ZooKeeper's own znodes. Empty if `root` is missing.
 
     The result is no consistent snapshot: it may or may not contain concurrent changes.
+    `denied` collects the znodes that the client may not read. Without it they raise NO_AUTH.
     """
     found: dict[str, Znode] = {}
     level = [root]
     while level:
         below: list[str] = []
         for first in range(0, len(level), _PATHS_AT_ONCE):
-            paths = level[first : first + _PATHS_AT_ONCE]
-            znodes = await zookeeper.get_many(paths)
+            znodes = await _permitted(zookeeper.get_many, level[first : first + _PATHS_AT_ONCE], denied)
             existing = {znode.path: znode for znode in znodes if znode is not None}
             found |= existing
             parents = [path for path, znode in existing.items() if znode.stat.num_children]
-            for path, names in zip(parents, await zookeeper.children_many(parents), strict=True):
+            lists = await _permitted(zookeeper.children_many, parents, denied)
+            for path, names in zip(parents, lists, strict=True):
                 below += [child_of(path, name) for name in names or ()]
             progress(len(found))
         level = [path for path in below if not is_reserved(path)]
     return found
 
 
-async def read_stable_tree(
-    zookeeper: ZooKeeper, root: str = ROOT, *, progress: Progress = lambda done: None
-) -> dict[str, Znode]:
-    """Repeats `read_tree` until two successive results are equal.
+async def _permitted(
+    read: Callable[[Sequence[str]], Awaitable[list[T | None]]], paths: Sequence[str], denied: set[str] | None
+) -> list[T | None]:
+    """One denied znode fails a whole read, so the halves are read separately."""
+    try:
+        return await read(paths)
+    except ZooKeeperError as error:
+        if error.code is not ErrorCode.NO_AUTH or denied is None:
+            raise
+    if len(paths) == 1:
+        denied.add(paths[0])
+        return [None]
+    half = len(paths) // 2
+    return await _permitted(read, paths[:half], denied) + await _permitted(read, paths[half:], denied)
 
-    Raises:
-        TreeChanging: they never were.
+
+async def read_dump(zookeeper: AclReader, *, progress: Progress = lambda done: None) -> Dump:
+    """Reads the tree until two reads are equal: it was then the same at every moment between them.
+
+    If they never are, the result has the last read, and names what differed.
     """
-    last = await read_tree(zookeeper, root, progress=progress)
-    for _ in range(_ATTEMPTS):
-        await zookeeper.sync(root)
-        again = await read_tree(zookeeper, root, progress=progress)
-        if again == last:
-            return again
-        last = again
-    raise TreeChanging
+    tree: dict[str, Znode] = {}
+    acls: dict[str, tuple[Acl, ...]] = {}
+    denied: set[str] = set()
+    changed: list[str] = []
+    for reads in range(1, _MAX_READS + 1):
+        await zookeeper.sync()
+        denied.clear()
+        last, tree = tree, await read_tree(zookeeper, denied=denied, progress=progress)
+        changed = sorted(path for path in last.keys() | tree.keys() if last.get(path) != tree.get(path))
+        unknown = [path for path in changed if path in tree and not _has_same_acl(last.get(path), tree[path])]
+        for path, acl in zip(unknown, await _permitted(zookeeper.acls_many, unknown, denied), strict=True):
+            if acl is None:
+                del tree[path]  # it is gone; without its ACL it would be loaded open to all
+            else:
+                acls[path] = OPEN if acl == OPEN else acl
+        if reads > 1 and (not changed or reads * len(tree) > _MAX_ZNODES_READ):
+            break
+    for path in list(tree):
+        if parent_of(path) not in tree:
+            del tree[path]
+    await _update_counters(zookeeper, tree, changed)
+    protected = {path: acls[path] for path in tree if acls[path] is not OPEN}
+    return Dump(tree, protected, changed=tuple(changed), unreadable=tuple(sorted(denied)))
+
+
+def _has_same_acl(before: Znode | None, now: Znode) -> bool:
+    return before is not None and (before.stat.czxid, before.stat.aversion) == (
+        now.stat.czxid,
+        now.stat.aversion,
+    )
+
+
+async def _update_counters(zookeeper: ZooKeeper, tree: dict[str, Znode], changed: Sequence[str]) -> None:
+    """A znode was read before its children, so its sequence counter may be below their numbers."""
+    parents = sorted({parent_of(path) for path in changed} & tree.keys())
+    for now in await _permitted(zookeeper.get_many, parents, set()):
+        if now is not None and now.stat.czxid == (before := tree[now.path]).stat.czxid:
+            stat = attrs.evolve(before.stat, cversion=now.stat.cversion, num_children=now.stat.num_children)
+            tree[now.path] = attrs.evolve(before, stat=stat)
 
 
 async def ensure_path(zookeeper: ZooKeeper, path: str, data: bytes | None = None) -> None:
@@ -95,17 +160,49 @@ class Ephemerals(enum.StrEnum):
     SKIP = "skip"
 
 
+def loaded_paths(tree: Tree, ephemerals: Ephemerals) -> list[str]:
+    """The znodes that a load creates, parents first."""
+    skips = ephemerals is Ephemerals.SKIP
+    return [
+        path
+        for path in sorted(tree)
+        if path != ROOT and not is_reserved(path) and not (skips and tree[path].stat.ephemeral_owner)
+    ]
+
+
+def counter_steps(tree: Tree, paths: Sequence[str], limit: int) -> tuple[dict[str, int], dict[str, int]]:
+    """How far each sequence counter is behind once `paths` are created: those that fit the limit, and the others.
+
+    No request sets a counter. A step is the creation and the deletion of a child. The parents of sequential znodes come
+    first, because their next names could collide.
+    """
+    children = Counter(map(parent_of, paths))
+    queues = {parent_of(path) for path in paths if _SEQUENTIAL.search(path)}
+    behind = {
+        path: steps
+        for path in (ROOT, *paths)
+        if path in tree and (steps := sequence_counter(tree[path].stat) - children[path]) > 0
+    }
+    fitting: dict[str, int] = {}
+    for path in sorted(behind, key=lambda path: (path not in queues, behind[path])):
+        if behind[path] <= limit:
+            limit -= behind[path]
+            fitting[path] = behind.pop(path)
+    return fitting, behind
+
+
 async def load_tree(
     zookeeper: ZooKeeper,
     tree: Tree,
     *,
     ephemerals: Ephemerals = Ephemerals.PERSISTENT,
     versions: bool = True,
+    counters: Mapping[str, int] | None = None,
     progress: Progress = lambda done: None,
 ) -> int:
     """Creates all znodes, and returns their number. Preserves paths, data (null or empty too), and with `versions` the
     data versions, which are Kafka's partition epochs. Does not preserve what the server assigns: zxids (so Kafka's
-    broker epochs), times, owners, and the counters of sequential names.
+    broker epochs), times and owners. `counters`: see `counter_steps`.
 
     Raises:
         ZooKeeperError: NODE_EXISTS: a znode exists; those created before it stay.
@@ -113,7 +210,7 @@ async def load_tree(
     created = 0
     batch: list[Op] = []
     size = 0
-    for op, is_new in _ops(tree, ephemerals, versions=versions):
+    for op, is_new in _ops(tree, ephemerals, counters or {}, versions=versions):
         if batch and (len(batch) >= _MAX_MULTI_OPS or size + op_bytes(op) > _MAX_MULTI_BYTES):
             await zookeeper.multi(batch)
             batch, size = [], 0
@@ -125,14 +222,19 @@ async def load_tree(
     return created
 
 
-def _ops(tree: Tree, ephemerals: Ephemerals, *, versions: bool) -> Iterator[tuple[Op, bool]]:
-    """(op, whether it creates a znode), parents first."""
-    for path in sorted(tree):
-        znode = tree[path]
-        if path == ROOT or is_reserved(path):
-            continue
-        if znode.stat.ephemeral_owner and ephemerals is Ephemerals.SKIP:
-            continue
-        yield Create(path, znode.data), True
-        for _ in range(znode.stat.version if versions else 0):
-            yield SetData(path, znode.data), False
+def _ops(
+    tree: Tree, ephemerals: Ephemerals, counters: Mapping[str, int], *, versions: bool
+) -> Iterator[tuple[Op, bool]]:
+    """(op, whether it creates a znode of the tree), parents first."""
+    if ROOT in tree and tree[ROOT].data:
+        yield SetData(ROOT, tree[ROOT].data), False
+    for path in (ROOT, *loaded_paths(tree, ephemerals)):
+        if path != ROOT:
+            znode = tree[path]
+            yield Create(path, znode.data), True
+            for _ in range(znode.stat.version if versions else 0):
+                yield SetData(path, znode.data), False
+        child = child_of(path, "0")  # its own children come later
+        for _ in range(counters.get(path, 0)):
+            yield Create(child), False
+            yield Delete(child), False

@@ -6,7 +6,7 @@ app = lazy_group(
     (
         Entry("start", "Runs a member of an ensemble, or a standalone server.", "zookeeper.start:start"),
         Entry("import", "Imports the data directory of Apache ZooKeeper.", "zookeeper.importing:import_"),
-        Entry("dump", "Dumps the whole tree to a file: paths, data, stats.", "zookeeper.tree:dump"),
+        Entry("dump", "Dumps the whole tree to a file: paths, data, stats, ACLs.", "zookeeper.tree:dump"),
         Entry("load", "Loads a dump into an empty ensemble or chroot.", "zookeeper.tree:load"),
         Entry("ls", "Lists the children of a znode, with their stats.", "zookeeper.tree:ls"),
         Entry("get", "Prints a znode's data and stat.", "zookeeper.tree:get"),

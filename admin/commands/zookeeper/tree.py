@@ -3,7 +3,8 @@
 import base64
 import gzip
 import pathlib
-from collections.abc import Awaitable, Callable
+import sys
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Annotated, Any, Concatenate, Final, ParamSpec
 
 import attrs
@@ -13,16 +14,30 @@ import typer
 from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.cli.make_command import make_command
 from quorate.admin.cli.options import CommandConfigOption, OutputOption
-from quorate.admin.cli.output import Form, Printer, Table, plural
+from quorate.admin.cli.output import Form, Printer, Table, plural, printable
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption, check_hosts
 from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.commands.zookeeper.losses import BACKUP, Loss, dump_losses, load_losses, masked_acls, some
+from quorate.admin.directories.member_log import read_state
+from quorate.admin.directories.offline_log import note_running
+from quorate.admin.directories.zookeeper_trees import read_dump_file
+from quorate.ensemble.storage.log_trace import traced_directory
 from quorate.metadata.raft.log.files import RealFiles, replace_file
+from quorate.metadata.raft.log.layout import META_PROPERTIES
 from quorate.metadata.zookeeper.client import KazooZooKeeper, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.paths import ROOT, child_of
-from quorate.metadata.zookeeper.tree_dump import STAT_KEYS, dump_lines, load_lines
-from quorate.metadata.zookeeper.tree_loading import Ephemerals, TreeChanging, load_tree, read_stable_tree
-from quorate.metadata.zookeeper.znodes import Stat, Znode
+from quorate.metadata.zookeeper.tree import ZnodeTree
+from quorate.metadata.zookeeper.tree_dump import STAT_KEYS, Dump, dump_lines, dump_of
+from quorate.metadata.zookeeper.tree_loading import (
+    COUNTER_STEPS,
+    Ephemerals,
+    counter_steps,
+    load_tree,
+    loaded_paths,
+    read_dump,
+)
+from quorate.metadata.zookeeper.znodes import ErrorCode, Stat, Znode, ZooKeeperError
 
 P = ParamSpec("P")
 
@@ -43,6 +58,15 @@ FileArgument = Annotated[
         metavar="FILE", help="The dump: one JSON object per line; compressed if the name ends with .gz."
     ),
 ]
+_DirectoryOption = Annotated[
+    pathlib.Path | None,
+    typer.Option(
+        "--directory",
+        "-d",
+        metavar="PATH",
+        help="Read a member's directory (also while it runs), a snapshot in it, or a backup, instead of --zookeeper.",
+    ),
+]
 _OPTIONS: Final[tuple[tuple[str, Any, Any], ...]] = (
     ("zookeeper", ZooKeeperOption, None),
     ("output", OutputOption, Form.TABLE),
@@ -56,6 +80,30 @@ class Session:
     """A session with the ensemble, and the printer."""
 
     zookeeper: KazooZooKeeper
+    printer: Printer
+
+
+@attrs.frozen
+class StoredTree:
+    """A tree from files, with the reads of a session. ACLs do not apply."""
+
+    tree: ZnodeTree
+
+    async def get(self, path: str) -> Znode:
+        return self.tree.get(path)
+
+    async def children(self, path: str) -> list[str]:
+        return self.tree.children(path)
+
+    async def get_many(self, paths: Sequence[str]) -> list[Znode | None]:
+        return [self.tree.get(path) for path in paths]
+
+
+@attrs.frozen
+class Reading:
+    """An ensemble or its files, and the printer."""
+
+    zookeeper: KazooZooKeeper | StoredTree
     printer: Printer
 
 
@@ -77,38 +125,83 @@ def zookeeper_command(
     """Makes a command of an async function that uses an ensemble."""
 
     def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
-        settings = ensemble_settings(common["zookeeper"], common["command_config"], common["timeout"])
-
-        async def main() -> None:
-            async with connected(settings) as zookeeper:
-                await function(Session(zookeeper, printer), **own)  # type: ignore[call-arg]  # as in cluster_command
-
-        trio.run(main)
+        _run_connected(common, lambda zookeeper: function(Session(zookeeper, printer), **own))  # type: ignore[call-arg]
 
     return make_command(function, _OPTIONS, run)
 
 
-@zookeeper_command
-async def dump(session: Session, file: FileArgument) -> None:
-    """Dumps the whole tree to a file: paths, data, stats.
+def reading_command(function: Callable[Concatenate[Reading, P], Awaitable[None]]) -> Callable[..., None]:
+    """As `zookeeper_command`, with --directory. That wins, since QUORATE_ZOOKEEPER may be set in every shell."""
 
-    Reads the tree until two reads are equal, since ZooKeeper cannot read a tree atomically.
+    def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
+        async def read(zookeeper: KazooZooKeeper | StoredTree) -> None:
+            await function(Reading(zookeeper, printer), **own)  # type: ignore[call-arg]  # as in cluster_command
+
+        if common["directory"] is None:
+            _run_connected(common, read)
+        else:
+            trio.run(read, _stored_tree(printer, common["directory"]))
+
+    return make_command(function, (("directory", _DirectoryOption, None), *_OPTIONS), run)
+
+
+def _run_connected(common: dict[str, Any], use: Callable[[KazooZooKeeper], Awaitable[None]]) -> None:
+    settings = ensemble_settings(common["zookeeper"], common["command_config"], common["timeout"])
+
+    async def main() -> None:
+        async with connected(settings) as zookeeper:
+            await use(zookeeper)
+
+    trio.run(main)
+
+
+def _stored_tree(printer: Printer, path: pathlib.Path) -> StoredTree:
+    if not (path / META_PROPERTIES).exists() and (logs := traced_directory(RealFiles(), path)):
+        sys.stderr.write(f"note: the member of {path} has its log in {printable(str(logs))}\n")
+        path = logs
+    with printer.progress("Reading the log"):
+        tree = read_state(path).tree
+    note_running(path)
+    return StoredTree(tree)
+
+
+@reading_command
+async def dump(
+    session: Reading,
+    file: FileArgument,
+    skip_unreadable: Annotated[
+        bool, typer.Option("--skip-unreadable", help="Leave out the znodes that this client may not read.")
+    ] = False,
+) -> None:
+    """Dumps the whole tree to a file: paths, data, stats, ACLs.
+
+    No request reads a tree atomically, so it is read until two reads are equal. If clients keep writing, the dump is
+    written with a warning. With --directory it is always the tree of one moment.
+    A dump is no backup: see `quorate snapshot save`.
     """
     with session.printer.progress("Reading the tree") as progress:
-        try:
-            tree = await read_stable_tree(session.zookeeper, progress=progress)
-        except TreeChanging:
-            raise Refused(
-                "The tree changed during each read.",
-                remedy="stop the writers, or dump only a part with a chroot",
-            ) from None
-    if not tree:
-        raise _no_chroot()
-    _write(file, tree)
-    size = sum(znode.stat.data_length for znode in tree.values())
-    session.printer.show(
-        {"file": str(file), "znodes": len(tree), "data_bytes": size},
-        f"{plural(len(tree), 'znode')} with {plural(size, 'byte')} of data written to {file}",
+        source = session.zookeeper
+        found = (
+            dump_of(source.tree)
+            if isinstance(source, StoredTree)
+            else await read_dump(source, progress=progress)
+        )
+    if found.unreadable and not (skip_unreadable and found.tree):
+        raise Refused(
+            f"This client may not read {some(found.unreadable, 'znode')}.",
+            why="ZooKeeper responded NO_AUTH",
+            remedy="set credentials (quorate.zookeeper.digest or .sasl) in the file of --command-config"
+            + (", or add --skip-unreadable" if found.tree else ""),
+        )
+    if not found.tree:
+        raise Refused("The chroot does not exist.", remedy="check the path after the hosts in --zookeeper")
+    _write(file, found)
+    count, size = len(found.tree), sum(znode.stat.data_length for znode in found.tree.values())
+    _report(
+        session.printer,
+        {"file": str(file), "znodes": count, "data_bytes": size, "consistent": not found.changed},
+        f"{plural(count, 'znode')} with {plural(size, 'byte')} of data written to {file}",
+        dump_losses(found),
     )
 
 
@@ -126,32 +219,94 @@ async def load(
             "--versions/--no-versions", help="Restore data versions by repeated writes. Kafka relies on them."
         ),
     ] = True,
+    acls: Annotated[
+        bool, typer.Option("--acls", help="Restore the dump's ACLs. The target must offer their schemes.")
+    ] = False,
+    max_steps: Annotated[
+        int,
+        typer.Option(
+            "--counter-steps",
+            metavar="N",
+            min=0,
+            help="Create and delete at most so many znodes to restore sequence counters.",
+        ),
+    ] = COUNTER_STEPS,
 ) -> None:
     """Loads a dump into an empty ensemble or chroot.
 
-    Keeps paths, data and data versions, but not zxids, times and session ids. Creates the chroot if it is missing.
-    Applies `zookeeper.set.acl` of --command-config.
+    Keeps paths, data, data versions and sequence counters, and warns of all that it loses. Creates the chroot if it is
+    missing. Applies `zookeeper.set.acl` of --command-config.
     """
-    tree = _read(file)
+    found = read_dump_file(file)
+    paths = loaded_paths(found.tree, ephemeral)
+    counters, behind = counter_steps(found.tree, paths, max_steps)
+    if acls:
+        _check_has_acls(found, file)
     await session.zookeeper.ensure_chroot()
-    existing = set(await session.zookeeper.children(ROOT)) - {"zookeeper"}
+    await _check_is_empty(session.zookeeper)
+    with session.printer.progress("Loading", total=len(found.tree)) as progress:
+        created = await load_tree(
+            session.zookeeper,
+            found.tree,
+            ephemerals=ephemeral,
+            versions=versions,
+            counters=counters,
+            progress=progress,
+        )
+    if acls:
+        await _set_acls(session.zookeeper, found)
+    _report(
+        session.printer,
+        {"file": str(file), "znodes": created},
+        f"{plural(created, 'znode')} created from {file}",
+        load_losses(found, ephemeral, behind, versions=versions, acls=acls),
+    )
+
+
+async def _check_is_empty(zookeeper: KazooZooKeeper) -> None:
+    existing = set(await zookeeper.children(ROOT)) - {"zookeeper"}
     if existing:
         raise Refused(
             f"The target is not empty: {', '.join(sorted(existing)[:5])}.",
             why="a dump can only be loaded into an empty ensemble or chroot",
             remedy="start another server, or name an empty chroot",
         )
-    with session.printer.progress("Loading", total=len(tree)) as progress:
-        created = await load_tree(
-            session.zookeeper, tree, ephemerals=ephemeral, versions=versions, progress=progress
+
+
+def _check_has_acls(found: Dump, file: pathlib.Path) -> None:
+    if found.acls is None or masked_acls(found):
+        raise Refused(
+            "The dump lacks ACLs.",
+            where=str(file),
+            why="an earlier release wrote it"
+            if found.acls is None
+            else f"the server hid the digest ids of {some(masked_acls(found), 'znode')}",
+            remedy="dump again, as a client with the permission ADMIN or with --directory; or omit --acls",
         )
-    session.printer.show(
-        {"file": str(file), "znodes": created}, f"{plural(created, 'znode')} created from {file}"
-    )
 
 
-@zookeeper_command
-async def ls(session: Session, path: PathArgument = ROOT) -> None:
+async def _set_acls(zookeeper: KazooZooKeeper, found: Dump) -> None:
+    """Comes last, because an ACL may shut this client out."""
+    try:
+        await zookeeper.set_acls(found.acls or {})
+    except ZooKeeperError as error:
+        if error.code is not ErrorCode.INVALID_ACL:
+            raise
+        raise Refused(
+            "The znodes are loaded, but some lack their ACLs.",
+            where=printable(error.path),
+            why="the target rejected this znode's ACL: INVALID_ACL",
+            remedy="set up the ACL's scheme (sasl, x509) in the target's zoo.cfg, and load into an empty target again",
+        ) from None
+
+
+def _report(printer: Printer, document: dict[str, Any], text: str, losses: list[Loss]) -> None:
+    printer.show(document | {"losses": [attrs.asdict(one) for one in losses]}, text)
+    printer.warn([*(one.text for one in losses), BACKUP])
+
+
+@reading_command
+async def ls(session: Reading, path: PathArgument = ROOT) -> None:
     """Lists the children of a znode, with their stats."""
     names = sorted(await session.zookeeper.children(path))
     found = await session.zookeeper.get_many([child_of(path, name) for name in names])
@@ -162,7 +317,7 @@ async def ls(session: Session, path: PathArgument = ROOT) -> None:
             ("NAME", "BYTES", "VERSION", "CHILDREN", "OWNER", "MZXID"),
             [
                 (
-                    name,
+                    printable(name),
                     None if znode.data is None else len(znode.data),
                     znode.stat.version,
                     znode.stat.num_children,
@@ -175,8 +330,8 @@ async def ls(session: Session, path: PathArgument = ROOT) -> None:
     )
 
 
-@zookeeper_command
-async def get(session: Session, path: PathArgument) -> None:
+@reading_command
+async def get(session: Reading, path: PathArgument) -> None:
     """Prints a znode's data and stat."""
     znode = await session.zookeeper.get(path)
     text = _text(znode.data)
@@ -212,24 +367,11 @@ def _text(data: bytes | None) -> str | None:
     return text if all(character.isprintable() or character in "\n\t" for character in text) else None
 
 
-def _no_chroot() -> Refused:
-    return Refused("The chroot does not exist.", remedy="check the path after the hosts in --zookeeper")
-
-
-def _write(file: pathlib.Path, tree: dict[str, Znode]) -> None:
+def _write(file: pathlib.Path, found: Dump) -> None:
     """Written under a temporary name first, so that a file with this name is always complete."""
-    data = "".join(line + "\n" for line in dump_lines(tree)).encode()
+    data = "".join(line + "\n" for line in dump_lines(found)).encode()
     data = gzip.compress(data, mtime=0) if file.suffix == ".gz" else data
     if file.exists() and not file.is_file():
         file.write_bytes(data)  # a pipe or a device stays what it is
     else:
         replace_file(RealFiles(), file.resolve(), data)
-
-
-def _read(file: pathlib.Path) -> dict[str, Znode]:
-    data = file.read_bytes()
-    try:
-        text = (gzip.decompress(data) if file.suffix == ".gz" else data).decode()
-    except (OSError, EOFError, UnicodeDecodeError) as error:
-        raise Refused("The file is not a dump.", where=str(file), why=str(error)) from None
-    return load_lines(text.splitlines())

@@ -51,6 +51,10 @@ class ForeignDirectory(StorageRefused):
     """The directory of another program, or of a later format."""
 
 
+class MemberDirectory(ForeignDirectory):
+    """It is a ZooKeeper member's, and that of a controller or a broker is needed."""
+
+
 class IdentityMismatch(StorageRefused):
     """The directory belongs to another cluster or another node."""
 

@@ -20,6 +20,7 @@ from quorate.metadata.raft.log.errors import (
     HalfFormatted,
     IdentityLost,
     IdentityMismatch,
+    MemberDirectory,
     NotFormatted,
     StorageRefused,
 )
@@ -153,16 +154,11 @@ def _parse(content: bytes, path: Path, form: str) -> MetaProperties:
         )
     if {pairs.get(_FORMAT_KEY), form} == {FORMAT, ENSEMBLE_FORMAT}:
         owner = "a member of a ZooKeeper ensemble" if form == FORMAT else "a controller or a broker"
-        raise ForeignDirectory(
+        raise (MemberDirectory if form == FORMAT else ForeignDirectory)(
             f"This directory belongs to {owner}",
             where=path,
             why=f"{META_PROPERTIES} has {_FORMAT_KEY}={pairs[_FORMAT_KEY]}",
-            remedy="name another directory"
-            + (
-                "; of the commands for logs, `storage info` and `log verify` read this one"
-                if form == FORMAT
-                else ""
-            ),
+            remedy="name another directory",
         )
     if pairs.get(_FORMAT_KEY, form) != form:
         raise ForeignDirectory(

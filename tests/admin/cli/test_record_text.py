@@ -108,5 +108,12 @@ def test_a_batch_document_has_the_header_fields():
     }
 
 
-def test_an_opaque_record_is_printed_in_base64():
-    assert record_line(8, OpaqueRecord(data=b"\x00\xff")) == "         8  OPAQUE_RECORD v0  data=AP8="
+def test_an_unreadable_opaque_record_has_its_bytes_only_on_request():
+    record = OpaqueRecord(data=b"\x00\xff")
+    assert record_line(8, record).startswith("         8  UNREADABLE  bytes=2 why=")
+    assert record_document(record)["data"] == {"data": "[redacted]"}
+    assert record_document(record, reveal=True)["data"] == {"data": "AP8="}
+
+
+def test_control_characters_are_escaped():
+    assert 'name="a\\u001b[2J\\u007f"' in record_line(8, TopicRecord(name="a\x1b[2J\x7f", topic_id=_ID))

@@ -26,7 +26,7 @@ def site(tmp_path):
 
 
 def znodes(site):
-    return load_lines((site / "znodes.dump").read_text().splitlines())
+    return load_lines((site / "znodes.dump").read_text().splitlines()).tree
 
 
 def moved_here(site):

@@ -53,7 +53,7 @@ def real_tree(name: str) -> dict[str, Any]:
 
 def kafka_tree(name: str) -> dict[str, Any]:
     raw = (ARTEFACTS / name).read_bytes()
-    return load_lines((gzip.decompress(raw) if name.endswith(".gz") else raw).decode().splitlines())
+    return load_lines((gzip.decompress(raw) if name.endswith(".gz") else raw).decode().splitlines()).tree
 
 
 class Killed(BaseException):

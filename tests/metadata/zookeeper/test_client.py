@@ -21,7 +21,7 @@ from quorate.metadata.zookeeper.acls import Acl
 from quorate.metadata.zookeeper.client import CannotConnect, _Handler, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.leader_election import Candidacy, Leading
-from quorate.metadata.zookeeper.tree_loading import Ephemerals, load_tree, read_stable_tree, read_tree
+from quorate.metadata.zookeeper.tree_loading import Ephemerals, load_tree, read_dump, read_tree
 from quorate.metadata.zookeeper.znodes import (
     Create,
     ErrorCode,
@@ -317,7 +317,7 @@ async def test_loading_a_tree_keeps_its_data_and_versions(tmp_path: pathlib.Path
             )
             await one.create("/n1/big", bytes(400_000))
             await one.create("/gone", b"", ephemeral=True)
-            tree = await read_stable_tree(one)
+            tree = (await read_dump(one)).tree
             assert len(tree) == 1305
             assert await read_tree(one, "/n0") == {
                 path: tree[path] for path in ("/n0", "/n0/null", "/n0/big")
@@ -325,7 +325,7 @@ async def test_loading_a_tree_keeps_its_data_and_versions(tmp_path: pathlib.Path
             assert await read_tree(one, "/no") == {}
 
             assert await load_tree(two, tree, ephemerals=Ephemerals.SKIP) == 1303
-            again = await read_stable_tree(two)
+            again = (await read_dump(two)).tree
             assert {path: (node.data, node.stat.version) for path, node in again.items()} == {
                 path: (node.data, node.stat.version) for path, node in tree.items() if path != "/gone"
             }

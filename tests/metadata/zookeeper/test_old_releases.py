@@ -4,7 +4,7 @@ import pytest
 
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.tree_loading import read_stable_tree
+from quorate.metadata.zookeeper.tree_loading import read_dump
 from quorate.metadata.zookeeper.znodes import Create
 from tests.contracts.zookeepers import real_zookeeper
 from tests.e2e.java.artifacts import OLD_ZOOKEEPERS
@@ -31,7 +31,7 @@ async def test_a_tree_is_read_without_losing_the_connection(port):
             zookeeper.on_state(states.append)
             root = "" if chroot else "/kafka"
 
-            found = await read_stable_tree(zookeeper)
+            found = (await read_dump(zookeeper)).tree
 
             assert {path: found[root + path].data for path in TREE} == TREE
             assert await zookeeper.get_many(["/missing"]) == [None]

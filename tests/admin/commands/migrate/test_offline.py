@@ -27,7 +27,7 @@ from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
-from quorate.metadata.zookeeper.tree_dump import dump_lines
+from quorate.metadata.zookeeper.tree_dump import Dump, dump_lines
 from quorate.metadata.zookeeper.tree_loading import load_tree
 from quorate.metadata.zookeeper.znodes import Create, SetData
 from tests import ROOT
@@ -111,7 +111,7 @@ def is_documented(command: str, ran: Ran) -> bool:
 
 def test_plan_says_beforehand_what_will_block(run, tmp_path):
     running = {"/brokers/ids/1": BROKER, CONFIG: config({"segment.bytes": "100000"})}
-    (tmp_path / "dump").write_text("".join(f"{line}\n" for line in dump_lines(tree(running))))
+    (tmp_path / "dump").write_text("".join(f"{line}\n" for line in dump_lines(Dump(tree(running)))))
 
     golden("plan", run("migrate plan --dump dump --to 4.4"))
     golden("plan-3.9", run("migrate plan --dump dump --to 3.9"))
@@ -119,7 +119,7 @@ def test_plan_says_beforehand_what_will_block(run, tmp_path):
 
 
 def test_plan_names_what_prepare_will_refuse_in_a_brokers_file(run, tmp_path):
-    (tmp_path / "dump").write_text("".join(f"{line}\n" for line in dump_lines(tree())))
+    (tmp_path / "dump").write_text("".join(f"{line}\n" for line in dump_lines(Dump(tree()))))
     plain = "broker.id=-1\nlog.dirs=/of/another/host\nzookeeper.connect=zk\n"
     files = {
         "plain": plain,
@@ -192,7 +192,7 @@ def test_convert_rejects_bad_controllers(run, controller, text):
 
 def test_plan_blocks_on_a_broker_that_is_needed_until_it_is_declared_lost(run, tmp_path):
     running = {"/brokers/ids/1": BROKER, STATE: state(isr=[2])}
-    (tmp_path / "dump").write_text("".join(f"{line}\n" for line in dump_lines(tree(running))))
+    (tmp_path / "dump").write_text("".join(f"{line}\n" for line in dump_lines(Dump(tree(running)))))
 
     blocked, declared = (run(f"migrate plan --dump dump --to 4.4 {more}") for more in ("", "--lost-broker 2"))
 
@@ -311,7 +311,7 @@ PLAIN = f"{SASL}sasl.mechanism.inter.broker.protocol=PLAIN\n"
     ],
 )
 def test_plan_blocks_on_what_the_controllers_cannot_carry(run, tmp_path, settings, code, remedy):
-    (tmp_path / "dump").write_text("".join(f"{line}\n" for line in dump_lines(tree())))
+    (tmp_path / "dump").write_text("".join(f"{line}\n" for line in dump_lines(Dump(tree()))))
     (tmp_path / "file").write_text(f"log.dirs=/data\n{settings}")
     plan = "migrate plan --dump dump --to 4.4 --server-properties file --output json"
 

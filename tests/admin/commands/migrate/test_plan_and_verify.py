@@ -25,7 +25,7 @@ from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
-from quorate.metadata.zookeeper.tree_dump import dump_lines
+from quorate.metadata.zookeeper.tree_dump import Dump, dump_lines
 from tests.admin.command import Ran, check_golden, dev_cluster
 from tests.admin.commands.test_documented_shapes import EXAMPLES, members
 from tests.admin.disks import Disk
@@ -52,7 +52,7 @@ def config(tmp_path):
 
 def _dump(tmp_path, tree):
     file = tmp_path / "tree.jsonl"
-    file.write_text("".join(f"{line}\n" for line in dump_lines(tree)))
+    file.write_text("".join(f"{line}\n" for line in dump_lines(Dump(tree))))
     return str(file)
 
 

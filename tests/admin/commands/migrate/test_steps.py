@@ -30,7 +30,7 @@ from quorate.metadata.records.features import LIGHTWEIGHT
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.metadata.zookeeper.kafka_znodes.nodes import MigrationZnode, encode_migration
 from quorate.metadata.zookeeper.tree import all_znodes
-from quorate.metadata.zookeeper.tree_dump import dump_lines
+from quorate.metadata.zookeeper.tree_dump import Dump, dump_lines
 from tests.admin import command
 from tests.admin.command import Ran, check_golden
 from tests.admin.commands.test_documented_shapes import EXAMPLES, members
@@ -337,7 +337,7 @@ def test_every_command_reports_a_leftover_claim_with_the_same_remedy(quorate, qu
     quorum.write("/migration", encode_migration(MigrationZnode(controller_id=3000, offset=812, epoch=6)))
     dump = tmp_path / "tree.jsonl"
     tree = {node.path: node for node in all_znodes(quorum.server.state.tree)}
-    dump.write_text("".join(f"{line}\n" for line in dump_lines(tree)))
+    dump.write_text("".join(f"{line}\n" for line in dump_lines(Dump(tree))))
     command = f"`quorate migrate run --replace {uuid_to_text(ClaimZnodes.of(tree).name)}`"
 
     given = ("--dump", str(dump), "--zookeeper-config", config)
@@ -478,7 +478,7 @@ def test_rehearsal_accepts_the_deletions_that_plan_predicts(tmp_path):
     """A pending deletion is carried out by whichever node is the controller."""
     tree = healthy_and({"/admin/delete_topics/orders": None})
     file = tmp_path / "tree.jsonl"
-    file.write_text("".join(f"{line}\n" for line in dump_lines(tree)))
+    file.write_text("".join(f"{line}\n" for line in dump_lines(Dump(tree))))
 
     ran = _alone("rehearse", "--dump", str(file))
 
@@ -490,7 +490,7 @@ def test_rehearsal_explains_a_reassignment_that_ends_and_accepts_a_missing_state
     fresh = '{"version":3,"partitions":{"0":[1,2]},"topic_id":"k3hT0mWcQ1uV8yZb5xN2Lg"}'
     file = tmp_path / "tree.jsonl"
     file.write_text(
-        "".join(f"{line}\n" for line in dump_lines(healthy_and({"/brokers/topics/fresh": fresh})))
+        "".join(f"{line}\n" for line in dump_lines(Dump(healthy_and({"/brokers/topics/fresh": fresh}))))
     )
 
     ran = _alone("rehearse", "--dump", str(file))

@@ -77,14 +77,14 @@ def small() -> pathlib.Path:
 
 
 def test_real_tree_survives_load_ls_get_and_dump(tmp_path: pathlib.Path) -> None:
-    tree = load_lines(small().read_text().splitlines())
+    tree = load_lines(small().read_text().splitlines()).tree
     with server(tmp_path / "zk") as ready:
         assert members({key: ready[key] for key in ready if key != "process"}) == members(
             json.loads(EXAMPLES["zookeeper start"])
         )
         address = ready["address"]
         loaded = json_of(address, "load", str(small()))
-        assert loaded == {"file": str(small()), "znodes": len(tree) - 1}
+        assert (loaded["file"], loaded["znodes"]) == (str(small()), len(tree) - 1)
         assert members(loaded) == members(json.loads(EXAMPLES["zookeeper load"]))
 
         listed = json_of(address, "ls", "/brokers/ids")
@@ -99,7 +99,7 @@ def test_real_tree_survives_load_ls_get_and_dump(tmp_path: pathlib.Path) -> None
         out = tmp_path / "out.jsonl.gz"
         dumped = json_of(address, "dump", str(out))
         assert members(dumped) == members(json.loads(EXAMPLES["zookeeper dump"]))
-        again = load_lines(gzip.decompress(out.read_bytes()).decode().splitlines())
+        again = load_lines(gzip.decompress(out.read_bytes()).decode().splitlines()).tree
         assert {path: (node.data, node.stat.version) for path, node in again.items()} == {
             path: (node.data, node.stat.version) for path, node in tree.items()
         }
@@ -140,7 +140,7 @@ def test_killed_server_keeps_acknowledged_writes(tmp_path: pathlib.Path) -> None
 
 
 def test_load_can_skip_ephemerals_and_versions(tmp_path: pathlib.Path) -> None:
-    tree = load_lines(small().read_text().splitlines())
+    tree = load_lines(small().read_text().splitlines()).tree
     ephemerals = {path for path, node in tree.items() if node.stat.ephemeral_owner}
     assert ephemerals
     with server(tmp_path / "zk") as ready:
