@@ -21,6 +21,7 @@ from quorate.ensemble.member import REPLICA_LIMITS, Member
 from quorate.ensemble.peers import ForwardLinks, PeerSecurity, PeerService
 from quorate.ensemble.storage.conversion import prepare_directory
 from quorate.ensemble.storage.log_trace import leave_trace
+from quorate.ensemble.storage.new_ensemble import has_empty_log, remove_log
 from quorate.metadata.network.accepting import RateLimitedWarnings
 from quorate.metadata.network.addresses import Address, is_wildcard
 from quorate.metadata.network.background import background_tasks
@@ -148,6 +149,7 @@ async def running_member(config: MemberConfig, *, files: Files | None = None) ->
                     async with _probes_while_waiting(config, metrics):
                         sources = await _bind_for_peers(stack, config)
                         config, plan = await wait_for_peers(config, "", sources, security, rng)
+                    remove_log(files or RealFiles(), config.directory)  # it is empty
             if plan is not None:
                 format_directory(plan, rng, files)
             directory = stack.enter_context(contextlib.closing(_open(config, files)))
@@ -199,7 +201,11 @@ def _locked(config: MemberConfig, files: Files) -> Iterator[str]:
                 why="a log keeps the id of its first start; without a file myid that is 1",
                 remedy=f"start it from a zoo.cfg, with {meta.node_id} in myid; or give this member another dataDir",
             )
-        yield "" if meta is None else meta.cluster_id
+        yield (
+            ""
+            if meta is None or (config.peers and has_empty_log(files, config.directory))
+            else meta.cluster_id
+        )
     finally:
         lock.release()
 

@@ -32,7 +32,8 @@ from quorate.metadata.zookeeper.messages import Connect
 from quorate.metadata.zookeeper.state import ServerState
 from quorate.metadata.zookeeper.steps import Steps, finish
 
-REPLICA_LIMITS: Final = ReplicaLimits(records_at_once=0)
+REPLICA_LIMITS: Final = ReplicaLimits(records_at_once=0, last_free_bytes=32 * 1024 * 1024)
+"""Equal disks fill together, and only a working ensemble can delete."""
 
 _RECORDS_PER_STEP: Final = 32
 _REQUESTS_PER_SHARED_STEP: Final = 4

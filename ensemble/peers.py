@@ -159,12 +159,19 @@ class PeerService:
             call.respond(describe_member(self._config, self._node.config.cluster_id))
         elif isinstance(request, DescribeQuorumRequest):
             response = self._quorum.describe_quorum(request)
-            remarks = "\n".join([*response.remarks.splitlines(), *self._findings.problems])
+            remarks = "\n".join([*response.remarks.splitlines(), *self._findings.problems, *self._low_disk()])
             call.respond(attrs.evolve(response, remarks=remarks))
         elif isinstance(request, DescribeConfigsRequest):
             call.respond(self._describe_disk(request))
         else:
             call.respond(self._describe_members(request))
+
+    def _low_disk(self) -> list[str]:
+        text = (
+            f"The disk of member {self._config.member_id} is below quorate.free.space.floor.bytes. While it leads, "
+            "the tree may only shrink. Free some space there."
+        )
+        return [text] if self._node.disk_low else []
 
     def _describe_members(self, request: MetadataRequest | DescribeClusterRequest) -> Any:
         """As controllers: the voters, and the members that have a server line."""

@@ -1,38 +1,87 @@
-"""`quorate snapshot`: back up the metadata of a running cluster to a file, and verify such files."""
+"""`quorate snapshot`: back up the metadata of a cluster, or the tree of an ensemble, and verify such files."""
 
 import pathlib
-from typing import Annotated
+from collections.abc import Callable
+from typing import Annotated, Any
 
+import trio
 import typer
 
-from quorate.admin.cli.command import Session, cluster_command
-from quorate.admin.cli.make_command import offline_command
+from quorate.admin.cli.command import CLUSTER_OPTIONS, open_session
+from quorate.admin.cli.errors import Refused
+from quorate.admin.cli.make_command import make_command, offline_command
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Printer
+from quorate.admin.directories.backup_file import check_is_new, read_backup_file
 from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
 from quorate.admin.directories.live_log import LiveLog
-from quorate.admin.directories.restore import read_backup, write_backup
+from quorate.admin.directories.member_backup import TreeBackup, replay_tree_backup, write_tree_backup
+from quorate.admin.directories.member_log import TreeBuilder, read_tree
+from quorate.admin.directories.offline_log import described_member
+from quorate.admin.directories.restore import Backup, replay_backup, write_backup
 from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.log.history import quorum_records
 
-app = command_group("Back up cluster metadata and verify backups.")
+app = command_group("Back up a cluster's metadata or an ensemble's tree, and verify backups.")
 
 FileArgument = Annotated[pathlib.Path, typer.Argument(metavar="FILE", help="The backup file.")]
+_DirectoryOption = Annotated[
+    pathlib.Path | None,
+    typer.Option(
+        "--directory",
+        metavar="DIRECTORY",
+        help="Read a ZooKeeper member's directory instead, also while it runs. A standalone server has no peers' port.",
+    ),
+]
+
+
+def _with_cluster_options(function: Callable[..., None]) -> Callable[..., None]:
+    """The function opens a session only if it needs one."""
+
+    def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
+        function((printer, common), **own)
+
+    return make_command(function, CLUSTER_OPTIONS, run)
 
 
 @app.command("save")
-@cluster_command
-async def save(session: Session, path: FileArgument) -> None:
-    """Backs up the committed metadata of a running cluster.
+@_with_cluster_options
+def save(
+    given: tuple[Printer, dict[str, Any]], path: FileArgument, directory: _DirectoryOption = None
+) -> None:
+    """Backs up the committed metadata of a running cluster, or the tree of an ensemble.
 
-    Reads it from the leader as a replica does, writes a new file, reads the file again and compares. The file contains
-    SCRAM credentials and other secrets. Restore it with `quorate storage restore`.
+    Reads it from the leader as a replica does, writes a new file, reads the file again and compares. For an ensemble,
+    --bootstrap names a peers' port. The file contains SCRAM credentials, ACLs and other secrets. Restore it with
+    `quorate storage restore`.
     """
-    cluster_id = await session.cluster_id() or ""
-    builder, history = ImageBuilder(), VoterHistory()
-    log = LiveLog(session)
-    with session.printer.progress("Reading the log"):
+    printer, common = given
+    check_is_new(path)
+    written: Backup | TreeBackup
+    with printer.progress("Reading the log"):
+        if directory is None:
+            written = trio.run(_save_from_leader, printer, common, path)
+        elif (info := described_member(directory)) is not None:
+            written = write_tree_backup(path, info.meta.cluster_id, read_tree(directory))
+        else:
+            raise Refused(
+                "This is not the directory of a ZooKeeper member.",
+                where=str(directory),
+                remedy="name a member's dataDir, or its dataLogDir if it has one. Controllers need --bootstrap",
+            )
+    printer.show({"file": str(path), **written.document()}, f"Saved         {path}", *written.lines())
+
+
+async def _save_from_leader(
+    printer: Printer, common: dict[str, Any], path: pathlib.Path
+) -> Backup | TreeBackup:
+    builder: ImageBuilder | TreeBuilder = ImageBuilder()
+    history = VoterHistory()
+    async with open_session(printer, common) as session:
+        cluster_id, log = await session.cluster_id() or "", LiveLog(session)
         while (piece := await log.next(wait=False)) is not None:
+            if log.is_ensemble and isinstance(builder, ImageBuilder):
+                builder = TreeBuilder()
             if isinstance(piece, LoadedSnapshot):
                 builder.load_snapshot(piece.id, piece.batches)
                 control = [
@@ -43,10 +92,11 @@ async def save(session: Session, path: FileArgument) -> None:
                 builder.add(piece)
                 for offset, record in quorum_records(piece) if piece.is_control else ():
                     history = history.with_record(offset, record)
-    voters = history.last.record() if len(history.last) else None
-    written = write_backup(path, cluster_id, builder.image(), voters)
-    document = {"file": str(path), **written.document()}
-    session.printer.show(document, f"Saved         {path}", *written.lines())
+    if isinstance(builder, TreeBuilder):
+        return write_tree_backup(path, cluster_id, builder)
+    return write_backup(
+        path, cluster_id, builder.image(), history.last.record() if len(history.last) else None
+    )
 
 
 @app.command("verify")
@@ -54,6 +104,7 @@ async def save(session: Session, path: FileArgument) -> None:
 def verify(printer: Printer, path: FileArgument) -> None:
     """Verifies a backup. Exit code 1 if it is damaged."""
     with printer.progress("Reading"):
-        found = read_backup(path)
+        file = read_backup_file(path)
+        found = replay_tree_backup(path, file)[0] if file.is_of_ensemble else replay_backup(path, file)
     document = {"file": str(path), **found.document()}
     printer.show(document, f"Verified      {path}", *found.lines())

@@ -33,35 +33,40 @@ class LiveLog:
         self._ready: deque[LoadedSnapshot | RecordBatch] = deque()
         self._declined = LOG_START
         """The newest snapshot, if the complete log is read in its place."""
+        self._end: Offset | None = None
         self.high_watermark: Offset | None = None
-        self.is_kafka = False
+        self.is_kafka = self.is_ensemble = False
 
     async def next(self, *, wait: bool) -> LoadedSnapshot | RecordBatch | None:
         """The next piece: a batch, or a snapshot that replaces the log before it.
 
-        At the high watermark: None, or with `wait` the next batch once there is one.
+        Without `wait` the log ends with the first known high watermark: a busy leader always has more.
 
         Raises:
             NoResponse: there is no leader, or it does not respond in time.
             Refused, RequestRejected: the leader rejects the request.
         """
         while not self._ready:
+            if not wait and self._has_reached_end():
+                self._end = None
+                return None
             before = self._at
             await self._read_from_leader()
-            if self._at == before:
-                # The end is unknown until the leader knows its high watermark.
-                at_end = self.high_watermark is not None and self._at.offset >= self.high_watermark
-                if at_end and not wait:
-                    return None
+            if self._end is None and not wait:
+                self._end = self.high_watermark
+            if self._at == before and (wait or not self._has_reached_end()):
                 await trio.sleep(_POLL_INTERVAL_S)
         return self._ready.popleft()
+
+    def _has_reached_end(self) -> bool:
+        return self._end is not None and self._at.offset >= self._end
 
     async def _read_from_leader(self) -> None:
         deadline = None
         while True:
             try:
                 self._leader = self._leader or await find_leader(self._session)
-                self.is_kafka = self._leader.is_kafka
+                self.is_kafka, self.is_ensemble = self._leader.is_kafka, self._leader.is_member
                 return await self._read(self._leader)
             except LeaderMoved as moved:
                 self._leader = None

@@ -19,6 +19,7 @@ from quorate.metadata.image.packed import PACKED_FORMAT, RECORDS_FORMAT
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.protocol import raft as wire
+from quorate.metadata.protocol.ensemble import ForwardRequest
 from quorate.metadata.raft.core import messages as raft
 from quorate.metadata.raft.log.snapshot_format import SnapshotChecker
 from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire
@@ -45,6 +46,8 @@ class Leader:
     epoch: Epoch
     cluster_id: str
     is_kafka: bool
+    is_member: bool
+    """Of a ZooKeeper ensemble."""
 
     async def fetch(self, start: OffsetAndEpoch, max_bytes: int = MAX_BATCH_BYTES) -> raft.FetchResponse:
         """The response to a replica whose log ends at `start`, with committed batches only."""
@@ -135,12 +138,14 @@ async def find_leader(session: Session) -> Leader:
         )
     addresses = [Address(one.host, one.port) for one in listeners]
     address = next((one for one in addresses if one in session.servers), addresses[0])
+    versions = await _call(session, address, API_VERSIONS)
     return Leader(
         session=session,
         address=address,
         epoch=Epoch(partition.leader_epoch),
         cluster_id=await session.cluster_id() or "",
-        is_kafka=is_kafka_controller(await _call(session, address, API_VERSIONS)),
+        is_kafka=is_kafka_controller(versions),
+        is_member=any(api.api_key == ForwardRequest.api_key for api in versions.api_keys),
     )
 
 

@@ -26,10 +26,9 @@ from quorate.metadata.raft.log.errors import AlreadyFormatted, StorageRefused
 from quorate.metadata.raft.log.files import (
     Files,
     RealFiles,
+    copy_file,
     failing_storage,
-    read_fully,
     replace_file,
-    write_fully,
 )
 from quorate.metadata.raft.log.identity import DirectoryLock, MetaProperties
 from quorate.metadata.raft.log.layout import (
@@ -57,11 +56,19 @@ from quorate.metadata.records.batch import RecordBatch
 
 OFFSETS_SKIPPED: Final = 1_000_000
 """The gap between the end of a backup and the first offset of a restored log."""
-_COPIED_AT_ONCE: Final = 4 * 1024 * 1024
 
 
 class SourceChanged(StorageRefused):
     """The directory has changed since it was compared."""
+
+    @classmethod
+    def of(cls, source: Path, end: OffsetAndEpoch, before: OffsetAndEpoch) -> "SourceChanged":
+        return cls(
+            "The log has changed",
+            where=source,
+            why=f"it ends at {end} now, and ended at {before} when it was compared with the others",
+            remedy="make sure that no process writes there, delete any new directory, and run the command again",
+        )
 
 
 @attrs.frozen(kw_only=True)
@@ -181,15 +188,18 @@ def creating_directory(files: Files, target: Path, meta: MetaProperties) -> Iter
     """Creates a directory. Its identity is written last."""
     with failing_storage("Creating the directory", target):
         files.make_directory(target)
-        found = occupants(files.names(target))
-        if found:
-            raise _occupied(target, f"it holds {found[0]}")
+        check_is_empty(files, target)
         lock = DirectoryLock.take(files, target)
         try:
             yield
             replace_file(files, target / META_PROPERTIES, meta.encode())
         finally:
             lock.release()
+
+
+def check_is_empty(files: Files, target: Path) -> None:
+    if found := occupants(files.names(target)):
+        raise _occupied(target, f"it holds {found[0]}")
 
 
 def _occupied(target: Path, why: str) -> AlreadyFormatted:
@@ -207,7 +217,7 @@ def _copy(files: Files, source: Path, target: Path) -> None:
         for name in files.names(source):
             is_log = segment_base(name) is not None or snapshot_id_of(name) is not None
             if is_log or name in (FLUSHED, BOOTSTRAP):
-                _copy_file(files, source / name, target / name)
+                copy_file(files, source / name, target / name)
         files.sync_directory(target)
 
 
@@ -220,29 +230,12 @@ def _copy_access_of_files(files: Files, source: Path, target: Path) -> None:
             copy_access(source / (name if name in known else last_segment), target / name)
 
 
-def _copy_file(files: Files, source: Path, target: Path) -> None:
-    reading, writing = files.open(source, "read"), files.open(target, "new")
-    try:
-        position = 0
-        while chunk := read_fully(reading, _COPIED_AT_ONCE, position):
-            position = write_fully(writing, [chunk], position)
-        writing.fsync()
-    finally:
-        reading.close()
-        writing.close()
-
-
 def _append(files: Files, plan: Recovery) -> None:
     log, _ = SegmentedLog.open(files, plan.target)
     try:
         end = log.summary().end
         if end != plan.end:
-            raise SourceChanged(
-                "The log has changed",
-                where=plan.source,
-                why=f"it ends at {end} now, and ended at {plan.end} when it was compared with the others",
-                remedy="make sure that no process writes there, delete the new directory, and run the command again",
-            )
+            raise SourceChanged.of(plan.source, end, plan.end)
         batches = first_batches(
             end,
             plan.voter,

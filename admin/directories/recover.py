@@ -27,9 +27,18 @@ from quorate.admin.directories.diff import (
     log_range_text,
     topic_changes,
 )
+from quorate.admin.directories.member_log import read_tree
 from quorate.admin.directories.new_quorum import Recovery, exchange, recover_directory
-from quorate.admin.directories.offline_log import LogFiles, described, refuse_kafka_directory
+from quorate.admin.directories.offline_log import (
+    LogFiles,
+    described,
+    described_member,
+    refuse_kafka_directory,
+    running_on,
+)
 from quorate.admin.directories.verify import verify_directory
+from quorate.ensemble.config import NO_ENDPOINT
+from quorate.ensemble.storage.new_ensemble import first_zxid, source_of_recovery
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.ids import ZERO_UUID, Endpoint, Epoch, NodeId, random_uuid, uuid_to_text
 from quorate.metadata.image.cluster import BrokerRegistration
@@ -41,11 +50,13 @@ from quorate.metadata.raft.core.recovery_ids import first_epoch
 from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.errors import StorageRefused
-from quorate.metadata.raft.log.identity import MetaProperties
+from quorate.metadata.raft.log.files import RealFiles
+from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, MetaProperties, read_meta
 from quorate.metadata.raft.log.layout import BOOTSTRAP
 from quorate.metadata.records import QuorumRecoveryRecord, Voter
 from quorate.metadata.records.control import KRAFT_VERSIONS
 from quorate.metadata.records.features import LIGHTWEIGHT
+from quorate.metadata.zookeeper.state import ServerState
 
 RECOVER: Final = "recover"
 _PROBE_TIMEOUT_MS: Final = 2_000
@@ -58,6 +69,8 @@ class GivenDirectory:
 
     directory: pathlib.Path
     is_controller: bool
+    """Or a member of an ensemble."""
+    is_member: bool = False
     info: DirectoryInfo | None = None
     problem: StorageRefused | None = None
     process: str | None = None
@@ -65,7 +78,16 @@ class GivenDirectory:
 
     @property
     def may_be_chosen(self) -> bool:
-        return self.is_controller and self.info is not None
+        return self.is_controller and self.info is not None and not (self.is_member and self.rank[1] == 0)
+
+    @property
+    def role(self) -> str:
+        return "member" if self.is_member else "controller" if self.is_controller else "broker"
+
+    @property
+    def source(self) -> pathlib.Path:
+        """Where its log is."""
+        return source_of_recovery(self.directory)
 
     @property
     def rank(self) -> tuple[int, int, int]:
@@ -78,14 +100,13 @@ class GivenDirectory:
     def text(self) -> str:
         if self.info is None:
             return f"{self.directory}: cannot be read: {self.problem.what if self.problem else ''}"
-        role = "controller" if self.is_controller else "broker"
-        return f"{self.directory}: {role} {self.info.meta.node_id}, {log_range_text(self.info)}"
+        return f"{self.directory}: {self.role} {self.info.meta.node_id}, {log_range_text(self.info)}"
 
     def document(self) -> dict[str, Any]:
         info, problem = self.info, self.problem
         return {
             "directory": str(self.directory),
-            "role": "controller" if self.is_controller else "broker",
+            "role": self.role,
             "node_id": None if info is None else info.meta.node_id,
             "directory_id": None if info is None else uuid_to_text(info.meta.directory_id),
             "recovery_id": None if info is None else _id_text(info.meta),
@@ -144,11 +165,13 @@ class Choice:
     info: DirectoryInfo
     shown: tuple[GivenDirectory, ...]
     comparisons: tuple[Comparison, ...]
-    image: MetadataImage
-    transaction_open: bool
     digest: bytes
     epoch: Epoch
-    voter_endpoints: tuple[Endpoint, ...]
+    image: MetadataImage = MetadataImage.EMPTY
+    transaction_open: bool = False
+    voter_endpoints: tuple[Endpoint, ...] = ()
+    tree: ServerState[Any] | None = None
+    """That of a member, which has no image."""
 
     @property
     def stray(self) -> dict[str, str]:
@@ -179,24 +202,31 @@ def read_directories(directories: Sequence[pathlib.Path]) -> tuple[GivenDirector
         )
     if not any(one.may_be_chosen for one in shown):
         problems = [f"{one.directory}: {one.problem.why}" for one in shown if one.problem is not None]
+        problems += [f"{one.directory}: its log is empty" for one in shown if one.is_member and one.info]
+        role = "member" if any(one.is_member for one in shown) else "controller"
         raise Refused(
-            "There is no controller's log to recover from.",
+            f"There is no {role}'s log to recover from.",
             where=", ".join(str(one.directory) for one in shown),
             why="\n".join(problems) or "all of these are brokers' directories",
-            remedy="name a controller's metadata.log.dir. If it is damaged, restore a copy of it, or a backup of the\n"
-            "cluster (`quorate storage restore`)",
+            remedy="name a controller's metadata.log.dir, or a member's dataDir (its dataLogDir, if it has one).\n"
+            "If it is damaged, restore a copy of it, or a backup (`quorate storage restore`)",
         )
     return shown
 
 
 def _read_directory(directory: pathlib.Path) -> GivenDirectory:
     refuse_kafka_directory(directory)
-    is_controller = (directory / BOOTSTRAP).exists()
+    given = GivenDirectory(directory=directory, is_controller=(directory / BOOTSTRAP).exists())
     try:
-        info = described(directory)
+        read_meta(RealFiles(), given.source, ENSEMBLE_FORMAT)
+        given = attrs.evolve(given, is_controller=True, is_member=True)
+    except StorageRefused:
+        pass
+    try:
+        info = described_member(given.source) or described(directory)
     except StorageRefused as problem:
-        return GivenDirectory(directory=directory, is_controller=is_controller, problem=problem)
-    return GivenDirectory(directory=directory, is_controller=is_controller, info=info, process=info.process)
+        return attrs.evolve(given, problem=problem)
+    return attrs.evolve(given, info=info, process=running_on(directory))
 
 
 def longest(shown: Sequence[GivenDirectory]) -> GivenDirectory:
@@ -211,14 +241,17 @@ def choose(shown: tuple[GivenDirectory, ...], wanted: pathlib.Path | None, epoch
         WrongUsage: the requested one was not given. Refused: it is unusable.
     """
     chosen = longest(shown) if wanted is None else _named(shown, wanted.absolute())
-    if chosen.info is None or not chosen.is_controller:
+    if chosen.info is None or not chosen.may_be_chosen:
+        why = "its log is empty" if chosen.is_member else "it is a broker's directory"
         raise Refused(
             "This directory cannot be chosen.",
             where=str(chosen.directory),
-            why=chosen.problem.why if chosen.problem is not None else "it is a broker's directory",
-            remedy="choose a readable controller's directory",
+            why=why if chosen.problem is None else chosen.problem.why,
+            remedy=f"choose a readable {longest(shown).role}'s directory",
         )
-    verify_directory(chosen.directory)
+    verify_directory(chosen.source)
+    if chosen.is_member:
+        return _choose_member(chosen, chosen.info, shown, epoch_above)
     built = LogFiles.at(chosen.directory).built()
     image = built.image()
     return Choice(
@@ -235,6 +268,27 @@ def choose(shown: tuple[GivenDirectory, ...], wanted: pathlib.Path | None, epoch
         digest=digest(image),
         epoch=first_epoch([epoch_above, *_known_epochs(shown)]),
         voter_endpoints=_own_endpoints(chosen, chosen.info, image),
+    )
+
+
+def _choose_member(
+    chosen: GivenDirectory, info: DirectoryInfo, shown: tuple[GivenDirectory, ...], epoch_above: int
+) -> Choice:
+    tree, no_topics = read_tree(chosen.source), TopicChanges(lost={}, back={})
+    zxid = first_zxid([epoch_above, tree.state.last_zxid >> 32, *_known_epochs(shown)], wall_ms())
+    divergences = [
+        (one, compare_logs(chosen.source, info.log, one.source, one.info.log))
+        for one in shown
+        if one is not chosen and one.info is not None
+    ]
+    return Choice(
+        chosen=chosen,
+        info=info,
+        shown=shown,
+        comparisons=tuple(Comparison(other=one, divergence=at, topics=no_topics) for one, at in divergences),
+        digest=bytes.fromhex(tree.digest()),
+        epoch=Epoch(zxid >> 32),
+        tree=tree.state,
     )
 
 
@@ -288,10 +342,10 @@ def check_all_stopped(shown: Sequence[GivenDirectory]) -> None:
     for one in shown:
         if one.process is not None and one.is_controller:
             raise Refused(
-                "A controller is using one of these directories.",
+                f"A {one.role} is using one of these directories.",
                 where=str(one.directory),
                 why=f"its lock is held by process {one.process}",
-                remedy="stop all controllers first: a running one may append to its log, and may form a quorum",
+                remedy=f"stop all {one.role}s first: a running one may append to its log, and may form a quorum",
             )
 
 
@@ -306,7 +360,7 @@ def check_no_voter_responds(shown: Sequence[GivenDirectory], security: ClientSec
     addresses = {
         node_id: Address(found.host, found.port)
         for node_id in voters.ids
-        if (found := voters.endpoint(node_id)) is not None
+        if (found := voters.endpoint(node_id)) is not None and found != NO_ENDPOINT
     }
     request_options = RequestOptions(timeout_ms=_PROBE_TIMEOUT_MS, security=security)
     responses = trio.run(
@@ -323,14 +377,16 @@ def check_no_voter_responds(shown: Sequence[GivenDirectory], security: ClientSec
     if not alive:
         return
     leaders = {response.controller_id for response in alive.values()} - {-1}
-    reasons = [f"controller {node_id} at {addresses[node_id]} responds" for node_id in alive]
-    reasons += [f"controller {leader} is the leader: the quorum is working" for leader in sorted(leaders)]
+    role = longest(shown).role
+    replace = "by emptying them" if role == "member" else "with `quorate quorum replace-controller`"
+    reasons = [f"{role} {node_id} at {addresses[node_id]} responds" for node_id in alive]
+    reasons += [f"{role} {leader} is the leader: the quorum is working" for leader in sorted(leaders)]
     raise Refused(
         "A voter of this cluster is running.",
         where=", ".join(str(addresses[node_id]) for node_id in alive),
         why="\n".join(reasons),
         remedy="if you can start a majority of the voters, do so: nothing is lost, and you can replace single disks\n"
-        "with `quorate quorum replace-controller`. Otherwise stop all controllers first",
+        f"{replace}. Otherwise stop all {role}s first",
     )
 
 

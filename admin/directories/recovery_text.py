@@ -5,8 +5,9 @@ from typing import Any, Final
 
 from quorate.admin.cli.output import Table, plural
 from quorate.admin.directories.diff import log_range_text
+from quorate.admin.directories.member_backup import TreeSummary
 from quorate.admin.directories.recover import Choice, Comparison, GivenDirectory, Recovered
-from quorate.metadata.ids import ReplicaKey, uuid_to_text
+from quorate.metadata.ids import NodeId, ReplicaKey, uuid_to_text
 
 _TOPICS_NAMED: Final = 20
 
@@ -26,6 +27,7 @@ def choice_document(choice: Choice, *, dry_run: bool, done: Recovered | None) ->
         "image_digest": choice.digest.hex(),
         "epoch": choice.epoch,
         "voter": choice.info.meta.node_id,
+        **({} if choice.tree is None else {"tree": TreeSummary.of(choice.tree).document()}),
         "recovery_id": None if done is None else uuid_to_text(done.record.recovery_id),
         "directory": None if done is None else str(done.directory),
         "old_directory": None if done is None else str(done.aside or choice.chosen.directory),
@@ -38,7 +40,7 @@ def choice_lines(choice: Choice) -> list[str | Table]:
         (
             "chosen" if one is choice.chosen else "",
             None if one.info is None else one.info.meta.node_id,
-            "controller" if one.is_controller else "broker",
+            one.role,
             None if one.info is None else one.info.log.end.epoch,
             None if one.info is None else one.info.log.end.offset,
             None if one.info is None else one.info.log.flushed_to,
@@ -55,6 +57,8 @@ def choice_lines(choice: Choice) -> list[str | Table]:
             lines.append(f"UNREADABLE: {one.directory}: {one.problem.what}. {one.problem.why}")
         lines += [f"Note on {one.directory}: {text}" for text in _findings(one)]
     lines += ["", f"Chosen: {choice.chosen.directory}: {log_range_text(choice.info)}."]
+    if choice.tree is not None:
+        lines.append(f"Its tree has {TreeSummary.of(choice.tree).text()}, which a recovery ends.")
     lines += [text for one in choice.comparisons for text in _comparison_lines(one)]
     lines += _unknown_loss(choice)
     lines += _stray_lines(choice)
@@ -97,8 +101,17 @@ def _comparison_lines(one: Comparison) -> list[str]:
     return lines
 
 
-def _unknown_loss(choice: Choice) -> list[str]:
-    """The unknown losses: voters whose logs were not given may have had more records."""
+def loss_warnings(choice: Choice) -> list[str]:
+    """Empty only if the chosen log certainly has every acknowledged record."""
+    has_lost = any(
+        one.divergence.right.count or one.divergence.compared_from is None for one in choice.comparisons
+    )
+    if not has_lost and len(_missing_voters(choice)) < choice.info.voters.majority:
+        return []
+    return [f"acknowledged writes may be missing: only those in {choice.chosen.directory} are kept"]
+
+
+def _missing_voters(choice: Choice) -> list[NodeId]:
     voters = choice.info.voters
     seen = {
         one.info.meta.node_id
@@ -106,7 +119,12 @@ def _unknown_loss(choice: Choice) -> list[str]:
         if one.info is not None
         and voters.contains(ReplicaKey(one.info.meta.node_id, one.info.meta.directory_id))
     }
-    missing = [node_id for node_id in voters.ids if node_id not in seen]
+    return [node_id for node_id in voters.ids if node_id not in seen]
+
+
+def _unknown_loss(choice: Choice) -> list[str]:
+    """The unknown losses: voters whose logs were not given may have had more records."""
+    voters, missing = choice.info.voters, _missing_voters(choice)
     if not missing:
         return ["All voters' logs were given."]
     names = ", ".join(map(str, missing))

@@ -25,7 +25,7 @@ from quorate.ensemble.storage.apache_directory import VERSION_2, has_apache_data
 from quorate.ensemble.storage.log_trace import check_trace
 from quorate.ensemble.storage.old_journal import FENCE, old_files, read_old_directory
 from quorate.ensemble.storage.source import Source, SourceRefused
-from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch, random_uuid, uuid_to_text
+from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import is_wildcard
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, first_voters
@@ -61,6 +61,8 @@ _MOVING: Final = f"{ASIDE}.incomplete"
 _FENCE_TEXT: Final = (
     b"This file keeps the ZooKeeper server of Quorate 0.1 from starting here. See docs/ensemble.md.\n"
 )
+RECOVERING: Final = "recovering"
+"""The old log, while `new_ensemble` replaces it."""
 _IMPORTED: Final = "imported"
 """The fingerprints of Apache's logs beside the member, as they were when it got its tree."""
 _MAX_ZXID: Final = 2**62
@@ -78,6 +80,7 @@ def prepare_directory(config: MemberConfig, files: Files | None = None) -> tuple
         check_trace(config, files, has_tree=_has_tree(files, directory))
         _make_directory(files, directory)
         names = files.names(directory)
+        _check_no_recovery(directory, names)
         if META_PROPERTIES in names:
             _check_apache_has_not_written(config, files)
             if _MOVING not in names and not old_files(names):
@@ -153,16 +156,27 @@ def import_tree(config: MemberConfig, read: Callable[[], Source], files: Files |
         _make_directory(files, directory)
         with _locked(files, directory):
             names = files.names(directory)
+            _check_no_recovery(directory, names)
             if _has_run(names) or old_files(names):
                 raise AlreadyFormatted(
                     "This directory has Quorate's data already",
                     where=directory,
-                    why="an import would replace it",
-                    remedy="start the member, if the import was done before; otherwise move Quorate's files\n"
+                    why="an import or a restore would replace it",
+                    remedy="start the member, if that was done before; otherwise move Quorate's files\n"
                     "away, at every member, and keep myid and version-2/",
                 )
             _check_not_apaches(files, directory)
             return _convert(config, read, files)
+
+
+def _check_no_recovery(directory: Path, names: Sequence[str]) -> None:
+    if RECOVERING in names:
+        raise SourceRefused(
+            "The recovery of this directory has not finished",
+            where=directory,
+            why=f"`quorate storage recover` was interrupted, or still runs; the old log is in {RECOVERING}/",
+            remedy="run that command again",
+        )
 
 
 def _check_not_apaches(files: Files, directory: Path) -> None:
@@ -208,7 +222,7 @@ def _locked(files: Files, directory: Path) -> contextlib.AbstractContextManager[
 
 
 def _convert(config: MemberConfig, read: Callable[[], Source], files: Files) -> Source:
-    directory, rng = config.directory, random.Random()
+    directory = config.directory
     if config.is_observer:
         raise SourceRefused(
             f"Member {config.member_id} is an observer, so it cannot bring data to an ensemble",
@@ -217,24 +231,38 @@ def _convert(config: MemberConfig, read: Callable[[], Source], files: Files) -> 
             remedy="give the data to a voter, and start this member on an empty directory",
         )
     fingerprints = b"".join(log_fingerprint(files, place) for place in _apaches_places(config))
-    source = read()
-    _check_fits(source.state, directory)
-    own = config.endpoint(config.member_id)
+    source, own = read(), config.endpoint(config.member_id)
+    endpoint = NO_ENDPOINT if is_wildcard(own.host) else own
+    found_ensemble(files, directory, config.member_id, endpoint, source.state, fingerprints)
+    return source
+
+
+def found_ensemble(
+    files: Files,
+    directory: Path,
+    member_id: NodeId,
+    endpoint: Endpoint,
+    state: ServerState[Any],
+    fingerprints: bytes = b"",
+) -> MetaProperties:
+    """Steps 1 to 3, in a directory without a log."""
+    _check_fits(state, directory)
+    rng = random.Random()
     plan = FormatPlan(
         directory=directory,
         cluster_id=uuid_to_text(random_uuid(rng)),
-        node_id=config.member_id,
+        node_id=member_id,
         listener=LISTENER,
         is_controller=True,
         quorum=Quorum.STANDALONE,
-        endpoint=NO_ENDPOINT if is_wildcard(own.host) else own,
+        endpoint=endpoint,
     )
     directory_id, voters = first_voters(plan, rng)
     for name in files.names(directory):
         if snapshot_id_of(name.removesuffix(TEMPORARY_SUFFIX)) is not None:
             files.remove(directory / name)
-    end = OffsetAndEpoch(Offset(1), Epoch((source.state.last_zxid >> 32) + 1))
-    _write_snapshot(files, directory / snapshot_name(end), _batches(source.state, end, voters))
+    end = OffsetAndEpoch(Offset(1), Epoch((state.last_zxid >> 32) + 1))
+    _write_snapshot(files, directory / snapshot_name(end), snapshot_batches(state, end, voters))
     QuorumStateFile(files, directory).write(ElectionState(end.epoch, origin=end.offset))
     if fingerprints:
         replace_file(files, directory / _IMPORTED, fingerprints)
@@ -243,7 +271,7 @@ def _convert(config: MemberConfig, read: Callable[[], Source], files: Files) -> 
         cluster_id=plan.cluster_id, node_id=plan.node_id, directory_id=directory_id, format=ENSEMBLE_FORMAT
     )
     replace_file(files, directory / META_PROPERTIES, meta.encode())
-    return source
+    return meta
 
 
 def _check_fits(state: ServerState[Any], directory: Path) -> None:
@@ -273,12 +301,12 @@ def _check_fits(state: ServerState[Any], directory: Path) -> None:
                 )
 
 
-def _batches(
+def snapshot_batches(
     state: ServerState[Any], end: OffsetAndEpoch, voters: VotersRecord | None
 ) -> Iterator[RecordBatch]:
     wall_ms = time.time_ns() // 1_000_000
     composer = SnapshotComposer(end, wall_ms=wall_ms)
-    version = KRaftVersionRecord(k_raft_version=1)
+    version = None if voters is None else KRaftVersionRecord(k_raft_version=1)
     yield composer.header(last_contained_log_timestamp=wall_ms, kraft_version=version, voters=voters)
     with contextlib.closing(SnapshotEncoder(state)) as encoder:
         yield from composer.data(encoder.records())

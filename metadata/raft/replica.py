@@ -14,7 +14,7 @@ import uuid
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Iterator
-from typing import Protocol
+from typing import Final, Protocol
 
 import attrs
 
@@ -64,6 +64,8 @@ Respond = Callable[[Response | None], None]
 """Takes the response to a received request; None: the request has another cluster id."""
 Steps = Iterator[Callable[[], None] | SnapshotInstalled]
 
+_HAND_OVER_EVERY_MS: Final = 600_000
+
 
 class Superseded(Exception):
     """Another recovery of the quorum replaced this node's log; the node must restart without its copy."""
@@ -106,6 +108,12 @@ class Replica(ABC):
         self._limits = limits = limits or ReplicaLimits()
         self._retention_limits = retention_limits or RetentionLimits()
         self.space = FreeSpace(log.free_bytes, free_space_floor_bytes)
+        self._last_space = self.space
+        """Below it the core neither fetches nor stands for election."""
+        if limits.last_free_bytes is not None:
+            last_bytes = min(limits.last_free_bytes, free_space_floor_bytes // 4)
+            self._last_space = FreeSpace(lambda: self.space.free_bytes or 0, last_bytes)
+        self._next_hand_over_ms = 0
         self.snapshots = Snapshotter(core, log, schedule, self.space, limits.snapshot_batch)
         self._applier = Applier(
             core, log, machine, schedule, limits, self.now_ms, on_loaded_slice=self.on_loaded_slice
@@ -285,7 +293,7 @@ class Replica(ABC):
     @property
     def disk_low(self) -> bool:
         """Below the free-space floor."""
-        return self._core.disk_low
+        return self._core.disk_low or (self.space.is_low and self._last_space is not self.space)
 
     @property
     def is_catching_up(self) -> bool:
@@ -505,13 +513,33 @@ class Replica(ABC):
 
     def check_space(self) -> None:
         """Tells the core when the free space crosses its floor. The subclass calls it every second."""
-        space = self.space
-        if not space.check():
+        space, last = self.space, self._last_space
+        has_changed = space.check()
+        if last is not space:
+            self._go_on_below_floor(has_changed=has_changed)
+            has_changed = last.check()
+        if not has_changed:
             return
-        if space.is_low:
+        if last.is_low:
             self.report_error(
                 "the disk is almost full: this node rejects writes and does not stand for election",
                 free_bytes=space.free_bytes,
                 floor_bytes=space.floor_bytes,
             )
-        self.submit(SpaceChanged(low=space.is_low))
+        self.submit(SpaceChanged(low=last.is_low))
+
+    def _go_on_below_floor(self, *, has_changed: bool) -> None:
+        """A leader cannot know whether another voter has room. So it hands over, but only now and then."""
+        space = self.space
+        if has_changed and space.is_low:
+            self.report_error(
+                "the disk is below its free-space floor: while this node leads, its state may only shrink",
+                free_bytes=space.free_bytes,
+                floor_bytes=space.floor_bytes,
+            )
+        elif has_changed:
+            self.note("is above its free-space floor again")
+        may_hand_over = self.leads and len(self._core.voters) > 1 and self.now_ms() >= self._next_hand_over_ms
+        if space.is_low and may_hand_over:
+            self._next_hand_over_ms = self.now_ms() + _HAND_OVER_EVERY_MS
+            self.resign(self._core.election.epoch, "its disk is almost full, another voter may have room")

@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from quorate.admin.cli.client_settings import load_client_settings
+from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.first_voters import (
     InitialControllersOption,
     check_cluster_id,
@@ -20,8 +21,11 @@ from quorate.admin.cli.options import YesOption
 from quorate.admin.cli.output import Printer
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption
 from quorate.admin.directories import recover, restore
+from quorate.admin.directories.backup_file import BackupFile, read_backup_file
 from quorate.admin.directories.kraft_import import check_levels
-from quorate.admin.directories.recovery_text import choice_document, choice_lines, done_lines
+from quorate.admin.directories.member_backup import recover_member, replay_tree_backup, restore_member
+from quorate.admin.directories.recovery_text import choice_document, choice_lines, done_lines, loss_warnings
+from quorate.ensemble.zoo_cfg import read_zoo_cfg
 
 EpochAboveOption = Annotated[
     int,
@@ -44,7 +48,8 @@ def recover_storage(
     directories: Annotated[
         list[pathlib.Path],
         typer.Argument(
-            metavar="DIRECTORY…", help="All remaining metadata.log.dirs, of controllers and of brokers."
+            metavar="DIRECTORY…",
+            help="All remaining metadata.log.dirs, of controllers and of brokers; or the dataDirs of an ensemble.",
         ),
     ],
     chosen: Annotated[
@@ -77,16 +82,17 @@ def recover_storage(
         ),
     ] = None,
 ) -> None:
-    """Recovers a cluster that has lost its majority.
+    """Recovers a cluster or an ensemble that has lost its majority.
 
-    Continues with the log of one controller. Reports the longest log and what would be lost relative to the others.
-    The source directory is copied, never changed. Without --into the copy takes its name, and the source is renamed.
-    See docs/recovery.md.
+    Continues with the log of one controller or member. Reports the longest log and what would be lost relative to the
+    others. The old log is kept unchanged. Without --into the new one takes its place. See docs/recovery.md.
     """
     shown = recover.read_directories(directories)
     with printer.progress("Reading"):
         choice = recover.choose(shown, chosen, epoch_above)
     report = choice_lines(choice)
+    if choice.tree is not None:
+        printer.warn(loss_warnings(choice))
     if dry_run:
         printer.show(choice_document(choice, dry_run=True, done=None), *report)
         return
@@ -95,6 +101,14 @@ def recover_storage(
         recover.check_no_voter_responds(shown, load_client_settings(command_config).login())
     if not yes:
         confirm(report, f"Create a new quorum from {choice.chosen.directory}?")
+    if choice.tree is not None:
+        document = choice_document(choice, dry_run=False, done=None)
+        new = recover_member(choice.chosen.directory, choice.info, choice.tree, choice.epoch << 32, into)
+        document |= {**new.document(), "old_directory": str(new.aside or choice.chosen.directory)}
+        printer.show(document, *(report if yes else ()), *new.lines())
+        if not recover.votes(choice.info):
+            printer.warn([f"member {new.meta.node_id} did not vote: its server line must not say :observer"])
+        return
     done = recover.recover(choice, into, random.SystemRandom())
     printer.warn(recover.owner_warnings(choice, done))
     document = choice_document(choice, dry_run=False, done=done)
@@ -109,7 +123,10 @@ def restore_storage(
     ],
     config: Annotated[
         pathlib.Path,
-        typer.Argument(metavar="CONFIG", help="The configuration of a controller of the new quorum."),
+        typer.Argument(
+            metavar="CONFIG",
+            help="The configuration of a new controller, or a member's zoo.cfg.",
+        ),
     ],
     initial_controllers: InitialControllersOption = None,
     cluster_id: Annotated[
@@ -119,16 +136,27 @@ def restore_storage(
     epoch_above: EpochAboveOption = 0,
     zookeeper: ZooKeeperOption = None,
 ) -> None:
-    """Restores a metadata directory from a backup.
+    """Restores the directory of a controller or of an ensemble's member from a backup.
 
     The directory is the metadata.log.dir of CONFIG, which must be missing or empty. This controller is the only voter
     unless --initial-controllers lists several: then use the same list, FILE and options for each of them. With
     --zookeeper it refuses the backup of a `migrate offline convert` that was reverted.
+
+    The backup of an ensemble is restored on one member. The others start empty, and fetch the tree from it.
     """
+    file = read_backup_file(backup)
+    if file.is_of_ensemble:
+        if initial_controllers or cluster_id is not None:
+            raise WrongUsage(
+                "--initial-controllers and --cluster-id do not apply to the backup of an ensemble.",
+                remedy="restore it on one member, and start the others empty. The ensemble gets a new cluster id",
+            )
+        _restore_member(printer, backup, file, config, epoch_above)
+        return
     if cluster_id is not None:
         check_cluster_id(cluster_id)
     node, initial = load_controller(config), initial_voters(initial_controllers)
-    found = restore.read_backup(backup)
+    found = restore.replay_backup(backup, file)
     check_levels(backup, found.image)  # the backup may be one of Kafka's quorum
     if zookeeper:
         _require_current(printer, zookeeper, found)
@@ -148,6 +176,20 @@ def restore_storage(
         f"{server} responds: a quorum of this cluster is running. Stop it before you start this controller: otherwise "
         "there are two quorums"
         for server in recover.running_controllers(node.bootstrap_servers, done.meta.cluster_id)
+    )
+
+
+def _restore_member(
+    printer: Printer, path: pathlib.Path, file: BackupFile, zoo_cfg: pathlib.Path, epoch_above: int
+) -> None:
+    config = read_zoo_cfg(zoo_cfg, {})[0]
+    with printer.progress("Restoring"):
+        backup, state = replay_tree_backup(path, file)
+        new = restore_member(backup, state, config, epoch_above)
+    printer.show({**new.document(), "backup": backup.document()}, *backup.lines(), *new.lines())
+    printer.warn(
+        f"{server} responds: a member of the old ensemble is running. Stop it and move its files away, except myid"
+        for server in recover.running_controllers([*map(config.address, config.peers)], backup.cluster_id)
     )
 
 

@@ -306,6 +306,18 @@ def replace_file(files: Files, path: Path, content: bytes) -> None:
     files.sync_directory(path.parent)
 
 
+def copy_file(files: Files, source: Path, target: Path) -> None:
+    """Creates the target, and flushes it."""
+    with (
+        contextlib.closing(files.open(source, "read")) as reading,
+        contextlib.closing(files.open(target, "new")) as writing,
+    ):
+        position = 0
+        while chunk := read_fully(reading, _READ_AT_ONCE, position):
+            position = write_fully(writing, [chunk], position)
+        writing.fsync()
+
+
 def only_zeros(file: File, position: int, size: int) -> bool:
     """Whether all bytes between `position` and `size` are zero."""
     while position < size:

@@ -1,0 +1,110 @@
+"""A new ensemble from the tree of a lost one: `quorate storage restore` and `recover` (shell, synchronous).
+
+It has a cluster id of its own, so members that start on old directories are its rivals (`agreement.Rivals`).
+A member's directory has myid, and is often a mount point. So a recovery does not rename it:
+
+    1. the log's files are copied to `RECOVERING`       from here on no member starts, and the copy is the source
+    2. they are removed, and the new ones are written
+    3. the copy is renamed to before-CLUSTER_ID          the commit
+"""
+
+import contextlib
+import datetime
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Any, Final
+
+from quorate.ensemble.storage.conversion import RECOVERING, found_ensemble
+from quorate.metadata.ids import Endpoint, NodeId
+from quorate.metadata.raft.core.recovery_ids import first_epoch
+from quorate.metadata.raft.log.directory import describe_directory
+from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.metadata.raft.log.files import Files, copy_file, failing_storage, read_fully
+from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, MetaProperties
+from quorate.metadata.raft.log.layout import (
+    BOOTSTRAP,
+    FLUSHED,
+    MAGIC,
+    META_PROPERTIES,
+    QUORUM_STATE,
+    segment_base,
+    snapshot_id_of,
+)
+from quorate.metadata.raft.log.ownership import copy_access
+from quorate.metadata.zookeeper.state import ServerState
+
+_COPYING: Final = f"{RECOVERING}.incomplete"
+_CLOCK_BEGINS_S: Final = int(datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC).timestamp())
+
+
+def first_zxid(known_epochs: Iterable[int], now_ms: int) -> int:
+    """The upper half of a zxid is an epoch. The clock covers elections that no file shows, and an earlier restore."""
+    return max(first_epoch(known_epochs), now_ms // 1000 - _CLOCK_BEGINS_S) << 32
+
+
+def end_sessions(state: ServerState[Any], zxid: int, now_ms: int) -> None:
+    """Goes on above `zxid`. A client that resumed its session would rely on writes that may be lost."""
+    state.last_zxid, state.is_founded = zxid, True
+    for session in sorted({*state.sessions, *state.tree.owned}):
+        state.close_session(session, time_ms=now_ms)
+
+
+def source_of_recovery(directory: Path) -> Path:
+    """Where the old log is: an interrupted recovery may have left it only in its copy."""
+    return directory / RECOVERING if (directory / RECOVERING).is_dir() else directory
+
+
+def replace_log(
+    files: Files, directory: Path, member_id: NodeId, endpoint: Endpoint, state: ServerState[Any]
+) -> tuple[MetaProperties, Path]:
+    """Returns the new identity, and where the old log is kept. The caller holds the lock."""
+    with failing_storage("Recovering the directory", directory):
+        if RECOVERING not in files.names(directory):
+            _copy_log(files, directory)
+        files.sync_directory(directory)
+        remove_log(files, directory)
+        meta = found_ensemble(files, directory, member_id, endpoint, state)
+        aside = directory / f"before-{meta.cluster_id}"
+        files.rename(directory / RECOVERING, aside)
+        files.sync_directory(directory)
+    return meta, aside
+
+
+def _copy_log(files: Files, directory: Path) -> None:
+    copy = directory / _COPYING
+    files.make_directory(copy)
+    for name in files.names(copy):
+        files.remove(copy / name)
+    for name in _log_files(files, directory):
+        copy_file(files, directory / name, copy / name)
+        copy_access(directory / name, copy / name)
+    files.sync_directory(copy)
+    files.rename(copy, directory / RECOVERING)
+
+
+def remove_log(files: Files, directory: Path) -> None:
+    """The identity goes last: without it, a segment would look like a log of unknown origin."""
+    for name in _log_files(files, directory):
+        files.remove(directory / name)
+        files.sync_directory(directory)
+
+
+def _log_files(files: Files, directory: Path) -> Iterator[str]:
+    names = files.names(directory)
+    yield from (name for name in names if segment_base(name) is not None or snapshot_id_of(name) is not None)
+    yield from (name for name in (FLUSHED, META_PROPERTIES, QUORUM_STATE, BOOTSTRAP) if name in names)
+
+
+def has_empty_log(files: Files, directory: Path) -> bool:
+    """Whether its member has joined an ensemble, and has fetched nothing. It may then join another one instead."""
+    for name in files.names(directory):
+        if snapshot_id_of(name) is not None:
+            return False
+        if segment_base(name) is not None:
+            with contextlib.closing(files.open(directory / name, "read")) as file:
+                if read_fully(file, len(MAGIC), 0) == MAGIC:
+                    return False
+    try:
+        return describe_directory(directory, files, form=ENSEMBLE_FORMAT).log.end.offset == 0
+    except StorageRefused:
+        return False

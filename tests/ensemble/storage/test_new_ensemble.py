@@ -1,0 +1,85 @@
+"""A new ensemble from an old tree: its zxids, its sessions, and a power failure at every step."""
+
+import itertools
+import random
+
+import pytest
+
+from quorate.ensemble.config import NO_ENDPOINT
+from quorate.ensemble.storage.conversion import RECOVERING, import_tree, prepare_directory
+from quorate.ensemble.storage.new_ensemble import end_sessions, first_zxid, replace_log
+from quorate.ensemble.storage.source import SourceRefused
+from quorate.metadata.raft.log.files import read_whole
+from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, read_meta
+from tests.ensemble.storage.artefacts import picture
+from tests.ensemble.storage.building import first_state
+from tests.ensemble.storage.test_conversion import (
+    CONFIG,
+    HOME,
+    NestedFiles,
+    finishes,
+    open_as_member,
+    source,
+    state_after,
+)
+
+NEW_YEAR_2026_MS = 1_767_225_600_000
+
+
+@pytest.mark.parametrize(
+    ("known", "seconds", "epoch"),
+    [([3, 7, 0], 0, 1007), ([7], -(10**9), 1007), ([7], 86_400, 86_400), ([86_000], 86_400, 87_000)],
+)
+def test_zxids_begin_above_the_known_epochs_and_above_the_clock(known, seconds, epoch) -> None:
+    assert first_zxid(known, NEW_YEAR_2026_MS + 1000 * seconds) == epoch << 32
+
+
+def test_sessions_end_with_their_ephemeral_znodes_at_new_zxids() -> None:
+    state = state_after()
+    end_sessions(state, 5 << 32, 9)
+
+    assert (state.sessions, state.tree.children("/a")) == ({}, [])
+    assert state.tree.nodes["/a"].pzxid == state.last_zxid == (5 << 32) + 1
+
+
+def log_files(disk, directory):
+    names = [
+        name
+        for name in disk.names(directory)
+        if name[0] == "0" or name in ("meta.properties", "quorum-state")
+    ]
+    return {name: read_whole(disk, directory / name) for name in names}
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_after_a_power_failure_a_member_has_the_old_log_or_the_new_one_or_refuses(seed: int) -> None:
+    rng, state, outcomes = random.Random(seed), state_after(), set()
+    end_sessions(state, 5 << 32, 9)
+    for step in itertools.count(1):
+        disk = NestedFiles()
+        import_tree(CONFIG, source, disk)
+        open_as_member(HOME, disk)
+        disk.crash(rng)
+        old = log_files(disk, HOME)
+
+        def recover(disk=disk) -> None:
+            replace_log(disk, HOME, 1, NO_ENDPOINT, state)
+
+        is_done = finishes(disk, recover, step, rng)
+        if RECOVERING in disk.names(HOME):
+            outcomes.add("refuses")
+            with pytest.raises(SourceRefused, match="recovery of this directory has not finished"):
+                prepare_directory(CONFIG, disk)
+            assert log_files(disk, HOME / RECOVERING) == old
+            recover()
+        elif log_files(disk, HOME) == old:
+            outcomes.add("old")
+            recover()
+
+        prepare_directory(CONFIG, disk)
+        open_as_member(HOME, disk)
+        assert picture(first_state(HOME, disk)) == picture(state)
+        assert log_files(disk, HOME / f"before-{read_meta(disk, HOME, ENSEMBLE_FORMAT).cluster_id}") == old
+        if is_done:
+            break
+    assert outcomes == {"refuses", "old"}
