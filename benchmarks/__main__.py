@@ -14,6 +14,7 @@ import trio
 
 from benchmarks import (
     acls,
+    ensemble_backup,
     failover,
     image,
     kafka,
@@ -99,7 +100,9 @@ def _arguments() -> argparse.Namespace:
         help="peers: only the ZooKeeper ensembles, with failover and capacity",
     )
     parser.add_argument("--sessions", type=int, default=5000, help="peers --ensembles: capacity (5000)")
-    parser.add_argument("--znodes", type=int, default=1_000_000, help="peers --ensembles: capacity (1000000)")
+    parser.add_argument(
+        "--znodes", type=int, default=1_000_000, help="peers --ensembles, ensemble-backup (1000000)"
+    )
     parser.add_argument(
         "--sizes", nargs="+", type=int, default=offline.SIZES, help="offline: partitions (10000 100000)"
     )
@@ -162,6 +165,7 @@ _WORK: dict[str, Callable[[argparse.Namespace], Work]] = {
         offline.run, sizes=arguments.sizes, with_kafka=not arguments.without_kafka
     ),
     "peers": _peers,
+    "ensemble-backup": lambda arguments: functools.partial(ensemble_backup.run, znodes=arguments.znodes),
     "acls": lambda arguments: functools.partial(acls.run, acls=arguments.acls),
     "zookeeper": lambda arguments: zookeeper.run,
 }

@@ -24,6 +24,7 @@ import attrs
 from crc32c import crc32c
 
 from benchmarks import machine
+from benchmarks.commands import measured
 from benchmarks.zookeeper import server
 from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters import kafka_distribution
@@ -41,16 +42,8 @@ _KAFKA: Final = "4.4.0"
 _MANIFEST: Final = "--manifest move/manifest.json"
 _WITHIN_S: Final = 1200
 _PER_TOPIC: Final = 100
-_MAXRSS_PER_MB: Final = 2**20 if sys.platform == "darwin" else 2**10
 _STOPPED: Final = ("inspect", "convert", "storage restore", "storage export-kraft", "prepare")
 """The steps between the stop and the start."""
-_LAUNCHER: Final = """
-import resource, subprocess, sys, time
-began = time.perf_counter()
-subprocess.run(sys.argv[1:], stdout=subprocess.DEVNULL, check=True)
-print(time.perf_counter() - began, resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)
-"""
-"""A child's peak is at least its parent's memory, so the parent is small."""
 
 
 @attrs.frozen
@@ -204,12 +197,12 @@ def _steps_after_start(cluster: _Cluster, kafka: Release) -> dict[str, dict[str,
                 command = kafka.command(MAIN_CLASS, f"{id}.kraft.properties")
                 brokers.enter_context(_running(cluster, f"broker-{id}", command))
             _wait_for_brokers(cluster, fenced=False)
-            _measured(cluster.root, f"{verify} --wait {_WITHIN_S} --timeout {_WITHIN_S}")
-            verified = _measured(cluster.root, verify)
+            measured(cluster.root, f"{verify} --wait {_WITHIN_S} --timeout {_WITHIN_S}")
+            verified = measured(cluster.root, verify)
         _wait_for_brokers(cluster, fenced=True)
-        _measured(cluster.root, f"snapshot save last.backup --bootstrap {cluster.controller}")
+        measured(cluster.root, f"snapshot save last.backup --bootstrap {cluster.controller}")
     revert = f"migrate offline revert --zookeeper {cluster.zookeeper} {_MANIFEST} --backup last.backup"
-    return {"verify": verified, "revert --backup": _measured(cluster.root, f"{revert} --release 3.9.2")}
+    return {"verify": verified, "revert --backup": measured(cluster.root, f"{revert} --release 3.9.2")}
 
 
 @contextlib.contextmanager
@@ -237,12 +230,6 @@ def _wait_for_brokers(cluster: _Cluster, *, fenced: bool) -> None:
 
 def _measured_steps(cluster: _Cluster, lines: dict[str, list[str]]) -> dict[str, dict[str, float]]:
     return {
-        name: max((_measured(cluster.root, line) for line in each), key=lambda found: found["seconds"])
+        name: max((measured(cluster.root, line) for line in each), key=lambda found: found["seconds"])
         for name, each in lines.items()
     }
-
-
-def _measured(root: pathlib.Path, line: str) -> dict[str, float]:
-    words = [sys.executable, "-S", "-c", _LAUNCHER, *QUORATE, *line.split()]
-    seconds, peak = subprocess.run(words, cwd=root, stdout=subprocess.PIPE, check=True).stdout.split()
-    return {"seconds": float(seconds), "mb": int(peak) / _MAXRSS_PER_MB}

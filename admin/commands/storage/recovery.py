@@ -186,7 +186,8 @@ def _restore_member(
     with printer.progress("Restoring"):
         backup, state = replay_tree_backup(path, file)
         new = restore_member(backup, state, config, epoch_above)
-    printer.show({**new.document(), "backup": backup.document()}, *backup.lines(), *new.lines())
+    document = {**new.document(), "cluster_id": new.meta.cluster_id, "backup": backup.document()}
+    printer.show(document, *backup.lines(), *new.lines())
     printer.warn(
         f"{server} responds: a member of the old ensemble is running. Stop it and move its files away, except myid"
         for server in recover.running_controllers([*map(config.address, config.peers)], backup.cluster_id)

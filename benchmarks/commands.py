@@ -1,0 +1,23 @@
+"""The time and the peak memory of one command line."""
+
+import pathlib
+import subprocess
+import sys
+from typing import Final
+
+from quorate.admin.clusters.cluster import QUORATE
+
+_MAXRSS_PER_MB: Final = 2**20 if sys.platform == "darwin" else 2**10
+_LAUNCHER: Final = """
+import resource, subprocess, sys, time
+began = time.perf_counter()
+subprocess.run(sys.argv[1:], stdout=subprocess.DEVNULL, check=True)
+print(time.perf_counter() - began, resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)
+"""
+"""A child's peak is at least its parent's memory, so the parent is small."""
+
+
+def measured(root: pathlib.Path, line: str) -> dict[str, float]:
+    words = [sys.executable, "-S", "-c", _LAUNCHER, *QUORATE, *line.split()]
+    seconds, peak = subprocess.run(words, cwd=root, stdout=subprocess.PIPE, check=True).stdout.split()
+    return {"seconds": float(seconds), "mb": int(peak) / _MAXRSS_PER_MB}
