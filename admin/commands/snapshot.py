@@ -22,7 +22,7 @@ from quorate.admin.directories.restore import Backup, replay_backup, write_backu
 from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.log.history import quorum_records
 
-app = command_group("Back up a cluster's metadata or an ensemble's tree, and verify backups.")
+app = command_group("Back up cluster metadata and verify backups.")
 
 FileArgument = Annotated[pathlib.Path, typer.Argument(metavar="FILE", help="The backup file.")]
 _DirectoryOption = Annotated[
@@ -49,11 +49,11 @@ def _with_cluster_options(function: Callable[..., None]) -> Callable[..., None]:
 def save(
     given: tuple[Printer, dict[str, Any]], path: FileArgument, directory: _DirectoryOption = None
 ) -> None:
-    """Backs up the committed metadata of a running cluster, or the tree of an ensemble.
+    """Backs up a running cluster or ensemble.
 
-    Reads it from the leader as a replica does, writes a new file, reads the file again and compares. For an ensemble,
-    --bootstrap names a peers' port. The file contains SCRAM credentials, ACLs and other secrets. Restore it with
-    `quorate storage restore`.
+    Reads the committed state from the leader as a replica does, writes a new file, reads the file again and compares.
+    For an ensemble, --bootstrap names a peers' port. The file contains SCRAM credentials, ACLs and other secrets.
+    Restore it with `quorate storage restore`.
     """
     printer, common = given
     check_is_new(path)

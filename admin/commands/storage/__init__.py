@@ -26,12 +26,12 @@ app = lazy_group(
         ),
         Entry(
             "recover",
-            "Recovers a cluster that has lost its majority.",
+            "Recovers a cluster or ensemble without a majority.",
             "storage.recovery:recover_storage",
         ),
         Entry(
             "restore",
-            "Restores a metadata directory from a backup.",
+            "Restores a controller or a member from a backup.",
             "storage.recovery:restore_storage",
         ),
         Entry(

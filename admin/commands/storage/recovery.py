@@ -2,7 +2,8 @@
 
 import pathlib
 import random
-from typing import Annotated
+from collections.abc import Sequence
+from typing import Annotated, Any
 
 import typer
 
@@ -18,7 +19,7 @@ from quorate.admin.cli.first_voters import (
 from quorate.admin.cli.make_command import confirm, offline_command
 from quorate.admin.cli.node_files import load_controller
 from quorate.admin.cli.options import YesOption
-from quorate.admin.cli.output import Printer
+from quorate.admin.cli.output import Printer, Table
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption
 from quorate.admin.directories import recover, restore
 from quorate.admin.directories.backup_file import BackupFile, read_backup_file
@@ -26,6 +27,7 @@ from quorate.admin.directories.kraft_import import check_levels
 from quorate.admin.directories.member_backup import recover_member, replay_tree_backup, restore_member
 from quorate.admin.directories.recovery_text import choice_document, choice_lines, done_lines, loss_warnings
 from quorate.ensemble.zoo_cfg import read_zoo_cfg
+from quorate.metadata.zookeeper.state import ServerState
 
 EpochAboveOption = Annotated[
     int,
@@ -34,6 +36,15 @@ EpochAboveOption = Annotated[
         metavar="N",
         min=0,
         help="Lower bound for the new epoch.",
+    ),
+]
+
+_ProbeSettingsOption = Annotated[
+    pathlib.Path | None,
+    typer.Option(
+        "--command-config",
+        metavar="FILE",
+        help="Client settings (TLS, SASL) for checking whether voters are running.",
     ),
 ]
 
@@ -73,16 +84,9 @@ def recover_storage(
         ),
     ] = False,
     although_voters_answer: FormerName = False,
-    command_config: Annotated[
-        pathlib.Path | None,
-        typer.Option(
-            "--command-config",
-            metavar="FILE",
-            help="Client settings (TLS, SASL) for checking whether voters are running.",
-        ),
-    ] = None,
+    command_config: _ProbeSettingsOption = None,
 ) -> None:
-    """Recovers a cluster or an ensemble that has lost its majority.
+    """Recovers a cluster or ensemble without a majority.
 
     Continues with the log of one controller or member. Reports the longest log and what would be lost relative to the
     others. The old log is kept unchanged. Without --into the new one takes its place. See docs/recovery.md.
@@ -102,12 +106,7 @@ def recover_storage(
     if not yes:
         confirm(report, f"Create a new quorum from {choice.chosen.directory}?")
     if choice.tree is not None:
-        document = choice_document(choice, dry_run=False, done=None)
-        new = recover_member(choice.chosen.directory, choice.info, choice.tree, choice.epoch << 32, into)
-        document |= {**new.document(), "old_directory": str(new.aside or choice.chosen.directory)}
-        printer.show(document, *(report if yes else ()), *new.lines())
-        if not recover.votes(choice.info):
-            printer.warn([f"member {new.meta.node_id} did not vote: its server line must not say :observer"])
+        _recover_member(printer, choice, choice.tree, into, report if yes else ())
         return
     done = recover.recover(choice, into, random.SystemRandom())
     printer.warn(recover.owner_warnings(choice, done))
@@ -136,13 +135,12 @@ def restore_storage(
     epoch_above: EpochAboveOption = 0,
     zookeeper: ZooKeeperOption = None,
 ) -> None:
-    """Restores the directory of a controller or of an ensemble's member from a backup.
+    """Restores a controller or a member from a backup.
 
     The directory is the metadata.log.dir of CONFIG, which must be missing or empty. This controller is the only voter
     unless --initial-controllers lists several: then use the same list, FILE and options for each of them. With
-    --zookeeper it refuses the backup of a `migrate offline convert` that was reverted.
-
-    The backup of an ensemble is restored on one member. The others start empty, and fetch the tree from it.
+    --zookeeper it refuses the backup of a `migrate offline convert` that was reverted. An ensemble is restored on one
+    member, and the others start empty.
     """
     file = read_backup_file(backup)
     if file.is_of_ensemble:
@@ -177,6 +175,21 @@ def restore_storage(
         "there are two quorums"
         for server in recover.running_controllers(node.bootstrap_servers, done.meta.cluster_id)
     )
+
+
+def _recover_member(
+    printer: Printer,
+    choice: recover.Choice,
+    tree: ServerState[Any],
+    into: pathlib.Path | None,
+    report: Sequence[str | Table],
+) -> None:
+    document = choice_document(choice, dry_run=False, done=None)
+    new = recover_member(choice.chosen.directory, choice.info, tree, choice.epoch << 32, into)
+    document |= {**new.document(), "old_directory": str(new.aside or choice.chosen.directory)}
+    printer.show(document, *report, *new.lines())
+    if not recover.votes(choice.info):
+        printer.warn([f"member {new.meta.node_id} did not vote: its server line must not say :observer"])
 
 
 def _restore_member(
