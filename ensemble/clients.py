@@ -278,6 +278,8 @@ def _take(member: Member, socket: ClientSocket, data: bytes) -> bool:
     try:
         while frames.size and (frame := frames.next_frame()) is not None:
             received.append(frame)
+    except RemoteProtocolError as error:
+        raise RemoteProtocolError(f"{error}; jute.maxbuffer sets the limit of a request") from None
     finally:  # also the requests before an invalid length
         if data or received:
             member.receive(socket.connection, received)

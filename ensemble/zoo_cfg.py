@@ -168,8 +168,14 @@ class _Keys:
         self._asked.add(key)
         return key in self.texts and bool(self.texts[key].value.strip())
 
-    def get(self, key: str, parse: Callable[[str], _Value], default: Any) -> _Value | Any:
-        """`default`: also after a problem."""
+    def get(
+        self,
+        key: str,
+        parse: Callable[[str], _Value],
+        default: Any,
+        on_error: Callable[[str, str], None] | None = None,
+    ) -> _Value | Any:
+        """`default`: also after an error. `on_error` replaces `problem`."""
         if not self.is_given(key):
             return default
         text = self.texts[key]
@@ -181,7 +187,7 @@ class _Keys:
                 )
             return parse(text.value.strip())
         except ValueError as error:
-            self.problem(key, f"{error}.")
+            (on_error or self.problem)(key, f"{error}.")
             return default
 
     def number(self, key: str, default: int, lowest: int, highest: int = zoo_keys.MAX_INT) -> int:
@@ -432,7 +438,7 @@ def _settings(keys: _Keys, servers: Mapping[NodeId, Server], tick_ms: int) -> Me
     if lowest > highest:
         key = "maxSessionTimeout" if keys.is_given("maxSessionTimeout") else "minSessionTimeout"
         keys.problem(key, f"The shortest session timeout, {lowest} ms, is above the longest, {highest} ms.")
-    sasl_users = keys.get(JAAS_FILE, _sasl_users, {})
+    sasl_users = keys.get(JAAS_FILE, _sasl_users, {}, on_error=keys.refuse)
     supers = [("sasl", keys.get(key, str, "")) for key in keys.matching(r"superUser(\..*)?")]
     supers.append(("x509", keys.get("X509AuthenticationProvider.superUser", str, "")))
     return MemberSettings(

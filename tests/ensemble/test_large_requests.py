@@ -118,8 +118,10 @@ async def test_lowered_limit_closes_the_connection_of_a_longer_request(tmp_path)
         await ensemble.start_all({"jute.maxbuffer": "0x400"}, 1)
         client = await ensemble.client(1)
         await client.do(create("/a"), of_size(1024))
-        await client.send(1, of_size(1025))
-        assert await client.receive() is None
+        with structlog.testing.capture_logs() as logged:
+            await client.send(1, of_size(1025))
+            assert await client.receive() is None
+        assert "1025 bytes is over the limit of 1024; jute.maxbuffer" in str(logged)
 
 
 @pytest.mark.slow

@@ -110,6 +110,9 @@ def test_system_properties_are_keys_and_the_command_line_overrides_them(read, tm
         "client.secure=true",
         "sasl.client=false",
         "enableEagerACLCheck=true",
+        "jute.maxbuffer.extrasize=1024",
+        "largeRequestMaxBytes=1000",
+        "db.autocreate=false",
         "ssl.keyStore.location=unused",
         "enforce.auth.schemes=digest",
         "4lw.commands.whitelist=ruok, dump",
@@ -354,6 +357,7 @@ def test_flags_in_a_script_beside_the_file_are_keys(read, tmp_path, name, script
         "\0",
         "JVMFLAGS=-Dzookeeper.skipACL=yes",
         "JVMFLAGS=-Dzookeeper.ssl.crl=true",
+        f"JVMFLAGS=-D{JAAS_FILE}=zoo.cfg",  # it has no section Server
         "JVMFLAGS=-Dzookeeper.ssl.secret=sesame",
         "JVMFLAGS=-Dzookeeper.server.principal=sesame",
     ],
