@@ -30,7 +30,6 @@ from quorate.metadata.protocol.cluster import DescribeClusterRequest
 
 P = ParamSpec("P")
 
-_ASKING_MS: Final = 3000
 CLUSTER_OPTIONS: Final[tuple[Common, ...]] = (
     ("bootstrap", options.BootstrapOption, None),
     OUTPUT,
@@ -70,7 +69,7 @@ class Session:
     async def refuse_ensemble(self) -> None:
         """Raises: Refused: the servers are members of a ZooKeeper ensemble. Silent ones are not refused."""
         with contextlib.suppress(NoResponse, CallFailed, RequestRejected):
-            if is_member(await self.client.call_any(API_VERSIONS, min(self.timeout_ms, _ASKING_MS))):
+            if is_member(await self.client.call_any(API_VERSIONS, self.timeout_ms)):
                 raise belongs_to_ensemble("This port", ",".join(map(str, self.servers)))
 
     async def read(self, request: Any) -> Any:

@@ -73,7 +73,8 @@ def console(
         given = {name: value for name, value in common.items() if value is not None}
         actions = Actions([f"--{name.replace('_', '-')}={value}" for name, value in given.items()])
         async with open_session(Printer(Form.TABLE), common) as session:
-            await session.refuse_ensemble()
+            with trio.move_on_after(3):  # the console also starts before its cluster
+                await session.refuse_ensemble()
             await serve([LiveSource(session, history_mb << 20)], actions if allow_changes else None)
 
     if paths:

@@ -26,6 +26,7 @@ from quorate.admin.cli.record_text import (
     type_name,
     type_names,
 )
+from quorate.admin.directories.backup_file import is_backup, read_backup_file
 from quorate.admin.directories.diff import Divergence, compare
 from quorate.admin.directories.export import exported
 from quorate.admin.directories.log_format import Piece, UnreadableTail
@@ -105,14 +106,12 @@ def dump(
 ) -> None:
     """Prints the records of a metadata directory or a file.
 
-    For a directory, prints all log segments. To dump a snapshot, name its file. With --output json, prints one record
-    per line. The records of a ZooKeeper member are shown as operations on paths.
+    For a directory, prints all log segments. To dump a snapshot or a backup, name its file. With --output json, prints
+    one record per line. The records of a ZooKeeper member are shown as operations on paths.
     """
     wanted = _RecordFilter(first=first or 0, last=last, types=_types(type), no_ops=not changes)
     shown_file = None
-    files = LogFiles.at(path)
-    note_running(path)
-    for piece in files.pieces():
+    for piece in _pieces(path):
         if isinstance(piece, UnreadableTail):
             sys.stderr.write(f"The intact batches end at {piece}\n")
             continue
@@ -123,6 +122,19 @@ def dump(
             shown_file = piece.path
             _print_heading(printer, str(piece.path))
         _dump_batch(printer, piece, records, show_data)
+
+
+def _pieces(path: pathlib.Path) -> Iterator[Piece | UnreadableTail]:
+    if not is_backup(path):
+        files = LogFiles.at(path)
+        note_running(path)
+        yield from files.pieces()
+        return
+    backup = read_backup_file(path)
+    position = path.stat().st_size - backup.size
+    for batch in backup.batches:
+        yield Piece(path, position, batch)
+        position += len(batch.data)
 
 
 def _dump_batch(printer: Printer, piece: Piece, records: list[tuple[int, AnyRecord]], reveal: bool) -> None:

@@ -177,7 +177,13 @@ class LogFiles:
         elif is_snapshot(path):
             return cls(path=path, format=format, segments=(), snapshots=())
         elif is_backup(path) and read_backup_file(path).is_of_ensemble:
-            raise belongs_to_ensemble("This backup", path)
+            raise Refused(
+                "This is the backup of a ZooKeeper ensemble.",
+                where=str(path),
+                why="this command needs a log",
+                remedy="`quorate zookeeper ls --directory` and `quorate log dump` read it;\n"
+                "`quorate snapshot verify` checks it",
+            )
         else:
             why = "it is neither a log segment (20 digits and .log) nor a snapshot (.checkpoint)"
         raise Refused(

@@ -8,12 +8,18 @@ from typing import Any
 
 import attrs
 import pytest
+import trio
 from kazoo.exceptions import NoAuthError
 from kazoo.security import READ_ACL_UNSAFE, make_digest_acl
 
+from quorate.admin.directories.backup_file import backup_content
+from quorate.admin.directories.member_log import read_tree
+from quorate.ensemble.snapshot import SnapshotEncoder
+from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.zookeeper.acls import digest_identity
 from tests.admin.command import quorate
 from tests.admin.commands.zookeeper.test_commands import json_of, server
+from tests.ensemble.cluster import members
 from tests.ensemble.storage.artefacts import client
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
@@ -119,3 +125,30 @@ def test_commands_for_kafkas_metadata_name_the_right_one(
     assert ran.code == 1
     assert "belongs to a ZooKeeper ensemble" in ran.err
     assert "`quorate zookeeper ls`" in ran.err
+
+
+def test_a_backup_is_read_as_a_tree_and_as_blocks(filled: Filled, tmp_path: pathlib.Path) -> None:
+    tree = read_tree(filled.directory)
+    composer = SnapshotComposer(tree.end, wall_ms=0)
+    header = composer.header(last_contained_log_timestamp=0, kraft_version=None, voters=None)
+    batches = [header, *composer.data(SnapshotEncoder(tree.state).records()), composer.footer()]
+    backup = tmp_path / "backup"
+    backup.write_bytes(backup_content("id", tree.end, batches, tree.digest(), is_of_ensemble=True))
+
+    assert json_of("127.0.0.1:1", "get", "/private", "--directory", str(backup))["data"] == "hush"
+    blocks = quorate("log", "dump", str(backup)).out
+    assert "ZNODE  path=/private bytes=4 acl=digest:[redacted]:cdrwa czxid=" in blocks
+    assert "SESSION  session=" in blocks
+    assert "password" not in blocks
+    assert "`quorate zookeeper ls --directory`" in quorate("image", "ls", "--directory", str(backup)).err
+
+
+@pytest.mark.parametrize("line", ["image ls", "acls list"])
+async def test_the_peers_port_is_refused_likewise(tmp_path: pathlib.Path, line: str) -> None:
+    async with members(tmp_path) as ensemble:
+        await ensemble.start_all(ensemble.lines([1]), 1)
+        await ensemble.until_serving(1)
+        words = (*line.split(), "--bootstrap", ensemble.address(1), "--timeout", "40")
+        ran = await trio.to_thread.run_sync(quorate, *words)
+
+    assert (ran.code, ran.err.splitlines()[0]) == (1, "This port belongs to a ZooKeeper ensemble.")
