@@ -141,6 +141,13 @@ def described_member(directory: pathlib.Path) -> DirectoryInfo | None:
 
 def described_either(directory: pathlib.Path) -> DirectoryInfo:
     """As `described`, also for the directory of a ZooKeeper member."""
+    if directory.is_file():
+        LogFiles.at(directory)  # names the commands for a backup
+        raise Refused(
+            "This command needs a directory.",
+            where=str(directory),
+            remedy="`quorate log dump` reads one file",
+        )
     return described_member(directory) or described(directory)
 
 

@@ -92,7 +92,9 @@ async def _permitted(
     return await _permitted(read, paths[:half], denied) + await _permitted(read, paths[half:], denied)
 
 
-async def read_dump(zookeeper: AclReader, *, progress: Progress = lambda done: None) -> Dump:
+async def read_dump(
+    zookeeper: AclReader, *, with_acls: bool = True, progress: Progress = lambda done: None
+) -> Dump:
     """Reads the tree until two reads are equal: it was then the same at every moment between them.
 
     If they never are, the result has the last read, and names what differed.
@@ -106,7 +108,11 @@ async def read_dump(zookeeper: AclReader, *, progress: Progress = lambda done: N
         denied.clear()
         last, tree = tree, await read_tree(zookeeper, denied=denied, progress=progress)
         changed = sorted(path for path in last.keys() | tree.keys() if last.get(path) != tree.get(path))
-        unknown = [path for path in changed if path in tree and not _has_same_acl(last.get(path), tree[path])]
+        unknown = [
+            path
+            for path in changed
+            if with_acls and path in tree and not _has_same_acl(last.get(path), tree[path])
+        ]
         for path, acl in zip(unknown, await _permitted(zookeeper.acls_many, unknown, denied), strict=True):
             if acl is None:
                 del tree[path]  # it is gone; without its ACL it would be loaded open to all
@@ -118,7 +124,7 @@ async def read_dump(zookeeper: AclReader, *, progress: Progress = lambda done: N
         if parent_of(path) not in tree:
             del tree[path]
     await _update_counters(zookeeper, tree, changed)
-    protected = {path: acls[path] for path in tree if acls[path] is not OPEN}
+    protected = {path: acls[path] for path in tree if acls[path] is not OPEN} if with_acls else None
     return Dump(tree, protected, changed=tuple(changed), unreadable=tuple(sorted(denied)))
 
 

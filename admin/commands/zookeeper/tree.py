@@ -172,6 +172,10 @@ async def dump(
     skip_unreadable: Annotated[
         bool, typer.Option("--skip-unreadable", help="Leave out the znodes that this client may not read.")
     ] = False,
+    acls: Annotated[
+        bool,
+        typer.Option("--acls/--no-acls", help="Ask a server for ACLs. That takes a request for each znode."),
+    ] = True,
 ) -> None:
     """Dumps the whole tree to a file: paths, data, stats, ACLs.
 
@@ -184,7 +188,7 @@ async def dump(
         found = (
             dump_of(source.tree)
             if isinstance(source, StoredTree)
-            else await read_dump(source, progress=progress)
+            else await read_dump(source, with_acls=acls, progress=progress)
         )
     if found.unreadable and not (skip_unreadable and found.tree):
         raise Refused(
@@ -278,7 +282,7 @@ def _check_has_acls(found: Dump, file: pathlib.Path) -> None:
         raise Refused(
             "The dump lacks ACLs.",
             where=str(file),
-            why="an earlier release wrote it"
+            why="it was written with --no-acls, or by an earlier release"
             if found.acls is None
             else f"the server hid the digest ids of {some(masked_acls(found), 'znode')}",
             remedy="dump again, as a client with the permission ADMIN or with --directory; or omit --acls",

@@ -68,6 +68,10 @@ async def test_a_queue_that_was_dumped_under_writes_goes_on(writes: int, is_cons
     )
 
 
+async def test_a_dump_without_acls_does_not_claim_that_all_are_open() -> None:
+    assert (await read_dump(Busy(EmbeddedServer(), 18_000), with_acls=False)).acls is None
+
+
 def test_queues_get_the_steps_first() -> None:
     tree = dump_with(
         znode("/a", creates=3),

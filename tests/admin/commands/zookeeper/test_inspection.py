@@ -141,6 +141,7 @@ def test_a_backup_is_read_as_a_tree_and_as_blocks(filled: Filled, tmp_path: path
     assert "SESSION  session=" in blocks
     assert "password" not in blocks
     assert "`quorate zookeeper ls --directory`" in quorate("image", "ls", "--directory", str(backup)).err
+    assert "`quorate log dump` read it" in quorate("log", "export", str(backup)).err
 
 
 @pytest.mark.parametrize("line", ["image ls", "acls list"])
