@@ -205,7 +205,7 @@ async def test_standalone_server_is_backed_up_from_its_directory_and_mistakes_ar
         await document("snapshot", "save", backup, "--directory", m.directory(1))
         assert picture(read_state(backup)) == picture(m.running[1].member.state)
         await m.kill(1)
-    with pytest.raises(Refused, match="backup of a ZooKeeper ensemble"):
+    with pytest.raises(Refused, match="backup belongs to a ZooKeeper ensemble"):
         read_backup(backup)
     occupied = await run("storage", "restore", backup, m.write(1, {}))
     assert (occupied.code, "has Quorate's data already" in occupied.err) == (1, True)
