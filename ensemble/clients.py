@@ -53,9 +53,10 @@ class _Started(NamedTuple):
 
 
 def is_current(node: RaftNode) -> bool:
-    """Whether its leader responds, and its tree is not far behind that leader's."""
+    """Whether it fetches from a leader that responds, and its tree is not far behind that leader's."""
     checks = node.readiness()
-    return checks["quorum"] is None and checks["metadata"] is None
+    has_stopped_fetching = checks["disk"] is not None and node.flush_overdue_ms is None and not node.leads
+    return checks["quorum"] is None and checks["metadata"] is None and not has_stopped_fetching
 
 
 class ClientPorts:

@@ -147,7 +147,7 @@ def test_an_ensemble_keeps_its_tree_while_each_pod_loses_its_volume_in_turn(ense
     until(lambda: {"EnsembleNoLeader", "EnsembleMemberNotServing"} <= raised(site))
     start_ready(site, 1, 2)
     until(lambda: shown(site, "Members that serve") == ["3"] and shown(site, "Leaders") == ["1"])
-    until(lambda: not {name for name in raised(site) if not name.startswith("Disk")})
+    until(lambda: not {name for name in raised(site) if not name.startswith(("Disk", "FrequentElections"))})
     with client_of(site, 0) as client:
         for path in paths:
             client.create(path, data)

@@ -39,6 +39,7 @@ async def test_three_members_below_the_floor_elect_a_leader_and_delete(tmp_path,
         assert (await client.call(create("/new"))).error == ErrorCode.QUOTA_EXCEEDED
         await client.do(delete("/old"))
         assert m.running[2].node.disk_low
+        await until(lambda: m.running[2].ports.mode and not any(m.running[2].node.readiness().values()), 0.02)
 
 
 async def test_leader_below_the_floor_hands_over_and_stops_fetching_near_the_end(tmp_path, monkeypatch):
@@ -54,3 +55,4 @@ async def test_leader_below_the_floor_hands_over_and_stops_fetching_near_the_end
 
         free[str(low)] = 31 * MIB
         await until(lambda: m.running[low].node._core.disk_low, 0.02)
+        assert "not currently serving requests" in await m.port(low).four_letter_word(b"srvr")

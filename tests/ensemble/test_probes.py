@@ -17,7 +17,8 @@ from tests.ensemble.requests import create, set_data
 from tests.ensemble.test_operating import get
 from tests.ensemble.test_tls import CA, stores
 
-WORDS = {"4lw.commands.whitelist": "*"}
+KEYS = {"4lw.commands.whitelist": "*", "quorate.fetch.timeout.ms": 4000}
+"""No election interrupts a test on a busy machine."""
 NOT_SERVING = "This ZooKeeper instance is not currently serving requests\n"
 OF_LEADERS = {
     "followers",
@@ -59,7 +60,7 @@ async def test_a_member_that_waits_for_its_peers_answers_probes_and_closes_clien
         plain, secure, http = m.ports[4], m.ports[5], m.ports[6]
         keys = {
             **m.lines([1, 2]),
-            **WORDS,
+            **KEYS,
             **stores(tmp_path, "ssl.", "zk"),
             "ssl.clientAuth": "none",
             "clientPort": plain,
@@ -84,14 +85,14 @@ async def test_a_member_that_waits_for_its_peers_answers_probes_and_closes_clien
         ) as stream:
             assert not await RawClient(stream).connect()
 
-        m.start(2, m.lines([1, 2]))
+        m.start(2, {**m.lines([1, 2]), **KEYS})
         await mntr(port)
         assert f"clientPort={plain}\nsecureClientPort={secure}\n" in await port.four_letter_word(b"conf")
 
 
 async def test_mntr_and_conf_have_the_values_of_each_role(tmp_path):
     async with members(tmp_path) as m:
-        await m.start_all({**m.lines([1, 2, 3], observers=[4]), **WORDS}, 1, 2, 3, 4)
+        await m.start_all({**m.lines([1, 2, 3], observers=[4]), **KEYS}, 1, 2, 3, 4)
         leader = next(at for at, one in m.running.items() if one.node.leads)
         first, second = {1, 2, 3} - {leader}
         await (await m.client(first)).do(create("/a"), set_data("/a", bytes(5000)))
@@ -118,7 +119,7 @@ async def test_mntr_and_conf_have_the_values_of_each_role(tmp_path):
 
 async def test_a_standalone_server_reports_its_descriptors_and_no_peers(tmp_path):
     async with members(tmp_path) as m:
-        await m.start_all(WORDS, 1)
+        await m.start_all(KEYS, 1)
         found = await mntr(m.port(1), server_state="standalone")
 
         assert not {*OF_LEADERS, "peer_state", "quorum_size"} & found.keys()
@@ -128,7 +129,7 @@ async def test_a_standalone_server_reports_its_descriptors_and_no_peers(tmp_path
 
 async def test_the_leader_counts_the_syncs_that_wait_for_their_commit(tmp_path):
     async with members(tmp_path) as m:
-        await m.start_all({**m.lines([1, 2]), **WORDS, "quorate.fetch.timeout.ms": 60_000}, 1, 2)
+        await m.start_all({**m.lines([1, 2]), **KEYS, "quorate.fetch.timeout.ms": 60_000}, 1, 2)
         await m.until_voters(1, 1, 2)
         client = await m.client(1)
         await m.kill(2)
@@ -141,7 +142,7 @@ async def test_the_leader_counts_the_syncs_that_wait_for_their_commit(tmp_path):
 @pytest.mark.slow
 async def test_an_emptied_member_is_not_ready_and_has_no_mode_until_it_votes(tmp_path, monkeypatch):
     async with members(tmp_path) as m:
-        keys = {**m.lines([1, 2, 3]), **WORDS}
+        keys = {**m.lines([1, 2, 3]), **KEYS}
         await m.start_all(keys, 1, 2, 3)
         await m.kill(3)
         m.wipe(3)

@@ -376,7 +376,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate-ensemble, severity: warning}
             exp_annotations:
-              summary: At its limit the tree may only shrink. Delete znodes.
+              summary: At its limit the tree may only shrink. Delete znodes, or raise the limit.
 
   - interval: 1m
     input_series:

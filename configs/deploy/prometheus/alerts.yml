@@ -183,4 +183,4 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: At its limit the tree may only shrink. Delete znodes.
+          summary: At its limit the tree may only shrink. Delete znodes, or raise the limit.
