@@ -53,7 +53,9 @@ def real_tree(name: str) -> dict[str, Any]:
 
 def kafka_tree(name: str) -> dict[str, Any]:
     raw = (ARTEFACTS / name).read_bytes()
-    return load_lines((gzip.decompress(raw) if name.endswith(".gz") else raw).decode().splitlines()).tree
+    return dict(
+        load_lines((gzip.decompress(raw) if name.endswith(".gz") else raw).decode().splitlines()).tree
+    )
 
 
 class Killed(BaseException):

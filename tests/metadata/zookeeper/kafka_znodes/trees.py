@@ -35,7 +35,7 @@ def _opened(name: str) -> list[str]:
 @cache
 def real(name: str) -> dict[str, Znode]:
     """One of `REAL`; nobody may change it."""
-    return load_lines(_opened(f"{name}.jsonl")).tree
+    return dict(load_lines(_opened(f"{name}.jsonl")).tree)
 
 
 def truth(name: str) -> dict[str, Any]:
