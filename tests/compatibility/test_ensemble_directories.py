@@ -4,14 +4,13 @@ import json
 import pathlib
 
 import pytest
-import trio
 from kazoo.protocol import serialization as kazoo
 
 from quorate.metadata.zookeeper.znodes import CONTAINER, MAX_TTL_MS, ErrorCode
 from tests import ROOT, unpack
 from tests.compatibility.record_ensemble import KEYS, PARTS, SEQUENTIAL, SESSION_TIMEOUT_MS
 from tests.ensemble.cluster import members
-from tests.ensemble.raw_client import PATIENCE_S, until
+from tests.ensemble.raw_client import until
 from tests.ensemble.requests import create, digest
 from tests.ensemble.storage.artefacts import LOGIN, of_clients, picture
 
@@ -30,11 +29,9 @@ async def test_released_directories_open_whole(tmp_path: pathlib.Path, name: str
             assert (lifetimes, one.replayed > 0) == ([CONTAINER, MAX_TTL_MS] * 2, True)
 
         for top, (session, password) in served["sessions"].items():
-            with trio.fail_after(PATIENCE_S):  # an election closes the connections that have no session yet
-                while not await (owner := await ensemble.port(ids[-1]).open()).connect(  # noqa: ASYNC110
-                    session, bytes.fromhex(password), timeout_ms=SESSION_TIMEOUT_MS
-                ):
-                    await trio.sleep(0.02)
+            owner = await ensemble.client(
+                ids[-1], session=session, password=bytes.fromhex(password), timeout_ms=SESSION_TIMEOUT_MS
+            )
             assert owner.session == session
             created = await owner.call(create(f"{top}/queue/item-", SEQUENTIAL))
             assert created.read().text() == f"{top}/queue/item-0000000003"

@@ -93,8 +93,14 @@ class Members:
     def port(self, name: Any) -> Port:
         return Port(self.running[name].address.port, self.stack)
 
-    async def client(self, name: Any) -> RawClient:
-        return await self.port(name).connected(timeout_ms=40_000)
+    async def client(self, name: Any, **options: Any) -> RawClient:
+        """It tries again, as a real client does: an election closes the connections that have no session yet."""
+        with trio.fail_after(PATIENCE_S):
+            while True:
+                client = await self.port(name).open()
+                if await client.connect(**{"timeout_ms": 40_000, **options}):
+                    return client
+                await trio.sleep(0.02)
 
     async def quorum(self, at: int, *words: str) -> tuple[int, dict[str, Any]]:
         """The exit code and the document of `quorate quorum`."""

@@ -1,11 +1,9 @@
 """Members whose disks are below the free-space floor."""
 
-import trio
-
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import members
-from tests.ensemble.raw_client import PATIENCE_S, until
+from tests.ensemble.raw_client import until
 from tests.ensemble.requests import create, delete
 
 MIB = 1024 * 1024
@@ -33,9 +31,7 @@ async def test_three_members_below_the_floor_elect_a_leader_and_delete(tmp_path,
         await m.start_all(lines, 1, 2, 3)
         await until(lambda: m.running.get(leader(m)) and m.running[leader(m)].node._next_hand_over_ms, 0.02)
 
-        with trio.fail_after(PATIENCE_S):  # a hand-over closes the connections that have no session yet
-            while not await (client := await m.port(2).open()).connect(timeout_ms=40_000):  # noqa: ASYNC110
-                await trio.sleep(0.02)
+        client = await m.client(2)
         assert (await client.call(create("/new"))).error == ErrorCode.QUOTA_EXCEEDED
         await client.do(delete("/old"))
         assert m.running[2].node.disk_low
