@@ -25,6 +25,7 @@ async def test_three_members_below_the_floor_elect_a_leader_and_delete(tmp_path,
     async with members(tmp_path) as m:
         lines = {**m.lines([1, 2, 3]), **PATIENT}
         await m.start_all(lines, 1, 2, 3)
+        await m.until_voters(1, 1, 2, 3)
         await (await m.client(1)).do(create("/old"))
         await m.kill(1, 2, 3)
         free.update(dict.fromkeys("123", 33 * MIB))
@@ -42,6 +43,7 @@ async def test_leader_below_the_floor_hands_over_and_stops_fetching_near_the_end
     free = with_free_bytes(monkeypatch)
     async with members(tmp_path) as m:
         await m.start_all({**m.lines([1, 2, 3]), **PATIENT}, 1, 2, 3)
+        await m.until_voters(1, 1, 2, 3)
         await until(lambda: leader(m), 0.02)
         low = leader(m)
         client = await m.client(low)

@@ -144,6 +144,7 @@ async def test_an_emptied_member_is_not_ready_and_has_no_mode_until_it_votes(tmp
     async with members(tmp_path) as m:
         keys = {**m.lines([1, 2, 3]), **KEYS}
         await m.start_all(keys, 1, 2, 3)
+        await m.until_voters(1, 1, 2, 3)
         await m.kill(3)
         m.wipe(3)
         with monkeypatch.context() as patch:

@@ -79,6 +79,7 @@ async def test_backup_under_writes_is_one_cut_and_is_restored_on_new_members(tmp
             await until(lambda: m.running[2].member.state.tree.nodes["/b"].version)
             before = m.running[2].member.state.last_zxid
             saved = await document("snapshot", "save", backup, "--bootstrap", m.address(3))
+            await until(lambda: m.running[2].member.state.last_zxid > int(saved["zxid"], 16), 0.02)
             nursery.cancel_scope.cancel()
         assert await document("snapshot", "verify", backup) == saved
         cut, last_zxid = read_state(backup), m.running[2].member.state.last_zxid
@@ -103,6 +104,7 @@ async def test_one_intact_directory_brings_the_ensemble_back(tmp_path):
     async with members(tmp_path) as m:
         lines = {**m.lines([1, 2, 3]), **PATIENT}
         await m.start_all(lines, 1, 2, 3)
+        await m.until_voters(3, 1, 2, 3)
         await fill(m, 3)
         (session,), old = m.running[3].member.state.tree.owned, m.running[3].member.state
         refused = await run("storage", "recover", m.directory(3), "--yes")
@@ -140,6 +142,7 @@ async def test_each_directory_gives_its_own_tree_and_old_members_are_rivals(tmp_
     async with members(tmp_path) as m:
         lines = {**m.lines([1, 2, 3]), **PATIENT}
         await m.start_all(lines, 1, 2, 3)
+        await m.until_voters(1, 1, 2, 3)
         client = await fill(m, 1)
         await until(lambda: "/lock/holder" in m.running[3].member.state.tree.nodes, 0.02)
         await m.kill(3)
