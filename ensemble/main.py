@@ -36,12 +36,10 @@ from quorate.metadata.raft.core.effects import SendRequest
 from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
 from quorate.metadata.raft.log.directory import OpenDirectory, format_directory, open_directory
 from quorate.metadata.raft.log.errors import (
-    REPLACE,
     HalfFormatted,
     IdentityMismatch,
     NotFormatted,
-    StorageRefused,
-    error_text,
+    in_members_words,
 )
 from quorate.metadata.raft.log.files import Files, RealFiles, failing_storage
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, DirectoryLock, read_meta
@@ -62,10 +60,6 @@ from quorate.metadata.zookeeper.sessions import TICK_MS
 _POLL_S: Final = 0.005
 _DUPLICATE_MS: Final = 500
 _REJOIN: Final = "move the member's files away, except myid, and start it"
-_REPLACE: Final = (
-    "move the member's files away, except myid, and start it: it fetches everything from the other members, and\n"
-    "then votes again. That needs a majority without it. A standalone server needs a backup of its directory"
-)
 
 _log = structlog.get_logger("zookeeper")
 
@@ -138,7 +132,7 @@ async def running_member(config: MemberConfig, *, files: Files | None = None) ->
         stack = await outer.enter_async_context(contextlib.AsyncExitStack())  # closed after the tasks
         outer.enter_context(explaining_set_back(config.directory, _REJOIN))
         nursery = await outer.enter_async_context(background_tasks())
-        with _in_members_words():
+        with in_members_words():
             converted = prepare_directory(config, files)
             with _locked(config, files or RealFiles()) as cluster_id:
                 await _refuse_duplicate(config, security)
@@ -170,17 +164,6 @@ async def running_member(config: MemberConfig, *, files: Files | None = None) ->
 
 
 # ---- the directory -----------------------------------------------------------------------------------
-
-
-@contextlib.contextmanager
-def _in_members_words() -> Iterator[None]:
-    """The remedies of the log are written for controllers."""
-    try:
-        yield
-    except StorageRefused as error:
-        error.remedy = error.remedy.replace(REPLACE, _REPLACE).replace("metadata.log.dir", "dataDir")
-        error.args = (error_text(error.what, where=str(error.where), why=error.why, remedy=error.remedy),)
-        raise
 
 
 @contextlib.contextmanager

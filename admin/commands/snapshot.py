@@ -62,6 +62,13 @@ def save(
         if directory is None:
             written = trio.run(_save_from_leader, printer, common, path)
         elif (info := described_member(directory)) is not None:
+            if not info.log.end.offset:
+                raise Refused(
+                    "This member's log is empty.",
+                    where=str(directory),
+                    why="it has fetched nothing from its ensemble, so the backup would have none of the data",
+                    remedy="name the directory of another member, or a peers' port with --bootstrap",
+                )
             written = write_tree_backup(path, info.meta.cluster_id, read_tree(directory))
         else:
             raise Refused(

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 import attrs
+import trio
 
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.output import plural
@@ -17,11 +18,14 @@ from quorate.admin.directories.backup_file import (
 )
 from quorate.admin.directories.member_log import TreeBuilder, replay_tree
 from quorate.admin.directories.new_quorum import SourceChanged, check_is_empty
+from quorate.ensemble.agreement import ask_peers, responses
 from quorate.ensemble.config import NO_ENDPOINT, MemberConfig
+from quorate.ensemble.peers import PeerSecurity
 from quorate.ensemble.storage.conversion import found_ensemble, import_tree, snapshot_batches
 from quorate.ensemble.storage.new_ensemble import end_sessions, first_zxid, replace_log, source_of_recovery
 from quorate.ensemble.storage.source import Source
 from quorate.metadata.clock import wall_ms
+from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.log.directory import DirectoryInfo, describe_directory
 from quorate.metadata.raft.log.files import RealFiles, copy_file, failing_storage
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, DirectoryLock, MetaProperties, read_meta
@@ -154,6 +158,12 @@ def restore_member(
     import_tree(config, lambda: Source(state=state, snapshot=None, replayed=0, notes=()))
     meta = read_meta(_FILES, config.directory, ENSEMBLE_FORMAT)
     return Founded(directory=config.directory, meta=meta, zxid=zxid)
+
+
+def peers_with_log(config: MemberConfig) -> list[NodeId]:
+    """The running ones. They would be rivals of a restored member, also if they have founded an empty ensemble."""
+    answers = trio.run(ask_peers, config, PeerSecurity(config).login)
+    return [peer for peer, one in responses(answers).items() if one.cluster_id]
 
 
 def recover_member(

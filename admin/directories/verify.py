@@ -23,6 +23,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.packed import is_index_exact
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.directory import DirectoryInfo
+from quorate.metadata.raft.log.errors import in_members_words
 from quorate.metadata.raft.log.layout import META_PROPERTIES
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.server.snapshot_formats import is_packed
@@ -89,10 +90,12 @@ def verify_directory(directory: pathlib.Path) -> Verified:
 def _verify(directory: pathlib.Path) -> Verified:
     format, path = locate(directory)
     of_member = described_member(directory)
-    info = of_member or format.describe(path)
-    format.check_votes(path, info)
     if of_member is not None:
-        return _verify_member(directory, info)
+        with in_members_words():
+            format.check_votes(path, of_member)
+            return _verify_member(directory, of_member)
+    info = format.describe(path)
+    format.check_votes(path, info)
     snapshots = tuple(_verified_snapshots(LogFiles.at(directory), info))
     _check_snapshots(directory, snapshots)
     image = LogFiles.at(directory).image()

@@ -65,7 +65,7 @@ RECOVERING: Final = "recovering"
 """The old log, while `new_ensemble` replaces it."""
 _IMPORTED: Final = "imported"
 """The fingerprints of Apache's logs beside the member, as they were when it got its tree."""
-_MAX_ZXID: Final = 2**62
+MAX_ZXID: Final = 2**62
 """It leaves room for a billion elections."""
 
 
@@ -280,8 +280,8 @@ def _check_fits(state: ServerState[Any], directory: Path) -> None:
     def refused(why: str, remedy: str = "restore a copy of the directory") -> SourceRefused:
         return SourceRefused("A member cannot hold this tree", where=directory, why=why, remedy=remedy)
 
-    if not 0 <= state.last_zxid < _MAX_ZXID:
-        raise refused(f"its last zxid is {state.last_zxid:#x}, outside 0 to {_MAX_ZXID:#x}")
+    if not 0 <= state.last_zxid < MAX_ZXID:
+        raise refused(f"its last zxid is {state.last_zxid:#x}, outside 0 to {MAX_ZXID:#x}")
     if missing := UNDELETABLE - state.tree.nodes.keys():
         raise refused(f"it lacks {min(missing)}")
     seen = {ROOT}

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from quorate.ensemble.storage.conversion import RECOVERING, found_ensemble
+from quorate.ensemble.storage.conversion import MAX_ZXID, RECOVERING, found_ensemble
 from quorate.metadata.ids import Endpoint, NodeId
 from quorate.metadata.raft.core.recovery_ids import first_epoch
 from quorate.metadata.raft.log.directory import describe_directory
@@ -38,8 +38,20 @@ _CLOCK_BEGINS_S: Final = int(datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC).
 
 
 def first_zxid(known_epochs: Iterable[int], now_ms: int) -> int:
-    """The upper half of a zxid is an epoch. The clock covers elections that no file shows, and an earlier restore."""
-    return max(first_epoch(known_epochs), now_ms // 1000 - _CLOCK_BEGINS_S) << 32
+    """The upper half of a zxid is an epoch. The clock covers elections that no file shows, and an earlier restore.
+
+    Raises:
+        StorageRefused: a member could not go on from there.
+    """
+    epoch = max(first_epoch(known_epochs), now_ms // 1000 - _CLOCK_BEGINS_S)
+    if epoch << 32 >= MAX_ZXID:
+        raise StorageRefused(
+            "The new epoch is too high",
+            where="--epoch-above, or this machine's clock",
+            why=f"it would be {epoch}, and must be below {MAX_ZXID >> 32}",
+            remedy="pass only the upper half of a zxid, such as 26 for 0x1a00000007; and check the date",
+        )
+    return epoch << 32
 
 
 def end_sessions(state: ServerState[Any], zxid: int, now_ms: int) -> None:

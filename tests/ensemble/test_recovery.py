@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import random
 import shutil
 from functools import partial
 
@@ -15,13 +16,17 @@ from quorate.admin.directories.member_backup import recover_member
 from quorate.admin.directories.member_log import read_state
 from quorate.admin.directories.recovery_text import loss_warnings
 from quorate.admin.directories.restore import read_backup
+from quorate.ensemble.settings import LISTENER
+from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.metadata.raft.log.files import RealFiles
+from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.admin.command import quorate
 from tests.ensemble.cluster import members
 from tests.ensemble.raw_client import until
 from tests.ensemble.requests import CREATORS, EPHEMERAL, create, digest, multi, set_data
 from tests.ensemble.storage.artefacts import of_clients, picture
+from tests.ensemble.test_tls import stores
 
 SEQUENTIAL = 2
 PATIENT = {"quorate.fetch.timeout.ms": 4000, "quorate.snapshot.after.bytes": 4096}
@@ -218,3 +223,62 @@ async def test_standalone_server_is_backed_up_from_its_directory_and_mistakes_ar
     backup.write_bytes(json.dumps({**json.loads(head), "image_digest": "0"}).encode() + b"\n" + content)
     with pytest.raises(Refused, match="invalid"):
         read_state(backup)
+
+
+async def saved_standalone(m, backup):
+    """Member 1 has run alone, and is stopped."""
+    await m.start_all({}, 1)
+    await m.kill(1)
+    await document("snapshot", "save", backup, "--directory", m.directory(1))
+
+
+@pytest.mark.slow
+async def test_restore_names_a_running_member_of_any_ensemble_also_with_tls(tmp_path):
+    async with members(tmp_path) as m:
+        await saved_standalone(m, tmp_path / "backup")
+        tls = {"sslQuorum": "true", **stores(tmp_path, "ssl.quorum.", "zk")}
+        keys = {**m.lines([2, 3]), **tls, "quorate.fetch.timeout.ms": 60_000}
+        await m.start_all({**m.lines([2]), **tls}, 2)
+
+        ran = await run("storage", "restore", tmp_path / "backup", m.write(3, keys))
+
+    assert (ran.code, ran.err.count(" responds: ")) == (0, 1), ran.err
+    assert f"member 2 at {m.address(2)} responds: " in ran.err
+
+
+async def test_empty_log_is_not_saved_as_a_backup(tmp_path):
+    plan = FormatPlan(
+        directory=tmp_path / "1",
+        cluster_id="ESTMZIqiy3EHCA8-Rz6otg",
+        node_id=1,
+        listener=LISTENER,
+        is_controller=True,
+        quorum=Quorum.NONE,
+        format=ENSEMBLE_FORMAT,
+    )
+    format_directory(plan, random.Random(1))
+
+    ran = await run("snapshot", "save", tmp_path / "backup", "--directory", plan.directory)
+
+    assert (ran.code, "log is empty" in ran.err, (tmp_path / "backup").exists()) == (1, True, False)
+
+
+@pytest.mark.slow
+async def test_mistakes_leave_the_log_in_place_and_get_a_members_remedy(tmp_path):
+    backup = tmp_path / "backup"
+    async with members(tmp_path) as m:
+        await saved_standalone(m, backup)
+    directory = m.directory(1)
+    names = sorted(directory.iterdir())
+
+    ran = await run("storage", "recover", directory, "--yes", "--epoch-above", 0x1_0000_0007)
+    assert (ran.code, "--epoch-above" in ran.err, sorted(directory.iterdir())) == (1, True, names)
+
+    for command in ("info", "downgrade"):
+        assert "backup of a ZooKeeper ensemble" in (await run("storage", command, backup)).err
+
+    (directory / "quorum-state").write_text("damaged")
+    said = (await run("log", "verify", directory)).err
+    next(directory.glob("*.log")).unlink()
+    said += (await run("snapshot", "save", tmp_path / "other", "--directory", directory)).err
+    assert (said.count("except myid"), "storage format" in said) == (2, False), said

@@ -9,8 +9,9 @@ from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_either
 from quorate.admin.cli.output import Printer, plural
+from quorate.admin.directories.backup_file import is_backup
 from quorate.admin.directories.earlier_releases import FIRST_RELEASE, RELEASES, Obstacle, obstacles
-from quorate.admin.directories.offline_log import described, refuse_kafka_directory
+from quorate.admin.directories.offline_log import described, described_either, refuse_kafka_directory
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.raft.log.files import Files, RealFiles, failing_storage
 from quorate.metadata.raft.log.identity import DirectoryLock
@@ -41,6 +42,8 @@ def downgrade_storage(
     """
     if release is not None and release not in RELEASES:
         raise WrongUsage(f"Unknown release {release!r}.", remedy=f"name one of {', '.join(RELEASES)}")
+    if is_backup(path):
+        described_either(path)  # refuses it
     directory = path if path.is_dir() else load_either(path).metadata_log_dir
     refuse_kafka_directory(directory)
     files = RealFiles()

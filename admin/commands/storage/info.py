@@ -9,6 +9,7 @@ import typer
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_either
 from quorate.admin.cli.output import Printer, plural
+from quorate.admin.directories.backup_file import is_backup
 from quorate.admin.directories.offline_log import described_either, is_kafka_log
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.raft.log.directory import DirectoryInfo
@@ -24,7 +25,8 @@ def storage_info(
     ],
 ) -> None:
     """Shows a directory's identity and contents. Also works while the node is running."""
-    directory = path if path.is_dir() else _kafka_directory(path) or load_either(path).metadata_log_dir
+    is_data = path.is_dir() or is_backup(path)
+    directory = path if is_data else _kafka_directory(path) or load_either(path).metadata_log_dir
     info = described_either(directory)
     printer.show(_info_document(directory, info), *_info_lines(directory, info))
 

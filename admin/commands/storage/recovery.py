@@ -24,7 +24,12 @@ from quorate.admin.cli.zookeeper_option import ZooKeeperOption
 from quorate.admin.directories import recover, restore
 from quorate.admin.directories.backup_file import BackupFile, read_backup_file
 from quorate.admin.directories.kraft_import import check_levels
-from quorate.admin.directories.member_backup import recover_member, replay_tree_backup, restore_member
+from quorate.admin.directories.member_backup import (
+    peers_with_log,
+    recover_member,
+    replay_tree_backup,
+    restore_member,
+)
 from quorate.admin.directories.recovery_text import choice_document, choice_lines, done_lines, loss_warnings
 from quorate.ensemble.zoo_cfg import read_zoo_cfg
 from quorate.metadata.zookeeper.state import ServerState
@@ -202,8 +207,9 @@ def _restore_member(
     document = {**new.document(), "cluster_id": new.meta.cluster_id, "backup": backup.document()}
     printer.show(document, *backup.lines(), *new.lines())
     printer.warn(
-        f"{server} responds: a member of the old ensemble is running. Stop it and move its files away, except myid"
-        for server in recover.running_controllers([*map(config.address, config.peers)], backup.cluster_id)
+        f"member {peer} at {config.address(peer)} responds: it has the log of another ensemble. "
+        "Stop it and move its files away, except myid"
+        for peer in peers_with_log(config)
     )
 
 

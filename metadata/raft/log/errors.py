@@ -4,6 +4,8 @@ Each has its own exception, whose text says what, where, why and what to do. Non
 a replica with an uncertain disk could vote twice, or lose acknowledged records.
 """
 
+import contextlib
+from collections.abc import Iterator
 from pathlib import Path
 
 from quorate.metadata.ids import Offset
@@ -15,6 +17,10 @@ REPLACE: str = (
     "everything is then fetched from the quorum. If no majority of the voters is left, see docs/recovery.md"
 )
 """The remedy after data loss."""
+_REPLACE_MEMBER: str = (
+    "move the member's files away, except myid, and start it: it fetches everything from the other members, and\n"
+    "then votes again. That needs a majority without it. Otherwise, and for a standalone server, see docs/recovery.md"
+)
 
 
 class StorageRefused(Exception):
@@ -33,6 +39,17 @@ def error_text(what: str, *, where: str, why: str, remedy: str) -> str:
         return f"  {title}: " + text.replace("\n", "\n    ")
 
     return "\n".join([what, part("where", where), part("why", why), part("what to do", remedy)])
+
+
+@contextlib.contextmanager
+def in_members_words() -> Iterator[None]:
+    """For the directory of a ZooKeeper member. The remedies of the log are written for controllers."""
+    try:
+        yield
+    except StorageRefused as error:
+        error.remedy = error.remedy.replace(REPLACE, _REPLACE_MEMBER).replace("metadata.log.dir", "dataDir")
+        error.args = (error_text(error.what, where=str(error.where), why=error.why, remedy=error.remedy),)
+        raise
 
 
 class NotFormatted(StorageRefused):
