@@ -164,6 +164,13 @@ def test_files_have_at_most_660_lines() -> None:
     assert {name: length for name, length in lengths.items() if length > LINES_OF_A_FILE} == {}
 
 
+def test_no_pattern_repeats_a_group_possessively() -> None:
+    """Before 3.11.5, Python keeps what the last, failed repetition has matched. Debian 12 has 3.11.2."""
+    possessive = re.compile(r"\)[*+?]\+")
+
+    assert [_name(path) for path in ALL if possessive.search(path.read_text(encoding="utf-8"))] == []
+
+
 def _module(path: pathlib.Path) -> str:
     return ".".join(("quorate", *path.relative_to(ROOT).with_suffix("").parts)).removesuffix(".__init__")
 

@@ -12,10 +12,10 @@ _IPV6_GROUPS: Final = 8
 _KERBEROS_NAME: Final = re.compile(r"[^@]*+|[^/@]*+(/[^/@]*+)?@[^/@]*+")
 _KEYWORD: Final = (
     r"CN|C|L|ST?|OU?|T|IP|STREET|DC|DNQ(?:UALIFIER)?|SURNAME|GIVENNAME|INITIALS|GENERATION|EMAIL(?:ADDRESS)?|UID"
-    r"|SERIALNUMBER|(?:OID\.)?[0-9]++(?:\.[0-9]++)++"
+    r"|SERIALNUMBER|(?:OID\.)?[0-9]++(?:\.[0-9]++)+"
 )
-_ATTRIBUTE: Final = rf"""\s*+(?:{_KEYWORD})\s*+=\s*+(?:"(?:[^"\\]++|\\.)*+"\s*+|(?:[^,;+"<>\\]++|\\.)*+)"""
-_SUBJECT: Final = re.compile(rf"(?:{_ATTRIBUTE}(?:[,;+]{_ATTRIBUTE})*+)?", re.IGNORECASE | re.DOTALL)
+_ATTRIBUTE: Final = rf"""\s*+(?:{_KEYWORD})\s*+=\s*+(?>"(?:[^"\\]++|\\.)*"\s*+|(?:[^,;+"<>\\]++|\\.)*)"""
+_SUBJECT: Final = re.compile(rf"(?:{_ATTRIBUTE}(?:[,;+]{_ATTRIBUTE})*)?", re.IGNORECASE | re.DOTALL)
 """The outline of what Java's X500Principal takes. Escapes and hexadecimal values are not examined."""
 
 

@@ -16,9 +16,9 @@ MODULES: Final = (PLAIN, SCRAM)
 _FLAGS: Final = frozenset({"required", "requisite", "sufficient", "optional"})
 
 _TOKEN = re.compile(
-    r'''"((?:[^"\\\r\n]|\\.)*+)"''' r"""|'((?:[^'\\\r\n]|\\.)*+)'|([=;])|([^\x00-\x20=;"'/]+)""", re.DOTALL
+    r'''"((?:[^"\\\r\n]++|\\.)*)"''' r"""|'((?:[^'\\\r\n]++|\\.)*)'|([=;])|([^\x00-\x20=;"'/]+)""", re.DOTALL
 )
-_BETWEEN = re.compile(r"(?:[\x00-\x20]|/\*.*?(?:\*/|\Z)|/[^\r\n]*)*+", re.DOTALL)
+_BETWEEN = re.compile(r"(?>(?:[\x00-\x20]++|/\*.*?(?:\*/|\Z)|/[^\r\n]*)*)", re.DOTALL)
 """Blanks and comments. For Java's StreamTokenizer, a single slash begins a comment too."""
 _FILE_TOKEN = re.compile(
     r"""("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*')|([{}])|//[^\r\n]*|/\*.*?(?:\*/|\Z)""", re.DOTALL

@@ -12,7 +12,7 @@ from quorate.metadata.network.security.der import dotted, elements
 
 _COMMON_NAME: Final = "2.5.4.3"
 _PERMITTED, _EXCLUDED, _DNS, _ADDRESS = 0xA0, 0xA1, 0x82, 0x87
-_HOST: Final = re.compile(rb"[a-z0-9][a-z0-9-]*+(?:\.[a-z0-9][a-z0-9-]*+)*+")
+_HOST: Final = re.compile(rb"[a-z0-9][a-z0-9-]*+(?:\.[a-z0-9][a-z0-9-]*+)*")
 
 
 def allows_common_name(constraints: bytes, subject: bytes, alternatives: bytes | None) -> bool:

@@ -28,7 +28,7 @@ _OTHER_SALT: Final = bytes(12)
 """scramp's client rejects salts under 12 bytes, and Kafka accepts any: scramp parses this one instead."""
 _SALT: Final = re.compile(r"(?<=,s=)[^,]*")
 """In the server's first message."""
-_NAME: Final = r"(?:[^\0=,]|=2C|=3D)++"
+_NAME: Final = r"(?![^\0,]*=(?!2C|3D))[^\0,]++"
 _NONCE: Final = r"[\x21-\x2b\x2d-\x7e]++"
 _EXTENSION: Final = r",[A-Za-z]++=[^\0,]++"
 _BASE64: Final = r"[A-Za-z0-9+/]*+={0,2}"
