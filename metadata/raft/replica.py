@@ -542,4 +542,5 @@ class Replica(ABC):
         may_hand_over = self.leads and len(self._core.voters) > 1 and self.now_ms() >= self._next_hand_over_ms
         if space.is_low and may_hand_over:
             self._next_hand_over_ms = self.now_ms() + _HAND_OVER_EVERY_MS
-            self.resign(self._core.election.epoch, "its disk is almost full, another voter may have room")
+            reason = "its disk is almost full, another voter may have room"
+            self.submit(ResignRequested(self._core.election.epoch, reason, in_turn=True))

@@ -17,6 +17,7 @@ from quorate.admin.directories.member_log import read_state
 from quorate.admin.directories.recovery_text import loss_warnings
 from quorate.admin.directories.restore import read_backup
 from quorate.ensemble.settings import LISTENER
+from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT
@@ -250,7 +251,7 @@ async def test_empty_log_is_not_saved_as_a_backup(tmp_path):
     plan = FormatPlan(
         directory=tmp_path / "1",
         cluster_id="ESTMZIqiy3EHCA8-Rz6otg",
-        node_id=1,
+        node_id=NodeId(1),
         listener=LISTENER,
         is_controller=True,
         quorum=Quorum.NONE,

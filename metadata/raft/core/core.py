@@ -183,7 +183,7 @@ class RaftCore(CoreState):
                 snapshots.delete_before(self, event.oldest_kept, now_ms)
             case ResignRequested():
                 if self.leads and self.election.epoch == event.epoch:
-                    resignation.resign(self, now_ms, event.reason)
+                    resignation.resign(self, now_ms, event.reason, in_turn=event.in_turn)
             case SpaceChanged(low=low):
                 self.disk_low = low
                 disk_health.on_space_changed(self, now_ms)

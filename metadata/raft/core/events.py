@@ -127,6 +127,8 @@ class ResignRequested:
 
     epoch: Epoch
     reason: str
+    in_turn: bool = False
+    """Of equal successors the next higher id comes first, so that repeated hand-overs reach every voter."""
 
 
 @attrs.frozen

@@ -13,8 +13,8 @@ from quorate.metadata.raft.core.state import CoreState
 from quorate.metadata.raft.core.transitions import Why
 
 
-def resign(core: CoreState, now_ms: int, reason: str) -> None:
-    """Ends its leadership of this epoch for good, and names successors, longest log first."""
+def resign(core: CoreState, now_ms: int, reason: str, *, in_turn: bool = False) -> None:
+    """Ends its leadership of this epoch for good, and names successors, longest log first. See `ResignRequested`."""
     role = core.role
     if not isinstance(role, Leader):
         return
@@ -25,7 +25,10 @@ def resign(core: CoreState, now_ms: int, reason: str) -> None:
         progress = role.progress.get(core.voters.key(peer.id))
         return -1 if progress is None or progress.end_offset is None else progress.end_offset
 
-    ranked = sorted(others, key=lambda peer: (-end_of(peer), role.replaying.get(peer.id, False), peer.id))
+    def rank(peer: Peer) -> tuple[int, bool, bool, int]:
+        return -end_of(peer), role.replaying.get(peer.id, False), in_turn and peer.id < core.id, peer.id
+
+    ranked = sorted(others, key=rank)
     resigned = Resigned(
         now_ms + core.election_timeout(),
         {peer.id for peer in others},
