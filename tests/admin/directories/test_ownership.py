@@ -11,6 +11,7 @@ from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.directories.restore import write_backup
 from quorate.admin.entry import main
 from quorate.metadata.raft.log.files import RealFiles, replace_file
+from quorate.metadata.zookeeper.tree_dump import Dump
 from tests import ROOT
 from tests.admin.disks import CLUSTER, Disk
 from tests.metadata.zookeeper.kafka_znodes.trees import real
@@ -129,7 +130,7 @@ def test_a_dump_keeps_owner_mode_and_link_of_the_file_it_replaces(tmp_path):
     file.write_text("old")
     link.symlink_to(give(file, 0o600))
 
-    write_dump(link, real("small"))
+    write_dump(link, Dump(real("small")))
 
     assert (link.is_symlink(), access(file)) == (True, (*NODE, 0o600))
     assert "/brokers/ids/1" in file.read_text()
