@@ -15,7 +15,7 @@ from quorate.ensemble.leases import grace_ms
 from quorate.lab.sim.ensemble.laws import EnsembleLaws
 from quorate.lab.sim.ensemble.pipes import Pipe
 from quorate.lab.sim.ensemble.requests import Op, draw_ops, ephemeral, set_watches
-from quorate.lab.sim.ensemble.timeliness import Timeliness
+from quorate.lab.sim.ensemble.timeliness import LATE_MS, Timeliness
 from quorate.lab.sim.ensemble.workloads import Workload
 from quorate.lab.sim.node import SimNode
 from quorate.metadata.errors import check
@@ -73,6 +73,8 @@ class Client:
         self._timeout_ms = rng.randint(*self._options.zookeeper_timeout_ms)
         self._password = b""
         self._last_zxid = self._xid = self._heard_ms = self._sent_ms = 0
+        self._pinged_ms = 0
+        """Of its first ping since it last heard anything; 0: none."""
         self._pending: deque[_Pending] = deque()
         self._writes: list[bytes] = []
         self._watches: dict[tuple[WatchKind, str], int] = {}
@@ -128,13 +130,16 @@ class Client:
         pace_ms = int(self._workload.pace * self._timeout_ms)
         patience_ms = third_ms + (pace_ms if self.is_connected else third_ms)
         if now_ms >= self._heard_ms + patience_ms:
-            if not pipe.connection.is_full:  # otherwise its ping waits behind its own requests
+            # Its own requests may have kept its ping from being read, or from being sent in time.
+            has_pinged_late = bool(self._pending) and now_ms - (self._pinged_ms or now_ms) < LATE_MS
+            if not (pipe.connection.is_full or has_pinged_late):
                 self._timeliness.on_disconnect(self._name, was_connected=self.is_connected)
             self._disconnect("hears nothing")
             return
         if now_ms >= self._sent_ms + pace_ms:
             self._sent_ms = now_ms
             if self.is_connected:
+                self._pinged_ms = self._pinged_ms or now_ms
                 pipe.write(_PING)
         due_ms = min(self._heard_ms + patience_ms, self._sent_ms + pace_ms)
         self._schedule.at(due_ms, partial(self._watch_clock, pipe))
@@ -188,7 +193,7 @@ class Client:
     def _receive(self, pipe: Pipe, message: bytes | None) -> None:
         if pipe is not self.pipe:
             return
-        self._heard_ms = self._schedule.now_ms
+        self._heard_ms, self._pinged_ms = self._schedule.now_ms, 0
         self._was_misled = pipe.delay_ms > grace_ms(self._timeout_ms) // 2
         if message is None:
             if self._workload.has_usual_pace or not self._timeliness.awaits_leader(pipe.connection):
