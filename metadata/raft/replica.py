@@ -113,7 +113,7 @@ class Replica(ABC):
         if limits.last_free_bytes is not None:
             last_bytes = min(limits.last_free_bytes, free_space_floor_bytes // 4)
             self._last_space = FreeSpace(lambda: self.space.free_bytes or 0, last_bytes)
-        self._next_hand_over_ms = 0
+        self._next_hand_over_ms, self._works_below_floor = 0, False
         self.snapshots = Snapshotter(core, log, schedule, self.space, limits.snapshot_batch)
         self._applier = Applier(
             core, log, machine, schedule, limits, self.now_ms, on_loaded_slice=self.on_loaded_slice
@@ -293,7 +293,7 @@ class Replica(ABC):
     @property
     def disk_low(self) -> bool:
         """Below the free-space floor."""
-        return self._core.disk_low or (self.space.is_low and self._last_space is not self.space)
+        return self._core.disk_low or self._works_below_floor
 
     @property
     def is_catching_up(self) -> bool:
@@ -531,6 +531,7 @@ class Replica(ABC):
     def _go_on_below_floor(self, *, has_changed: bool) -> None:
         """A leader cannot know whether another voter has room. So it hands over, but only now and then."""
         space = self.space
+        self._works_below_floor = space.is_low
         if has_changed and space.is_low:
             self.report_error(
                 "the disk is below its free-space floor: while this node leads, its state may only shrink",
