@@ -19,6 +19,7 @@ from quorate.admin.directories.member_backup import TreeBackup, replay_tree_back
 from quorate.admin.directories.member_log import TreeBuilder, read_tree
 from quorate.admin.directories.offline_log import described_member
 from quorate.admin.directories.restore import Backup, replay_backup, write_backup
+from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.log.history import quorum_records
 
@@ -60,7 +61,13 @@ def save(
     written: Backup | TreeBackup
     with printer.progress("Reading the log"):
         if directory is None:
-            written = trio.run(_save_from_leader, printer, common, path)
+            try:
+                written = trio.run(_save_from_leader, printer, common, path)
+            except NoResponse:
+                printer.warn(
+                    ["for a ZooKeeper ensemble, --bootstrap needs a peers' port, not the client port"]
+                )
+                raise
         elif (info := described_member(directory)) is not None:
             if not info.log.end.offset:
                 raise Refused(

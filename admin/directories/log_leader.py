@@ -46,7 +46,7 @@ class Leader:
     epoch: Epoch
     cluster_id: str
     is_kafka: bool
-    is_member: bool
+    is_member: bool = False
     """Of a ZooKeeper ensemble."""
 
     async def fetch(self, start: OffsetAndEpoch, max_bytes: int = MAX_BATCH_BYTES) -> raft.FetchResponse:
