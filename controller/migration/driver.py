@@ -59,6 +59,7 @@ _CLAIMS: Final = 5
 _FINALIZE_EXPIRY_MS: Final = 30_000
 """A request to finalize expires if it is not repeated for so long."""
 _IN_SYNC: Final = "the log and ZooKeeper are in sync"
+_REJECTS_WRITES: Final = "the quorum rejects metadata writes"
 _FINISHED: Final = "the migration is finalized"
 
 _log = structlog.get_logger("migration")
@@ -208,6 +209,10 @@ class MigrationDriver:
         if order_of(self._controller.image) is not MigrationOrder.HAND_BACK:
             await self._sync(zk, held, tree)
             await self._dual_write(epoch, zk, held)
+            self._move(_S.ROLLBACK_HAND_BACK, _REJECTS_WRITES)
+            await self._begin_hand_back(epoch)
+            # As changes: a synchronization would refuse them if they delete most topics.
+            await self._write_changes(held, self._controller.image)
         await self._hand_back(epoch, zk, held)
 
     async def _take_over(self, epoch: Epoch, zk: ZooKeeper) -> tuple[Claim, Tree] | None:
@@ -419,10 +424,8 @@ class MigrationDriver:
             image = self._controller.image
             if image is not self._written:
                 await self._write_changes(held, image)
-                if self._finalizing is None:
-                    continue  # not before finalizing: clients may write forever, and both sides are in sync now
-            order = order_of(image)
-            if order is MigrationOrder.ROLL_BACK:
+            # Orders do not wait until ZooKeeper has caught up: while clients write, it may never do so.
+            if order_of(self._controller.image) is MigrationOrder.ROLL_BACK:
                 missing = self._brokers_blocking_rollback()
                 if not missing:
                     return
@@ -431,8 +434,8 @@ class MigrationDriver:
                 self._move(_S.DUAL_WRITE, "the order to roll back was withdrawn")
             if self._finalizing is not None:
                 await self._try_to_finalize(self._finalizing, epoch, zk, held)
-                continue
-            await self._controller.changed()
+            elif self._controller.image is self._written:
+                await self._controller.changed()
 
     def _brokers_blocking_rollback(self) -> tuple[str, ...]:
         """The brokers that block a rollback."""
@@ -556,8 +559,7 @@ class MigrationDriver:
     # ---- rollback ------------------------------------------------------------------------------------
 
     async def _hand_back(self, epoch: Epoch, zk: ZooKeeper, held: Claim) -> None:
-        self._move(_S.ROLLBACK_HAND_BACK, "the quorum rejects metadata writes")
-        await self._begin_hand_back(epoch)
+        self._move(_S.ROLLBACK_HAND_BACK, _REJECTS_WRITES)
         image = self._controller.image
         tree, reading = await self._read(zk)
         self._reconciler.require_few_deletions(tree, image)

@@ -7,6 +7,7 @@ from typing import Any
 import attrs
 import pytest
 import trio
+import trio.testing
 
 from quorate.controller.migration.checks import Facts
 from quorate.controller.migration.states import DriverState
@@ -411,6 +412,70 @@ async def test_rollback_waits_for_brokers_in_kraft_mode(autojump_clock: object) 
     await made.until(S.DUAL_WRITE)
     made.quorum.order(MigrationOrder.ROLL_BACK, forced=True)
     await made.until(S.ROLLED_BACK)
+
+
+def keep_zookeeper_behind(made: Migration) -> None:
+    """From now on a client's change is committed during every write to ZooKeeper."""
+    values, topic = itertools.count(1), some_topic()
+
+    def change() -> None:
+        value = next(values)
+        if value > 50:
+            pytest.fail(f"the driver stays in {made.state}: {made.driver.status.waiting_for}")
+        made.quorum.call(set_config(topic, "retention.ms", str(value)))
+
+    made.server.fault = lambda call: change() if call.writes else None
+    change()
+
+
+async def test_rollback_notices_the_last_broker_while_clients_keep_writing(autojump_clock: object) -> None:
+    made = await copied()
+    made.quorum.register(1, migrating=False, life=1)
+    async with made.running():
+        made.quorum.order(MigrationOrder.ROLL_BACK)
+        await made.driver.order_applied()
+        keep_zookeeper_behind(made)
+        made.quorum.call(made.quorum.node.heartbeat(1, want_fence=True, want_shut_down=True))
+        await trio.testing.wait_all_tasks_blocked()
+
+    assert made.state is S.ROLLED_BACK
+    both_sides_are_equal(made)
+
+
+async def test_rollback_is_ordered_and_withdrawn_while_clients_keep_writing(autojump_clock: object) -> None:
+    made = await copied()
+    made.quorum.register(1, migrating=False, life=1)
+    async with made.running():
+        keep_zookeeper_behind(made)
+        made.quorum.order(MigrationOrder.ROLL_BACK)
+        await made.driver.order_applied()
+        assert made.state is S.ROLLBACK_WAIT_FOR_BROKERS
+
+        made.quorum.order(MigrationOrder.RUN)
+        await made.driver.order_applied()
+        assert made.state is S.DUAL_WRITE
+
+
+async def test_rollback_deletes_the_topics_that_clients_deleted_just_before_it(
+    autojump_clock: object,
+) -> None:
+    """A synchronization would refuse to delete so many."""
+    made = Migration(tree=real_tree("rich.jsonl.gz"))
+    made.quorum.order(MigrationOrder.RUN, forced=True)
+    deleted = tuple(DeleteTopicState(name=name) for name in sorted(topics_there(made)))
+
+    def delete_and_order(call: Call) -> None:
+        if call.writes:
+            made.server.fault = lambda _: None
+            made.quorum.call(DeleteTopicsRequest(topics=deleted, timeout_ms=1_000))
+            made.quorum.order(MigrationOrder.ROLL_BACK)
+
+    async with made.running():
+        made.server.fault = delete_and_order
+        made.quorum.call(set_config(deleted[0].name, "retention.ms", "5"))
+        await trio.testing.wait_all_tasks_blocked()
+
+    assert (made.state, topics_there(made)) == (S.ROLLED_BACK, set())
 
 
 async def test_rollback_before_the_copy_leaves_zookeeper_unchanged(autojump_clock: object) -> None:
