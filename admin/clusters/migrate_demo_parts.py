@@ -55,6 +55,8 @@ _RETRIABLE: Final = frozenset({
 """Requests with these errors are retried: there was no active controller at that moment."""
 _AUTHORIZER: Final = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
 _SUPER_USERS: Final = {"super.users": "User:ANONYMOUS"}
+_HEARTBEATS: Final = {"broker.heartbeat.interval.ms": str(SESSION_MS // 6)}
+"""The sessions are short. With the default interval, a delay of one second would fence a broker."""
 
 
 @attrs.define
@@ -176,6 +178,7 @@ def zookeeper_mode(deployment: Deployment, node: NodeFiles, *, controllers: str 
             "controller.quorum.bootstrap.servers": controllers,
             "controller.listener.names": "CONTROLLER",
             "metadata.log.dir": str(node.data),
+            **_HEARTBEATS,
         }
     return values
 
@@ -189,6 +192,7 @@ def kraft_mode(node: NodeFiles, controllers: str) -> dict[str, str]:
         "controller.quorum.bootstrap.servers": controllers,
         "controller.listener.names": "CONTROLLER",
         "metadata.log.dir": str(node.data),
+        **_HEARTBEATS,
         **_AUTHORIZER,
         **_SUPER_USERS,
     }
