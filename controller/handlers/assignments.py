@@ -18,8 +18,12 @@ from quorate.metadata.image.topics import PartitionRows
 from quorate.metadata.records import PartitionRecord
 
 
-def check_manual_assignment(context: Context, replicas: Sequence[int], expected_replicas: int | None) -> None:
+def check_manual_assignment(
+    context: Context, replicas: Sequence[int], expected_replicas: int | None, current: Sequence[int] = ()
+) -> None:
     """Validates the replicas that the caller chose for one partition.
+
+    `current`: its replicas so far. They may stay on cordoned brokers, so that those can be drained one at a time.
 
     Raises:
         RequestRejected: INVALID_REPLICA_ASSIGNMENT.
@@ -28,11 +32,17 @@ def check_manual_assignment(context: Context, replicas: Sequence[int], expected_
         _reject("The manual partition assignment includes an empty replica list.")
     seen: set[int] = set()
     for broker_id in replicas:
-        if context.broker(broker_id) is None:
+        broker = context.broker(broker_id)
+        if broker is None:
             known = ", ".join(map(str, sorted(context.image.cluster.brokers))) or "none"
             _reject(
                 f"The manual partition assignment includes broker {broker_id}, but no such broker is registered "
                 f"(registered: {known})."
+            )
+        elif broker.is_fully_cordoned and broker_id not in current:
+            _reject(
+                f"The manual partition assignment includes broker {broker_id}, but all its log directories are "
+                "cordoned. Choose another broker, or remove a directory from its cordoned.log.dirs."
             )
         if broker_id in seen:
             _reject(f"The manual partition assignment includes the broker {broker_id} more than once.")

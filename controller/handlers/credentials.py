@@ -79,12 +79,8 @@ def _check(change: _Change) -> None:
             ErrorCode.unacceptable_credential,
             f"Too {few} iterations, {change.iterations}: {MIN_ITERATIONS} to {MAX_ITERATIONS} are accepted.",
         )
-    size = hashlib.new(_HASHES[change.mechanism]).digest_size
-    if not change.salt or len(change.salted_password) != size:
-        reject(
-            ErrorCode.unacceptable_credential,
-            f"{_named(change)} needs a salt, and a salted password of {size} bytes, not {len(change.salted_password)}.",
-        )
+    if not change.salt or not change.salted_password:
+        reject(ErrorCode.unacceptable_credential, f"{_named(change)} needs a salt and a salted password.")
 
 
 def _record(context: Context, change: _Change) -> AnyDataRecord:

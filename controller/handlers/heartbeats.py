@@ -2,6 +2,9 @@
 
 A heartbeat without a transition writes no record and bypasses the queue: a starting broker sends a hundred a second,
 and a long queue of writes must not fence a live broker. Its session is extended on arrival (`sessions`).
+
+What a heartbeat restricts takes effect no later than the unfencing: cordons are written before it, and a broker stays
+fenced until its failed directories have left its registration.
 """
 
 import enum
@@ -13,7 +16,7 @@ import attrs
 
 from quorate.controller.handlers import isr
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.result import ControllerResult, reject
+from quorate.controller.handlers.result import ControllerResult, Records, parts_of, reject
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest, BrokerHeartbeatResponse
@@ -185,9 +188,10 @@ def broker_heartbeat(
     if not change.records:
         # Not together with a transition, whose records are not in the image yet; the next heartbeat repeats it.
         change = isr.lose_directories(context, found.broker, request.offline_log_dirs)
-    cordoned = _newly_cordoned(context, found.broker, request)
-    if not change.records and cordoned is not None:
-        change = isr.cordon(context, found.broker, cordoned)
+    records = change.records
+    if (cordoned := _newly_cordoned(context, found.broker, request)) is not None:
+        # First: the records may fill several batches, and no image may show the broker unfenced without its cordon.
+        records = Records([*isr.cordon(context, found.broker, cordoned).records, *parts_of(records)])
     return ControllerResult(
-        change.records, found.response, atomic=False, more_partitions_of=change.more_partitions_of
+        records, found.response, atomic=False, more_partitions_of=change.more_partitions_of
     )

@@ -82,7 +82,6 @@ def test_a_user_has_a_credential_for_each_mechanism(cluster: ClusterState) -> No
         (upsert("a", iterations=-1), ErrorCode.unacceptable_credential),
         (upsert("a", salt=b""), ErrorCode.unacceptable_credential),
         (upsert("a", salted_password=b""), ErrorCode.unacceptable_credential),
-        (upsert("a", salted_password=b"p" * 64), ErrorCode.unacceptable_credential),
         (delete("a"), ErrorCode.resource_not_found),
     ],
 )
@@ -119,3 +118,7 @@ def test_minimum_and_maximum_iterations_are_accepted(cluster: ClusterState) -> N
         "a": ErrorCode.none,
         "b": ErrorCode.none,
     }
+
+
+def test_salted_password_of_any_length_is_accepted_as_in_kafka(cluster: ClusterState) -> None:
+    assert alter(cluster, upsert("a", salted_password=b"short")) == {"a": ErrorCode.none}

@@ -3,6 +3,7 @@
 import itertools
 from collections.abc import Callable
 from typing import Any
+from uuid import UUID
 
 import pytest
 
@@ -15,8 +16,9 @@ from quorate.controller.handlers.heartbeats import (
     control_state,
     next_state,
 )
+from quorate.controller.handlers.reassignments import alter_partition_reassignments
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.ids import NodeId
+from quorate.metadata.protocol import topics
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.records import (
     NO_LEADER,
@@ -346,16 +348,41 @@ def test_cordoned_directories_are_ignored_below_metadata_version_30(cluster: Clu
     assert cluster.next_offset == before
 
 
-def test_cordoned_directories_are_stored_by_the_heartbeat_after_a_transition(newest: ClusterState) -> None:
-    newest.replay([
-        BrokerRegistrationChangeRecord(
-            version=3, broker_id=NodeId(1), broker_epoch=newest.broker(1).epoch, fenced=True
-        )
-    ])  # fmt: skip
-    send(newest, cordoned_log_dirs=())
-    assert (newest.broker(1).fenced, newest.broker(1).cordoned_log_dirs) == (False, None)
-    send(newest, cordoned_log_dirs=())
-    assert newest.broker(1).cordoned_log_dirs == ()
+@pytest.mark.parametrize("failed", [(), (directory(1, 1),)])
+def test_restrictions_are_written_before_the_unfencing(
+    newest: ClusterState, failed: tuple[UUID, ...]
+) -> None:
+    newest.set_broker(1, fenced=True)
+    request = BrokerHeartbeatRequest(
+        broker_id=1,
+        broker_epoch=newest.broker(1).epoch,
+        current_metadata_offset=newest.next_offset,
+        cordoned_log_dirs=(directory(1, 0),),
+        offline_log_dirs=failed,
+    )
+    seen = []
+    for _ in range(1 + len(failed)):
+        for record in broker_heartbeat(newest.context(), request).records:
+            newest.replay([record])
+            seen.append(newest.broker(1))
+
+    unfenced = next(broker for broker in seen if not broker.fenced)
+    assert unfenced.cordoned_log_dirs == (directory(1, 0),)
+    assert set(unfenced.log_dirs).isdisjoint(failed)
+
+
+def test_reassignment_keeps_replicas_on_a_cordoned_broker_but_adds_none(newest: ClusterState) -> None:
+    newest.add_topic("t", [1], [2])
+    send(newest, cordoned_log_dirs=(directory(1, 0), directory(1, 1)))
+    partitions = tuple(topics.ReassignablePartition(partition_index=i, replicas=(2, 1)) for i in (0, 1))
+    request = topics.AlterPartitionReassignmentsRequest(
+        topics=(topics.ReassignableTopic(name="t", partitions=partitions),)
+    )
+
+    kept, added = newest.run(alter_partition_reassignments, request).responses[0].partitions
+
+    assert (kept.error_code, added.error_code) == (ErrorCode.none, ErrorCode.invalid_replica_assignment)
+    assert "broker 1, but all its log directories are cordoned" in added.error_message
 
 
 def test_broker_gets_no_new_replicas_when_all_its_directories_are_cordoned(newest: ClusterState) -> None:
