@@ -6,6 +6,7 @@
     fuzzer       every parser under atheris (the extra `fuzz`)
     ensemble     a ZooKeeper ensemble of real processes under faults, and then with overload too
     offline      drawn clusters of Apache Kafka leave ZooKeeper (JDK 17, Maven)
+    suites       Apache Kafka's own tests on our controllers, and then with killed controllers
 
 A failure does not stop the later steps. The exit code is the highest one.
 """
@@ -26,6 +27,7 @@ from tests.e2e.offline.drawing import DECK
 SEEDS: Final = 10_000
 FUZZ_SECONDS: Final = 300.0
 FAULT_MINUTES: Final = 10.0
+KAFKA_PARTS: Final = ("whole", "kills")
 _LAST_SEED: Final = 2**31
 
 
@@ -48,6 +50,7 @@ def matrix(
     fuzz_seconds: float = FUZZ_SECONDS,
     fault_minutes: float = FAULT_MINUTES,
     clusters: int = DECK,
+    kafka_parts: Sequence[str] = KAFKA_PARTS,
 ) -> tuple[Run, ...]:
     """The commands, in order."""
     everything = {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
@@ -55,6 +58,7 @@ def matrix(
     simulator = (sys.executable, "-m", "tests.sim", "--seed", str(first_seed))
     faults = ("tests.e2e.ensemble_faults", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     offline = ("tests.e2e.offline", "--seed", str(first_seed - first_seed % DECK), "--count", str(clusters))
+    suites = (sys.executable, "-m", "tests.e2e.kafka_suites")
     return (
         Run((sys.executable, "-m", "pytest", *pytest_options), everything),
         Run((*simulator, "--count", str(seeds))),
@@ -73,6 +77,7 @@ def matrix(
         *([fuzzer] if fuzz_seconds else []),
         *[Run((sys.executable, "-m", *faults, *load)) for load in ((), ("--overload",)) if fault_minutes],
         *([Run((sys.executable, "-m", *offline))] if clusters else []),
+        *[Run((*suites, part, "--tries", "3")) for part in kafka_parts],
     )
 
 
@@ -81,7 +86,7 @@ def worst(codes: Sequence[int]) -> int:
     return max((code if code >= 0 else 1 for code in codes), default=0)
 
 
-def main(words: Sequence[str] | None = None) -> int:
+def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python -m tests.full", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -109,8 +114,13 @@ def main(words: Sequence[str] | None = None) -> int:
         default=DECK,
         help=f"drawn clusters that leave ZooKeeper (default {DECK}; 0: none)",
     )
+    parser.add_argument("--no-kafka-suites", action="store_true", help="leave out Apache Kafka's own tests")
     parser.add_argument("pytest_options", nargs="*", help="options for pytest, after --")
-    arguments = parser.parse_args(words)
+    return parser
+
+
+def main(words: Sequence[str] | None = None) -> int:
+    arguments = _parser().parse_args(words)
     first_seed = arguments.first_seed
     if first_seed is None:
         first_seed = random.SystemRandom().randrange(_LAST_SEED)
@@ -121,6 +131,7 @@ def main(words: Sequence[str] | None = None) -> int:
         arguments.fuzz_seconds,
         arguments.fault_minutes,
         arguments.clusters,
+        () if arguments.no_kafka_suites else KAFKA_PARTS,
     )
     codes = []
     for run in runs:

@@ -33,6 +33,9 @@ NEWEST_ZOOKEEPER: Final = "3.9.5"
 """The control of the differential test."""
 CURATOR_POM: Final = _POM.with_name("curator.xml")
 CURATOR: Final = "5.9.0"
+SUITES_POM: Final = _POM.with_name("suites.xml")
+SUITES: Final = "4.4.0"
+"""The release whose own tests run on our controllers."""
 _TRIES: Final = 3
 """Downloads are retried; Maven keeps what it has fetched."""
 _WITHIN_S: Final = 600.0
@@ -87,3 +90,4 @@ if __name__ == "__main__":  # downloads what the default run needs
     for _version in (*OLD_ZOOKEEPERS, NEWEST_ZOOKEEPER):
         class_path(_version, ZOOKEEPER_POM)
     class_path(CURATOR, CURATOR_POM)
+    class_path(SUITES, SUITES_POM)

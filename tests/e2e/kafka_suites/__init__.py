@@ -1,0 +1,1 @@
+"""Apache Kafka's own integration tests, from its published jars, on Quorate's controllers."""

@@ -1,0 +1,23 @@
+"""The gate's part of Kafka's own tests."""
+
+import pathlib
+
+import pytest
+
+from tests.e2e.conftest import needs, skip
+from tests.e2e.kafka_suites.__main__ import main
+from tests.e2e.kafka_suites.worker import CannotRunError, namespace
+
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+
+
+def test_kafkas_own_tests_pass_on_our_controllers(tmp_path: pathlib.Path) -> None:
+    needs("javac")
+    needs("mvn")
+    try:
+        namespace()
+    except CannotRunError as error:
+        skip(str(error))
+
+    # Kafka's tests have fixed timeouts, which a loaded machine can exceed. A wrong decision fails every try.
+    assert main(["gate", "--workers", "1", "--tries", "3", "--directory", str(tmp_path)]) == 0

@@ -1,0 +1,110 @@
+"""The verdicts and the continuing of a run, with a script in place of the JVM."""
+
+import pathlib
+import sys
+
+import pytest
+
+from tests.e2e.kafka_suites import __main__ as command
+from tests.e2e.kafka_suites import verdicts
+from tests.e2e.kafka_suites.verdicts import Expectation, Result
+
+_JVM = r"""
+import os, sys
+for line in sys.stdin:
+    verb, _, *rest = line.split("\t")
+    if verb == "list":
+        print(*(f"method\t{name}" for name in "bad exits flaky good traceback".split()), sep="\n")
+    elif rest[0] == "exits":
+        os._exit(1)
+    elif rest[0] == "bad" or rest[0] == "flaky" and rest[1].endswith("-1"):
+        print("passed\t\nfailed\twrong leader")
+    else:
+        with open(f"{rest[1]}/controller.log", "w") as log:
+            log.write("Traceback (most recent call last):" * (rest[0] == "traceback"))
+        print("passed\t")
+    print("done\t", flush=True)
+"""
+
+
+@pytest.fixture
+def run(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]):
+    def run(pattern: str, *options: str, part: str = "whole", **expected: Expectation) -> tuple[int, str]:
+        listed = {f"Suite.{name}": one for name, one in expected.items()}
+        monkeypatch.setattr(command, "java_command", lambda **_: [sys.executable, "-Sc", _JVM])
+        monkeypatch.setattr(verdicts, "part", lambda _: [("Suite", pattern)])
+        monkeypatch.setattr(verdicts, "expectations", lambda **_: listed)
+        code = command.main([part, "--workers", "1", "--directory", str(tmp_path), *options])
+        return code, "".join(capsys.readouterr())
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("pattern", "expected", "code", "text"),
+    [
+        ("good", {}, 0, "1 passed"),
+        ("bad", {}, 1, "UNEXPECTED Suite.bad (expected: passes): failed: wrong leader"),
+        ("bad", {"bad": Expectation("differs", says="leader")}, 0, "1 expected to differ"),
+        ("bad", {"bad": Expectation("differs", says="epoch")}, 1, "1 unexpected"),
+        ("good", {"good": Expectation("differs")}, 1, "(expected: differs): passed"),
+        ("good", {"good": Expectation("wording")}, 1, "(expected: wording): passed"),
+        ("traceback", {}, 1, "a controller logged a traceback"),
+        ("exits|good", {}, 1, "2 methods: 1 passed"),
+        ("misspelt", {}, 2, "no method matches misspelt"),
+        ("good", {"gone": Expectation("differs")}, 2, "do not run: Suite.gone"),
+    ],
+)
+def test_a_run_passes_only_if_every_result_is_as_listed(run, pattern, expected, code, text) -> None:
+    found, said = run(pattern, **expected)
+
+    assert found == code
+    assert text in said
+
+
+def test_a_continued_run_repeats_only_what_was_unexpected(run, tmp_path: pathlib.Path) -> None:
+    assert run("flaky|good")[0] == 1
+    with (tmp_path / "quorate/results.jsonl").open("a") as file:
+        file.write('{"method": "Sui')
+
+    code, said = run("flaky|good")
+
+    assert code == 0
+    assert "needed 2 tries: Suite.flaky" in said
+    assert "Suite.good" not in said
+    assert run("flaky|good")[0] == 0
+    assert "Suite.good" in run("good", "--control")[1]
+
+
+def test_more_tries_do_not_excuse_a_steady_failure(run) -> None:
+    assert run("flaky", "--tries", "2")[0] == 0
+    assert run("bad", "--tries", "2")[0] == 1
+
+
+def test_the_part_with_kills_fails_without_a_kill(run) -> None:
+    assert run("good", part="kills")[0] == 1
+
+
+def test_a_method_without_a_variant_that_ran_does_not_pass() -> None:
+    assert Result.of("Suite.disabled", [], 0).outcome == "not applicable"
+
+
+def test_a_run_without_a_network_namespace_is_refused(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (tmp_path / "unshare").write_text("#!/bin/sh\necho not permitted >&2; exit 1\n")
+    (tmp_path / "unshare").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+
+    assert command.main(["gate"]) == 2
+    assert "cannot make a network namespace (not permitted)" in capsys.readouterr().err
+
+
+def test_every_expectation_has_a_reason_and_a_class_that_runs() -> None:
+    classes = dict(verdicts.part("whole")).keys()
+
+    assert dict(verdicts.part("gate") + verdicts.part("sample")).keys() <= classes
+    for method, one in verdicts.expectations().items():
+        assert method.rpartition(".")[0] in classes
+        assert one.reason, method
+        assert one.says or one.kind == "wording", method

@@ -1,0 +1,144 @@
+"""A JVM that runs Kafka's tests, one method at a time, in a network namespace of its own."""
+
+import contextlib
+import hashlib
+import os
+import pathlib
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from tests.e2e.java import artifacts
+
+_SHIM: Final = pathlib.Path(__file__).resolve().with_name("shim")
+_METHOD_WITHIN_S: Final = 1200.0
+_OPENED: Final = (
+    *(f"java.base/java.{name}" for name in ("io", "lang", "nio", "nio.file", "text", "time", "util")),
+    *(f"java.base/java.util.{name}" for name in ("concurrent", "regex", "stream")),
+    "java.security.jgss/sun.security.krb5",
+)
+
+
+class CannotRunError(Exception):
+    """The run has no verdict."""
+
+
+def namespace() -> list[str]:
+    """The words before a command that leave it nothing but a loopback interface of its own."""
+    script = 'PATH="$PATH:/usr/sbin:/sbin" ip link set lo up && exec "$@"'
+    problem = "unshare is not installed"
+    if shutil.which("unshare"):
+        user = [] if os.geteuid() == 0 else ["--map-root-user"]
+        words = ["unshare", "--net", *user, "sh", "-c", script, "sh"]
+        done = subprocess.run([*words, "true"], capture_output=True, text=True, timeout=60, check=False)
+        if done.returncode == 0:
+            return words
+        problem = done.stderr.strip()
+    raise CannotRunError(
+        f"cannot make a network namespace ({problem}). Kafka's tests listen on every interface, so they do "
+        "not run without one. Use Linux with util-linux and iproute2, as root or with user namespaces"
+    )
+
+
+def _compiled(jars: str) -> pathlib.Path:
+    sources = sorted(_SHIM.glob("*.java"))
+    digest = hashlib.sha256(b"".join([jars.encode(), *(path.read_bytes() for path in sources)]))
+    kept = artifacts.cache() / f"kafka-suites-{digest.hexdigest()[:12]}"
+    if not kept.exists():
+        with tempfile.TemporaryDirectory(dir=kept.parent) as scratch:
+            classes = pathlib.Path(scratch, "classes")
+            command = ["javac", *(f"-J{option}" for option in artifacts.QUICK_START), "-proc:none"]
+            command += ["-d", str(classes), "-cp", jars, *map(str, sources)]
+            done = subprocess.run(command, capture_output=True, text=True, timeout=600, check=False)
+            if done.returncode != 0:
+                raise CannotRunError(f"the shim does not compile:\n{done.stderr}")
+            with contextlib.suppress(OSError):  # another run was first
+                classes.rename(kept)
+    return kept
+
+
+def java_command(*, control: bool, kill_ms: int, loose_classes: Iterable[str]) -> list[str]:
+    """Fetches the jars and compiles the shim, once. Relative paths are in a worker's directory."""
+    isolated = namespace()
+    if not all(map(shutil.which, ("javac", "mvn"))):
+        raise CannotRunError("Kafka's tests need JDK 17 or newer and Maven: install them")
+    jars = artifacts.class_path(artifacts.SUITES, artifacts.SUITES_POM)
+    return [
+        *(*isolated, "java", *artifacts.QUICK_START, "-Xms512m", "-Xmx2g", "-Xss4m", "-ea"),
+        *(f"--add-opens={package}=ALL-UNNAMED" for package in _OPENED),
+        *("-XX:ReservedCodeCacheSize=160m", "-Djdk.net.hosts.file=hosts"),
+        *(f"-Dshim.python={sys.executable}", f"-Dshim.root={_SHIM.parents[3]}"),
+        *(f"-Dshim.control={control}", f"-Dshim.kill.ms={kill_ms}"),
+        *("-cp", os.pathsep.join(["patched", str(_compiled(jars)), str(_SHIM), jars])),
+        *("shim.Main", *loose_classes),
+    ]
+
+
+class Worker:
+    """Starts its JVM at the first request, and again at the first one after `stop`."""
+
+    def __init__(self, command: Sequence[str], directory: pathlib.Path) -> None:
+        self._command = command
+        self._directory = directory
+        self._jvm: subprocess.Popen[str] | None = None
+
+    def ask(self, *words: str) -> list[tuple[str, str]]:
+        """The kinds and texts of the events that shim/Main.java reports for a request."""
+        jvm = self._jvm = self._jvm or self._start()
+        assert jvm.stdin
+        assert jvm.stdout
+        events = []
+        deadline = threading.Timer(_METHOD_WITHIN_S, self.kill)
+        deadline.start()
+        try:
+            with contextlib.suppress(BrokenPipeError):
+                os.write(jvm.stdin.fileno(), "\t".join(words).encode() + b"\n")
+            for line in jvm.stdout:
+                kind, _, text = line.rstrip("\n").partition("\t")
+                if kind == "done":
+                    return events
+                events.append((kind, text))
+        finally:
+            deadline.cancel()
+        self.stop()
+        return [*events, ("failed", f"the JVM ended or hung; see {self._directory / 'jvm.log'}")]
+
+    def _start(self) -> subprocess.Popen[str]:
+        self.stop()
+        for name in ("patched", "tmp"):
+            (self._directory / name).mkdir(parents=True)
+        (self._directory / "hosts").write_text(f"127.0.0.1 localhost {socket.gethostname()}\n")
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("QUORATE_")}
+        environment["JDK_JAVA_OPTIONS"] = f'"-Djava.io.tmpdir={self._directory / "tmp"}"'
+        with (self._directory / "jvm.log").open("a") as log:
+            return subprocess.Popen(
+                self._command,
+                cwd=self._directory,
+                env=environment,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=log,
+                text=True,
+                errors="replace",
+                process_group=0,
+            )
+
+    def kill(self) -> None:
+        """Kills the JVM and its controllers. Any thread may call it."""
+        if jvm := self._jvm:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(jvm.pid, signal.SIGKILL)
+
+    def stop(self) -> None:
+        self.kill()
+        jvm, self._jvm = self._jvm, None
+        if jvm:
+            jvm.communicate()
+        for name in ("patched", "tmp"):
+            shutil.rmtree(self._directory / name, ignore_errors=True)
