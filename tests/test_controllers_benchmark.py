@@ -6,9 +6,10 @@ import uuid
 import pytest
 import trio
 
-from benchmarks.controllers import options, phases, report, rounds
+from benchmarks.controllers import options, phases, report, requests, rounds
 from benchmarks.controllers.brokers import Broker
 from benchmarks.controllers.channel import prepare
+from benchmarks.controllers.clusters import MIXED, UNIFORM, Cluster
 from benchmarks.controllers.fetcher import Fetcher, whole_batches
 from benchmarks.controllers.partitions import (
     PARTITION,
@@ -32,7 +33,7 @@ def _batch(*records, offset=0):
     )
 
 
-def _partition(number, replicas):
+def _partition(number, replicas, **fields):
     return PartitionRecord(
         version=2,
         partition_id=number,
@@ -43,6 +44,7 @@ def _partition(number, replicas):
         leader_epoch=4,
         partition_epoch=9,
         directories=(uuid.UUID(int=500),) * 3,
+        **fields,
     )
 
 
@@ -90,6 +92,63 @@ def test_replay_follows_leaders_isrs_and_epochs_of_watched_brokers():
     )
 
 
+def test_replay_follows_eligible_leader_replicas_of_a_broker_that_is_watched_later():
+    partitions, replicas = Partitions(watched=[102]), (103, 104, 105)
+    _apply(
+        partitions,
+        *(_partition(number, replicas, eligible_leader_replicas=(105,)) for number in (0, 256, 999)),
+    )
+    _apply(
+        partitions,
+        _change(0, isr=(103,)),
+        _change(256, isr=(104,), leader=104, eligible_leader_replicas=(103, 105)),
+        _change(999, eligible_leader_replicas=()),
+    )
+    assert list(partitions) == []
+
+    partitions.watch([104])
+
+    assert {one.number: one.state.eligible for one in partitions} == {0: (105,), 256: (103, 105), 999: ()}
+    assert partitions.total == 3
+
+
+@pytest.mark.parametrize(
+    "wrong",
+    [
+        State((101, 102, 103), (101,), 101),
+        State((101, 102, 103), (101,), 101, (102, 103)),
+        State((101, 102, 103), (101,), 103, (103,)),
+        State((101, 102, 103), (101, 103), 101),
+        State((101, 105, 103), (101, 105), 101, (103,)),
+        State((101, 104, 103), (101, 104), 101),
+    ],
+    ids=["none eligible", "too many eligible", "leader", "isr", "eligible at min isr", "racks"],
+)
+def test_check_rejects_a_wrong_partition(wrong):
+    cluster, down = Cluster(MIXED, 6), {102, 103}
+    phases.check_partitions([State((101, 102, 103), (101,), 101, (103,))], cluster, down)
+
+    with pytest.raises(LoadFailed, match="a partition has"):
+        phases.check_partitions([wrong], cluster, down)
+
+
+def test_mixed_topics_are_mostly_small_and_the_same_for_all_sides():
+    topics = Cluster(MIXED, 100).topics("a", 9_000)
+
+    sizes = sorted(topic.partitions for topic in topics)
+    assert (sum(sizes), set(sizes[:-2])) == (9_000, set(range(1, 13)))
+    assert sizes[-2] >= 100
+    assert 0.1 < sum(bool(topic.configs) for topic in topics) / len(topics) < 0.3
+    assert topics == Cluster(MIXED, 100).topics("a", 9_000)
+
+
+def test_requests_have_topics_with_at_most_5000_partitions():
+    topics = Cluster(UNIFORM, 12).topics("a", 10_050)
+
+    for prepared in (requests.create_topics(topics), requests.delete_topics(topics)):
+        assert [one.frame.count(b"benchmark-a-") for one in prepared] == [100, 100, 1]
+
+
 def test_fetcher_ignores_a_batch_that_is_cut_off():
     first = _batch(_change(0, leader=1), _change(1, leader=1), offset=10)
     second = _batch(_change(2, leader=1), offset=12)
@@ -101,13 +160,21 @@ def test_fetcher_ignores_a_batch_that_is_cut_off():
 
 def _run(side, seconds, **more):
     figures = {"seconds": seconds, "cpu_s": 2 * seconds, "peak_mb": 1234.0, "longest_wait_s": 0.25}
-    return {"round": 1, "brokers": 12, "side": side, "phases": {"create": figures}, **more}
+    return {
+        "round": 1,
+        "cluster": UNIFORM,
+        "brokers": 12,
+        "side": side,
+        "phases": {"create": figures},
+        **more,
+    }
 
 
 def test_tables_have_medians_and_ratios_and_omit_phases_that_a_side_did_not_run():
     runs = [_run("quorate", 1.0), _run("kafka", 8.0), _run("quorate", 9.0), _run("quorate", 2.0)]
     runs[0]["phases"]["fence"] = runs[0]["phases"]["create"] | {"leaders_moved_s": 0.5}
     runs.append(_run("kafka", 0.0, phases={}, error="it exited"))
+    runs.append(_run("kafka", 3.0, cluster=MIXED))
 
     assert report.tables(report.medians(runs)).splitlines() == [
         "| seconds | brokers | quorate | kafka | quorate / kafka |",
@@ -115,13 +182,15 @@ def test_tables_have_medians_and_ratios_and_omit_phases_that_a_side_did_not_run(
         "| create | 12 | 2.0 | 8.0 | 0.25 |",
         "| a broker is fenced | 12 | 1.0 |  |  |",
         "| … until its leaders have moved | 12 | 0.50 |  |  |",
+        "| create | 12, mixed |  | 3.0 |  |",
         "",
         "| CPU s / peak MB / longest wait s | brokers | quorate | kafka |",
         "|---|---|---|---|",
         "| create | 12 | 4.0 / 1,234 / 0.25 | 16.0 / 1,234 / 0.25 |",
         "| a broker is fenced | 12 | 2.0 / 1,234 / 0.25 |  |",
+        "| create | 12, mixed |  | 6.0 / 1,234 / 0.25 |",
     ]
-    assert report.failures(runs) == ["round 1, 12 brokers, kafka failed: it exited"]
+    assert report.failures(runs) == ["round 1, uniform, 12 brokers, kafka failed: it exited"]
 
 
 def _plan_of(words):
@@ -129,6 +198,19 @@ def _plan_of(words):
     options.add_to(parser)
     parser.set_defaults(partitions=100, times=None)
     return options.plan(parser.parse_args(words.split()))
+
+
+@pytest.mark.parametrize(
+    ("words", "clusters"),
+    [
+        ("", [(UNIFORM, 12), (UNIFORM, 100), (MIXED, 100)]),
+        ("--brokers 100", [(UNIFORM, 100)]),
+        ("--clusters mixed", [(MIXED, 100)]),
+        ("--clusters mixed --brokers 6", [(MIXED, 6)]),
+    ],
+)
+def test_options_select_the_clusters(words, clusters):
+    assert _plan_of(f"--sides quorate {words}").clusters == [Cluster(*one) for one in clusters]
 
 
 def test_until_limits_the_phases_of_one_side():
@@ -145,6 +227,7 @@ def test_until_limits_the_phases_of_one_side():
         ("--sides quorate quorate", "a name of its own"),
         ("--sides other=/nonexistent/quorate", "an executable"),
         ("--sides quorate --until kafka=return", "one of --sides"),
+        ("--brokers 12 --phases rack", "rack needs --clusters mixed"),
         ("--set key", "KEY=VALUE"),
     ],
 )
@@ -154,14 +237,21 @@ def test_invalid_options_are_rejected(words, message):
 
 
 @pytest.mark.slow
-async def test_every_phase_completes_on_real_controllers_after_another_side_has_failed(tmp_path):
+async def test_every_phase_completes_on_real_controllers_after_another_side_has_failed(tmp_path, monkeypatch):
+    before_fence = []
+
+    async def fence(run):
+        before_fence[:] = run._partitions
+        return await run.fence()
+
+    monkeypatch.setitem(phases.PHASES, "fence", fence)
     plan = rounds.Plan(
         sides={"broken": Quorate(["false"]), "quorate": Quorate(THIS_TREE)},
         phases={"broken": ["create"], "quorate": list(phases.PHASES)},
         settings={},
         partitions=200,
         warm_up_partitions=50,
-        brokers=[4],
+        clusters=[Cluster(MIXED, 6)],
         times=1,
     )
 
@@ -171,9 +261,12 @@ async def test_every_phase_completes_on_real_controllers_after_another_side_has_
     assert "error" not in found
     figures = found["phases"]
     assert list(figures) == list(phases.PHASES)
-    assert (figures["create"]["records"], figures["delete"]["records"]) == (200, 4)
-    assert 100 < figures["shutdown"]["records"] < figures["return"]["records"]
+    assert figures["create"]["records"] == figures["rack"]["records"] == 200
+    assert figures["delete"]["records"] == len(plan.clusters[0].topics("a", 200))
+    assert 50 < figures["shutdown"]["records"] < figures["return"]["records"]
     assert 0 < figures["fence"]["leaders_moved_s"] <= figures["fence"]["seconds"]
+    assert len({one.leader_epoch for one in before_fence}) >= 2
+    assert len({one.partition_epoch for one in before_fence}) >= 5
     assert figures["failover"]["new_epochs"] >= 1
     assert figures["restart"]["cpu_s"] > 0
     assert all(one["peak_mb"] > 10 for one in figures.values())
@@ -181,8 +274,8 @@ async def test_every_phase_completes_on_real_controllers_after_another_side_has_
 
 @pytest.mark.slow
 async def test_a_fence_that_changes_no_partition_fails(tmp_path, monkeypatch):
-    async with phases.started(Quorate(THIS_TREE), tmp_path, {}) as run:
-        run.name_topics("a", 1)
+    async with phases.started(Quorate(THIS_TREE), Cluster(UNIFORM, 3), tmp_path, {}) as run:
+        run.plan_topics("a", 50)
         await run.measure("create")
         monkeypatch.setattr(Broker, "fence", Broker.heartbeat)
         monkeypatch.setattr(phases, "_RECORDS_WITHIN_S", 0.2)
@@ -211,8 +304,8 @@ async def test_phases_complete_when_the_broker_has_to_fetch_a_snapshot(tmp_path,
         "metadata.log.segment.ms": "1",
         "metadata.max.retention.bytes": "0",
     }
-    async with phases.started(Quorate(THIS_TREE), tmp_path, settings) as run:
-        run.name_topics("a", 4)
+    async with phases.started(Quorate(THIS_TREE), Cluster(UNIFORM, 3), tmp_path, settings) as run:
+        run.plan_topics("a", 200)
         lagging.append(trio.Event())
         await lagging[0].wait()
 

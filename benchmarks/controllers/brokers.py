@@ -20,20 +20,27 @@ from quorate.metadata.protocol.brokers import (
     Listener,
     UnregisterBrokerRequest,
 )
-from quorate.metadata.records.features import default_features
+from quorate.metadata.records.features import ELR_VERSION, default_features
 
 HEARTBEAT_INTERVAL_S: Final = 2.0
 _FEATURES: Final = tuple(
     Feature(name=name, min_supported_version=0, max_supported_version=level)
-    for name, level in {"metadata.version": LEVEL, "kraft.version": 1, **default_features(LEVEL)}.items()
+    for name, level in {
+        "metadata.version": LEVEL,
+        "kraft.version": 1,
+        ELR_VERSION: 1,
+        **default_features(LEVEL),
+    }.items()
 )
 
 
 class Broker:
     """It reports the offset of the one broker that fetches."""
 
-    def __init__(self, id: int, cluster_id: str, controllers: Controllers, fetcher: Fetcher) -> None:
-        self.id = id
+    def __init__(
+        self, id: int, rack: str | None, cluster_id: str, controllers: Controllers, fetcher: Fetcher
+    ) -> None:
+        self.id, self.rack = id, rack
         self.epoch = -1
         self._cluster_id, self._fetcher = cluster_id, fetcher
         self._channel = controllers.channel()
@@ -56,6 +63,7 @@ class Broker:
             incarnation_id=uuid.uuid4(),
             listeners=(listener,),
             features=_FEATURES,
+            rack=self.rack,
             log_dirs=(self._directory,),
         )
         response = await self._channel.call(request)

@@ -5,13 +5,14 @@ import shutil
 from collections.abc import Sequence
 from typing import Final
 
+from benchmarks.controllers.clusters import MIXED, PARTITIONS_PER_TOPIC, UNIFORM, Cluster
 from benchmarks.controllers.phases import MIN_BROKERS, PHASES
 from benchmarks.controllers.quorums import THIS_TREE, Kafka, Quorate, Side
-from benchmarks.controllers.requests import PARTITIONS_PER_TOPIC
 from benchmarks.controllers.rounds import Plan
 from quorate.admin.clusters.kafka_distribution import from_maven
 
 _WARM_UP_PARTITIONS: Final = 10_000
+_BROKERS: Final = {UNIFORM: (12, 100), MIXED: (100,)}
 
 
 class InvalidOptions(Exception):
@@ -21,7 +22,14 @@ class InvalidOptions(Exception):
 def add_to(parser: argparse.ArgumentParser) -> None:
     group = parser.add_argument_group("controllers")
     group.add_argument(
-        "--brokers", nargs="+", type=int, default=[12, 100], help="numbers of brokers (12 100)"
+        "--clusters",
+        nargs="+",
+        choices=list(_BROKERS),
+        help="uniform: topics of 50 partitions; mixed: racks, small topics, eligible leader replicas "
+        "(both; with --brokers, uniform)",
+    )
+    group.add_argument(
+        "--brokers", nargs="+", type=int, help="numbers of brokers (uniform 12 100; mixed 100)"
     )
     group.add_argument(
         "--sides",
@@ -32,7 +40,10 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         "(quorate kafka)",
     )
     group.add_argument(
-        "--phases", nargs="+", choices=list(PHASES), default=list(PHASES), help="create always runs (all)"
+        "--phases",
+        nargs="+",
+        choices=list(PHASES),
+        help="create always runs, rack only in a mixed cluster (all)",
     )
     group.add_argument(
         "--until",
@@ -53,9 +64,14 @@ def plan(arguments: argparse.Namespace) -> Plan:
     """Raises: InvalidOptions."""
     if arguments.partitions <= 0 or arguments.partitions % PARTITIONS_PER_TOPIC:
         raise InvalidOptions(f"--partitions must be a positive multiple of {PARTITIONS_PER_TOPIC}")
-    if min(arguments.brokers) < MIN_BROKERS:
+    kinds = arguments.clusters or ([UNIFORM] if arguments.brokers else list(_BROKERS))
+    clusters = [Cluster(kind, brokers) for kind in kinds for brokers in arguments.brokers or _BROKERS[kind]]
+    phases = arguments.phases or list(PHASES)
+    if min(cluster.brokers for cluster in clusters) < MIN_BROKERS:
         raise InvalidOptions(f"--brokers must be at least {MIN_BROKERS}")
-    if "return" in arguments.phases and "shutdown" not in arguments.phases:
+    if arguments.phases and "rack" in phases and MIXED not in kinds:
+        raise InvalidOptions("--phases: rack needs --clusters mixed")
+    if "return" in phases and "shutdown" not in phases:
         raise InvalidOptions("--phases: return needs shutdown")
     if not all("=" in text for text in arguments.set):
         raise InvalidOptions("--set: give each setting as KEY=VALUE")
@@ -63,12 +79,12 @@ def plan(arguments: argparse.Namespace) -> Plan:
     if len(set(names)) < len(names):
         raise InvalidOptions("--sides: each side needs a name of its own")
     return Plan(
-        phases=_phases(names, arguments.phases, arguments.until),
+        phases=_phases(names, phases, arguments.until),
         sides={name: _side(text, arguments) for name, text in zip(names, arguments.sides, strict=True)},
         settings=dict(text.split("=", 1) for text in arguments.set),
         partitions=arguments.partitions,
         warm_up_partitions=min(arguments.partitions, _WARM_UP_PARTITIONS),
-        brokers=arguments.brokers,
+        clusters=clusters,
         times=arguments.times or 3,
     )
 

@@ -8,7 +8,18 @@ all controllers have replayed the log.
 import contextlib
 import functools
 import pathlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+import random
+from collections import deque
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Collection,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from typing import Final
 
 import trio
@@ -17,17 +28,19 @@ from benchmarks.controllers import requests
 from benchmarks.controllers.brokers import HEARTBEAT_INTERVAL_S, Broker
 from benchmarks.controllers.channel import Channel, Controllers, Prepared, back_off
 from benchmarks.controllers.clock import Clock, Figures
+from benchmarks.controllers.clusters import MIN_ISR, Cluster, Topic
 from benchmarks.controllers.fetcher import Fetcher
 from benchmarks.controllers.partitions import (
     PARTITION,
     PARTITION_CHANGE,
     REMOVE_TOPIC,
+    Partition,
     Partitions,
-    topic_name,
+    State,
 )
 from benchmarks.controllers.quorums import NEW_CONTROLLER, VOTERS, Quorum, Side
 from benchmarks.controllers.writer import Writer
-from benchmarks.load import LoadFailed
+from benchmarks.load import LoadFailed, acknowledged
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.table import has_error
 from quorate.metadata.protocol.topics import CreateTopicsRequest
@@ -36,7 +49,10 @@ MIN_BROKERS: Final = 3
 _FETCHING: Final = 101
 _FENCED: Final = 102
 _STOPPING: Final = 103
-_WARM_UP: Final = ("create", "fence", "shutdown", "return", "delete")
+"""Where there are racks, each of the three is in another one."""
+_WARM_UP: Final = ("create", "fence", "shutdown", "return", "rack", "delete")
+_ISR_ROUNDS: Final = 3
+_FEATURE_WITHIN_S: Final = 60
 _START_WITHIN_S: Final = 300
 _PHASE_WITHIN_S: Final = 1_800
 _RECORDS_WITHIN_S: Final = 300
@@ -44,14 +60,16 @@ _RECORDS_WITHIN_S: Final = 300
 
 
 @contextlib.asynccontextmanager
-async def started(side: Side, directory: pathlib.Path, settings: Mapping[str, str]) -> AsyncIterator["Run"]:
+async def started(
+    side: Side, cluster: Cluster, directory: pathlib.Path, settings: Mapping[str, str]
+) -> AsyncIterator["Run"]:
     """Three controllers with three unfenced brokers. They are killed at the end of the block."""
     quorum = Quorum(side, directory, settings)
     controllers = Controllers(quorum.ports, VOTERS[0])
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(quorum.watch)
-            run = Run(quorum, controllers, nursery)
+            run = Run(cluster, quorum, controllers, nursery)
             with _within(_START_WITHIN_S, "the start"):
                 await run.start()
             yield run
@@ -65,16 +83,19 @@ async def started(side: Side, directory: pathlib.Path, settings: Mapping[str, st
 class Run:
     """The clients of one quorum. Each phase raises LoadFailed if its result is wrong or late."""
 
-    def __init__(self, quorum: Quorum, controllers: Controllers, nursery: trio.Nursery) -> None:
+    def __init__(
+        self, cluster: Cluster, quorum: Quorum, controllers: Controllers, nursery: trio.Nursery
+    ) -> None:
         self.quorum, self.controllers, self._nursery = quorum, controllers, nursery
+        self._cluster = cluster
         self._fetcher = Fetcher(controllers, VOTERS, quorum.cluster_id, _FETCHING)
         self._brokers: dict[int, Broker] = {}
         self._admin = controllers.channel()
         self._writer = Writer(controllers)
         self._partitions = Partitions(watched=(_FENCED, _STOPPING))
         self._down: set[int] = set()
-        self._names: list[str] = []
-        self._responses: list[tuple[Prepared, bytes]] = []
+        self._topics: list[Topic] = []
+        self._responses: deque[tuple[Prepared, bytes]] = deque(maxlen=20)
 
     async def start(self) -> None:
         await self.quorum.format(VOTERS)
@@ -84,10 +105,25 @@ class Run:
         await self._fetcher.until(lambda: self._fetcher.epoch > 0)
         await self.add_brokers(up_to=MIN_BROKERS)
         await self._writer.create_topic(_FETCHING)
+        if self._cluster.is_mixed:
+            await self._enable_eligible_leaders()
+
+    async def _enable_eligible_leaders(self) -> None:
+        began = trio.current_time()
+        # The upgrade is rejected until all controllers have registered.
+        while (response := await self._admin.call(requests.enable_eligible_leaders())).error_code:
+            if trio.current_time() - began > _FEATURE_WITHIN_S:
+                raise LoadFailed(f"eligible leader replicas were rejected: {response}")
+            await back_off(began)
+        if not acknowledged(response := await self._admin.call(requests.set_min_isr())):
+            raise LoadFailed(f"min.insync.replicas was rejected: {response}")
 
     async def add_brokers(self, *, up_to: int) -> None:
         ids = range(_FETCHING + len(self._brokers), _FETCHING + up_to)
-        added = [Broker(id, self.quorum.cluster_id, self.controllers, self._fetcher) for id in ids]
+        added = [
+            Broker(id, self._cluster.rack(id), self.quorum.cluster_id, self.controllers, self._fetcher)
+            for id in ids
+        ]
         with _within(_START_WITHIN_S, "the start of the brokers"):
             await _together(broker.register for broker in added)
             await _together(broker.unfence for broker in added)
@@ -95,21 +131,44 @@ class Run:
             self._brokers[broker.id] = broker
             self._nursery.start_soon(broker.run, HEARTBEAT_INTERVAL_S * number / len(added))
 
-    async def warm_up(self, topics: int) -> None:
+    async def warm_up(self, partitions: int) -> None:
         """Runs the phases that change partitions, and leaves no topic and no fenced broker behind.
 
         With the first three brokers every phase changes every partition, however many brokers follow.
         """
-        self.name_topics("warm-up", topics)
-        for phase in _WARM_UP:
+        self.plan_topics("warm-up", partitions)
+        for phase in possible(_WARM_UP, self._cluster):
             await self.measure(phase)
         with _within(_PHASE_WITHIN_S, "the warm-up"):
-            await self._brokers[_FENCED].unfence()
+            await _together(self._brokers[id].unfence for id in self._down)
         self._down.clear()
 
-    def name_topics(self, label: str, topics: int) -> None:
+    def plan_topics(self, label: str, partitions: int) -> None:
         """Sets the topics of the following phases."""
-        self._names = [topic_name(f"{label}-{number}") for number in range(topics)]
+        self._topics = self._cluster.topics(label, partitions)
+
+    async def mix_epochs(self) -> None:
+        """Gives different epochs and ISR orders to the partitions of the two brokers that will leave alone.
+
+        An epoch costs a record, so for all partitions this would take several times as long as their creation.
+        """
+        rng = random.Random(0)
+        with _within(_PHASE_WITHIN_S, "mixing the epochs"):
+            for id in (_FENCED, _STOPPING):
+                await self._leave({id}, Broker.fence)
+                await self._rejoin(id)
+            for _ in range(_ISR_ROUNDS):
+                known = list(self._partitions)
+                await self._rotate_isrs(rng.sample(known, 1 + len(known) // 3))
+
+    async def _rotate_isrs(self, partitions: Sequence[Partition]) -> None:
+        def sum_of_epochs() -> int:
+            return sum(one.partition_epoch for one in self._partitions)
+
+        wanted = sum_of_epochs() + len(partitions)
+        changes = requests.alter_isrs(partitions, lambda isr: (*isr[1:], isr[0]), self._broker_epochs())
+        work = functools.partial(self._send_as_leaders, changes)
+        await self._change(work, PARTITION_CHANGE, lambda: wanted - sum_of_epochs())
 
     async def measure(self, phase: str) -> Figures:
         with _within(_PHASE_WITHIN_S, f"the phase {phase}"):
@@ -122,18 +181,18 @@ class Run:
 
     async def create(self) -> Figures:
         """One client creates the topics, one request at a time."""
-        prepared = requests.create_topics(self._names)
-        wanted = len(self._names) * requests.PARTITIONS_PER_TOPIC
+        prepared = requests.create_topics(self._topics)
+        wanted = sum(topic.partitions for topic in self._topics)
         work = functools.partial(self._send, self._admin, prepared)
         return await self._change(work, PARTITION, lambda: wanted - self._partitions.total)
 
     async def fence(self) -> Figures:
         """Begins with a heartbeat that asks to be fenced, so it includes no session timeout."""
-        return await self._leave(_FENCED, self._brokers[_FENCED].fence)
+        return await self._leave({_FENCED}, Broker.fence)
 
     async def shut_down(self) -> Figures:
         """Begins with another broker's heartbeat that asks to shut down. The permission follows after the clock."""
-        figures = await self._leave(_STOPPING, self._brokers[_STOPPING].begin_shutdown)
+        figures = await self._leave({_STOPPING}, Broker.begin_shutdown)
         began = trio.current_time()
         while not await self._brokers[_STOPPING].stop_if_permitted():
             await _together(broker.heartbeat for broker in self._brokers.values())
@@ -144,49 +203,63 @@ class Run:
         """The stopped broker has registered again. It is unfenced, all leaders add it to their ISRs at once, and a
         client asks for a preferred election."""
         await self._brokers[_STOPPING].register()
-        self._down.remove(_STOPPING)
-        own = [one for one in self._partitions if _STOPPING in one.state.replicas]
-        epochs = {id: broker.epoch for id, broker in self._brokers.items()}
-        expansions = requests.expand_isrs(own, _STOPPING, epochs)
-        preferred = [one for one in own if one.state.replicas[0] == _STOPPING]
+        await (
+            self._synchronize()
+        )  # the new process is no eligible leader replica, which raises partition epochs
+        return await self._rejoin(_STOPPING)
+
+    async def fail_rack(self) -> Figures:
+        """All brokers of a rack ask to be fenced at once, and stay down. The broker of `fence` is in another rack, so
+        its partitions fall below min.insync.replicas."""
+        rack = {id for id, broker in self._brokers.items() if broker.rack == self._cluster.rack(_STOPPING)}
+        self._partitions.watch({_FENCED, *rack})
+        return await self._leave(rack - self._down, Broker.fence)
+
+    async def delete(self) -> Figures:
+        """One client deletes the topics, one request at a time."""
+        work = functools.partial(self._send, self._admin, requests.delete_topics(self._topics))
+        return await self._change(work, REMOVE_TOPIC, lambda: len(self._partitions.names))
+
+    async def _leave(self, ids: set[int], leave: Callable[[Broker], Awaitable[None]]) -> Figures:
+        self._down |= ids
+
+        async def work() -> None:
+            await _together(functools.partial(leave, self._brokers[id]) for id in ids)
+
+        def missing() -> int:
+            return sum(
+                count for state, count in self._partitions.states().items() if not ids.isdisjoint(state.isr)
+            )
+
+        return await self._change(work, PARTITION_CHANGE, missing, leaving=ids)
+
+    async def _rejoin(self, id: int) -> Figures:
+        self._down.remove(id)
+        own = [one for one in self._partitions if id in one.state.replicas]
+        expansions = requests.alter_isrs(own, lambda isr: (*isr, id), self._broker_epochs())
+        preferred = [one for one in own if one.state.replicas[0] == id]
         elections = requests.elect_preferred(preferred, self._partitions)
 
         async def work() -> None:
-            await self._brokers[_STOPPING].unfence()
-            await _together(
-                functools.partial(self._send, self._brokers[id].isr_channel, sent)
-                for id, sent in expansions.items()
-            )
+            await self._brokers[id].unfence()
+            await self._send_as_leaders(expansions)
             await self._send(self._admin, elections)
 
         def missing() -> int:
             return sum(
-                count * ((_STOPPING not in isr) + (replicas[0] == _STOPPING != leader))
-                for (replicas, isr, leader), count in self._partitions.states().items()
-                if _STOPPING in replicas
+                count * ((id not in isr) + (replicas[0] == id != leader))
+                for (replicas, isr, leader, _), count in self._partitions.states().items()
+                if id in replicas
             )
 
         return await self._change(work, PARTITION_CHANGE, missing)
-
-    async def delete(self) -> Figures:
-        """One client deletes the topics, one request at a time."""
-        work = functools.partial(self._send, self._admin, requests.delete_topics(self._names))
-        return await self._change(work, REMOVE_TOPIC, lambda: len(self._partitions.names))
-
-    async def _leave(self, broker: int, work: Callable[[], Awaitable[None]]) -> Figures:
-        self._down.add(broker)
-
-        def missing() -> int:
-            return sum(count for state, count in self._partitions.states().items() if broker in state.isr)
-
-        return await self._change(work, PARTITION_CHANGE, missing, leaving=broker)
 
     async def _change(
         self,
         work: Callable[[], Awaitable[None]],
         marker: bytes,
         missing: Callable[[], int],
-        leaving: int = -1,
+        leaving: Collection[int] = (),
     ) -> Figures:
         """Times the work. `missing`: how many records that begin with `marker` the replayed partitions still lack."""
         records = expected = missing()
@@ -213,7 +286,7 @@ class Run:
                     expected = missing()
         if expected:
             raise LoadFailed(f"records are missing; errors in the responses: {self._errors() or 'none'}")
-        self._check_partitions()
+        check_partitions(self._partitions.states(), self._cluster, self._down)
         return figures | {"records": records, "snapshots_fetched": snapshots}
 
     async def _until_received(self, marker: bytes, count: int) -> bool:
@@ -227,30 +300,34 @@ class Run:
             read += 1
         return False
 
-    def _replay(self, leaving: int = -1) -> float | None:
-        """Applies what the broker has received. Returns the time at which `leaving` lost its last leadership."""
+    def _replay(self, leaving: Collection[int] = ()) -> float | None:
+        """Applies what the broker has received. Returns the time at which `leaving` lost their last leadership."""
         moved = None
         while self._fetcher.received:
             at, records, is_snapshot = self._fetcher.received.popleft()
-            led = self._partitions.leaderships[leaving]
+            led = any(self._partitions.leaderships[id] for id in leaving)
             if is_snapshot:
                 self._partitions.clear()
             self._partitions.apply(records)
-            if led and not self._partitions.leaderships[leaving]:
+            if led and not any(self._partitions.leaderships[id] for id in leaving):
                 moved = at
         return moved
 
-    def _check_partitions(self) -> None:
-        for state in self._partitions.states():
-            if set(state.isr) != set(state.replicas) - self._down or state.leader not in state.isr:
-                raise LoadFailed(f"a partition has {state}, and the brokers {sorted(self._down)} are down")
+    def _broker_epochs(self) -> dict[int, int]:
+        return {id: broker.epoch for id, broker in self._brokers.items()}
+
+    async def _send_as_leaders(self, prepared: Mapping[int, Sequence[Prepared]]) -> None:
+        await _together(
+            functools.partial(self._send, self._brokers[id].isr_channel, sent)
+            for id, sent in prepared.items()
+        )
 
     async def _send(self, channel: Channel, prepared: Sequence[Prepared]) -> None:
         for request in prepared:
             self._responses.append((request, await channel.send(request)))
 
     def _errors(self) -> list[str]:
-        decoded = [request.decode(response) for request, response in self._responses[-20:]]
+        decoded = [request.decode(response) for request, response in self._responses]
         return [
             code.name for code in ErrorCode if code.value and any(has_error(one, code) for one in decoded)
         ]
@@ -290,9 +367,9 @@ class Run:
         await self._writer.write_at_any(nodes)
         figures = await clock.read()
         await self._fetcher.until(lambda: self._fetcher.epoch > epoch)
-        request = CreateTopicsRequest(topics=(requests.new_topic(self._names[-1]),), validate_only=True)
+        request = CreateTopicsRequest(topics=(requests.new_topic(self._topics[-1]),), validate_only=True)
         if not has_error(await self._admin.call(request), ErrorCode.topic_already_exists):
-            raise LoadFailed(f"the new leader does not know the topic {self._names[-1]}")
+            raise LoadFailed(f"the new leader does not know the topic {self._topics[-1].name}")
         return figures | {"longest_wait_s": figures["seconds"]}
 
     async def _synchronize(self) -> None:
@@ -309,12 +386,33 @@ PHASES: Final[dict[str, Callable[[Run], Awaitable[Figures]]]] = {
     "fence": Run.fence,
     "shutdown": Run.shut_down,
     "return": Run.come_back,
+    "rack": Run.fail_rack,
     "new-controller": Run.add_controller,
     "failover": Run.fail_over,
     "restart": Run.restart,
     "delete": Run.delete,
 }
 """In their order."""
+
+
+def possible(phases: Iterable[str], cluster: Cluster) -> list[str]:
+    """Only a mixed cluster has a rack that can fail."""
+    return [phase for phase in phases if phase != "rack" or cluster.is_mixed]
+
+
+def check_partitions(states: Iterable[State], cluster: Cluster, down: set[int]) -> None:
+    """Raises: LoadFailed: a placement, a leader, an ISR or the eligible leader replicas are wrong."""
+    rack = functools.cache(cluster.rack)
+    for state in states:
+        replicas, isr, eligible = set(state.replicas), set(state.isr), set()
+        if cluster.is_mixed and len(set(map(rack, replicas))) < len(replicas):
+            raise LoadFailed(f"a partition has two replicas in one rack: {state}")
+        if cluster.is_mixed and len(isr) < MIN_ISR:
+            eligible = (
+                replicas - isr - {_FENCED}
+            )  # that broker left first, while the others could still commit
+        if isr != replicas - down or state.leader not in isr or set(state.eligible) != eligible:
+            raise LoadFailed(f"a partition has {state}, and the brokers {sorted(down)} are down")
 
 
 async def _together(tasks: Iterable[Callable[[], Awaitable[object]]]) -> None:

@@ -5,6 +5,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from benchmarks.controllers.clusters import MIXED
+
 Row = dict[str, Any]
 
 _TITLES: Final = {
@@ -12,6 +14,7 @@ _TITLES: Final = {
     "fence": "a broker is fenced",
     "shutdown": "controlled shutdown",
     "return": "that broker returns",
+    "rack": "a rack fails",
     "new-controller": "a new controller catches up",
     "failover": "leader killed",
     "restart": "all restarted",
@@ -21,24 +24,24 @@ _COSTS: Final = ("cpu_s", "peak_mb", "longest_wait_s")
 
 
 def medians(runs: Sequence[Row]) -> list[Row]:
-    """A row for each number of brokers, phase and side, over the rounds that completed that phase."""
+    """A row for each cluster, phase and side, over the rounds that completed that phase."""
     rounds = defaultdict(list)
     for run in runs:
         for phase, figures in run["phases"].items():
-            rounds[run["brokers"], phase, run["side"]].append(figures)
+            rounds[run["cluster"], run["brokers"], phase, run["side"]].append(figures)
     return [
-        {"brokers": brokers, "phase": phase, "side": side, "rounds": len(found)}
+        {"cluster": cluster, "brokers": brokers, "phase": phase, "side": side, "rounds": len(found)}
         | {key: statistics.median(one[key] for one in found if key in one) for key in found[0]}
-        for (brokers, phase, side), found in rounds.items()
+        for (cluster, brokers, phase, side), found in rounds.items()
     ]
+
+
+def label(run: Row) -> str:
+    return f"round {run['round']}, {run['cluster']}, {run['brokers']} brokers, {run['side']}"
 
 
 def failures(runs: Iterable[Row]) -> list[str]:
-    return [
-        f"round {run['round']}, {run['brokers']} brokers, {run['side']} failed: {run['error']}"
-        for run in runs
-        if "error" in run
-    ]
+    return [f"{label(run)} failed: {run['error']}" for run in runs if "error" in run]
 
 
 def line(figures: Mapping[str, float]) -> str:
@@ -49,17 +52,17 @@ def line(figures: Mapping[str, float]) -> str:
 def tables(rows: Sequence[Row]) -> str:
     """The times with the first side's ratio to each other side, then the costs."""
     sides = list(dict.fromkeys(row["side"] for row in rows))
-    counts = list(dict.fromkeys(row["brokers"] for row in rows))
-    found = {(row["brokers"], row["phase"], row["side"]): row for row in rows}
+    clusters = list(dict.fromkeys(_brokers(row) for row in rows))
+    found = {(_brokers(row), row["phase"], row["side"]): row for row in rows}
     times, costs = [], []
-    for brokers in counts:
+    for brokers in clusters:
         for phase, title in _TITLES.items():
             cells = [found.get((brokers, phase, side), {}) for side in sides]
             if any(cells):
-                times.append([title, str(brokers), *_with_ratios([cell.get("seconds") for cell in cells])])
-                costs.append([title, str(brokers), *map(_costs, cells)])
+                times.append([title, brokers, *_with_ratios([cell.get("seconds") for cell in cells])])
+                costs.append([title, brokers, *map(_costs, cells)])
             if any(moved := [cell.get("leaders_moved_s") for cell in cells]):
-                times.append(["… until its leaders have moved", str(brokers), *_with_ratios(moved)])
+                times.append(["… until its leaders have moved", brokers, *_with_ratios(moved)])
     ratios = [f"{sides[0]} / {side}" for side in sides[1:]]
     return "\n\n".join(
         (
@@ -67,6 +70,10 @@ def tables(rows: Sequence[Row]) -> str:
             _table(["CPU s / peak MB / longest wait s", "brokers", *sides], costs),
         )
     )
+
+
+def _brokers(row: Row) -> str:
+    return f"{row['brokers']}, {MIXED}" if row["cluster"] == MIXED else str(row["brokers"])
 
 
 def _with_ratios(values: Sequence[float | None]) -> list[str]:

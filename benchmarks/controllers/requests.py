@@ -1,64 +1,96 @@
 """The requests of the phases, encoded before the clock starts (pure)."""
 
 import functools
+import re
 import uuid
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final, TypeVar
 
 from benchmarks.controllers.channel import Prepared, prepare
+from benchmarks.controllers.clusters import MIN_ISR, Topic
 from benchmarks.controllers.partitions import Partition, Partitions
-from quorate.metadata.protocol import brokers, topics
+from quorate.metadata.protocol import brokers, configs, features, topics
+from quorate.metadata.records.features import ELR_VERSION
 
-PARTITIONS_PER_TOPIC: Final = 50
 REPLICAS: Final = 3
-_TOPICS_PER_REQUEST: Final = 100
+_PARTITIONS_PER_REQUEST: Final = 5_000
+"""Of the topics to create or delete. Kafka delays each batch by 25 ms, so small requests would measure that delay."""
 _ISR_CHANGES_PER_REQUEST: Final = 1_000
 _ELECTIONS_PER_REQUEST: Final = 5_000
 _TIMEOUT_MS: Final = 600_000
 _ERROR_CODE: Final = slice(9, 11)
 """In responses to AlterPartition and ElectLeaders: after the header and the throttle time."""
+_DELETED: Final = re.compile(rb"benchmark-[\w-]+\..{16}\0\0", re.DOTALL)
+"""In a response to DeleteTopics: a name, a topic id, and no error."""
+_BROKER_RESOURCE: Final = 4
 
 _Item = TypeVar("_Item")
 
 
-def create_topics(names: Sequence[str]) -> list[Prepared]:
+def enable_eligible_leaders() -> features.UpdateFeaturesRequest:
+    update = features.FeatureUpdateKey(feature=ELR_VERSION, max_version_level=1)
+    return features.UpdateFeaturesRequest(feature_updates=(update,))
+
+
+def set_min_isr() -> configs.IncrementalAlterConfigsRequest:
+    """For the whole cluster."""
+    change = configs.IncrementalAlterableConfig(
+        name="min.insync.replicas", config_operation=0, value=str(MIN_ISR)
+    )
+    resource = configs.IncrementalAlterConfigsResource(
+        resource_type=_BROKER_RESOURCE, resource_name="", configs=(change,)
+    )
+    return configs.IncrementalAlterConfigsRequest(resources=(resource,), validate_only=False)
+
+
+def create_topics(wanted: Sequence[Topic]) -> list[Prepared]:
     return [
         prepare(
             topics.CreateTopicsRequest(topics=tuple(map(new_topic, part)), timeout_ms=_TIMEOUT_MS),
             functools.partial(_lists_configs, len(part)),
         )
-        for part in _parts(names, _TOPICS_PER_REQUEST)
+        for part in _topic_parts(wanted)
     ]
 
 
-def new_topic(name: str) -> topics.CreatableTopic:
-    return topics.CreatableTopic(name=name, num_partitions=PARTITIONS_PER_TOPIC, replication_factor=REPLICAS)
+def new_topic(topic: Topic) -> topics.CreatableTopic:
+    return topics.CreatableTopic(
+        name=topic.name,
+        num_partitions=topic.partitions,
+        replication_factor=REPLICAS,
+        configs=tuple(topics.CreatableTopicConfig(name=name, value=value) for name, value in topic.configs),
+    )
 
 
-def delete_topics(names: Sequence[str]) -> list[Prepared]:
-    states = tuple(topics.DeleteTopicState(name=name) for name in names)
-    return [
-        prepare(topics.DeleteTopicsRequest(topics=tuple(part), timeout_ms=_TIMEOUT_MS))
-        for part in _parts(states, _TOPICS_PER_REQUEST)
-    ]
+def delete_topics(unwanted: Sequence[Topic]) -> list[Prepared]:
+    def request(part: Sequence[Topic]) -> Prepared:
+        states = tuple(topics.DeleteTopicState(name=topic.name) for topic in part)
+        return prepare(
+            topics.DeleteTopicsRequest(topics=states, timeout_ms=_TIMEOUT_MS),
+            lambda response: len(_DELETED.findall(response)) == len(part),
+        )
+
+    return [request(part) for part in _topic_parts(unwanted)]
 
 
-def expand_isrs(
-    partitions: Sequence[Partition], returning: int, epochs: Mapping[int, int]
+def alter_isrs(
+    partitions: Sequence[Partition],
+    new_isr: Callable[[tuple[int, ...]], tuple[int, ...]],
+    epochs: Mapping[int, int],
 ) -> dict[int, list[Prepared]]:
-    """The AlterPartition requests of each leader that add a broker to the ISRs. `epochs`: of all brokers."""
+    """The AlterPartition requests of each leader. `new_isr`: from the present one. `epochs`: of all brokers."""
     members = {id: brokers.BrokerState(broker_id=id, broker_epoch=epoch) for id, epoch in epochs.items()}
 
     @functools.cache
-    def expanded(isr: tuple[int, ...]) -> tuple[brokers.BrokerState, ...]:
-        return tuple(members[id] for id in (*isr, returning))
+    def altered(isr: tuple[int, ...]) -> tuple[brokers.BrokerState, ...]:
+        return tuple(members[id] for id in new_isr(isr))
 
     def change(one: Partition) -> brokers.AlterPartitionRequestPartitionData:
         return brokers.AlterPartitionRequestPartitionData(
             partition_index=one.number,
             leader_epoch=one.leader_epoch,
-            new_isr_with_epochs=expanded(one.state.isr),
+            new_isr_with_epochs=altered(one.state.isr),
             partition_epoch=one.partition_epoch,
         )
 
@@ -105,6 +137,16 @@ def _by_topic(partitions: Sequence[Partition]) -> dict[bytes, list[Partition]]:
 
 def _parts(items: Sequence[_Item], size: int) -> Iterator[Sequence[_Item]]:
     return (items[at : at + size] for at in range(0, len(items), size))
+
+
+def _topic_parts(all_topics: Sequence[Topic]) -> Iterator[Sequence[Topic]]:
+    start = size = 0
+    for at, topic in enumerate(all_topics):
+        size += topic.partitions
+        if size > _PARTITIONS_PER_REQUEST:
+            yield all_topics[start:at]
+            start, size = at, topic.partitions
+    yield all_topics[start:]
 
 
 def _lists_configs(count: int, response: bytes) -> bool:

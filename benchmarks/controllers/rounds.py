@@ -13,9 +13,9 @@ import attrs
 
 from benchmarks import machine
 from benchmarks.controllers import report
-from benchmarks.controllers.phases import started
+from benchmarks.controllers.clusters import Cluster
+from benchmarks.controllers.phases import possible, started
 from benchmarks.controllers.quorums import Side
-from benchmarks.controllers.requests import PARTITIONS_PER_TOPIC
 
 _INTERRUPTED: Final = "interrupted"
 
@@ -28,7 +28,7 @@ class Plan:
     settings: Mapping[str, str]
     partitions: int
     warm_up_partitions: int
-    brokers: Sequence[int]
+    clusters: Sequence[Cluster]
     times: int
 
 
@@ -36,40 +36,48 @@ async def run(directory: pathlib.Path, *, plan: Plan) -> dict[str, Any]:
     """Every run, and the medians. Ctrl-C ends the benchmark with the figures so far."""
     found = {"machine": attrs.asdict(await machine.floor(directory)), "partitions": plan.partitions}
     runs = []
-    for name, brokers, number in _turns(plan):
+    for name, cluster, number in _turns(plan):
         with tempfile.TemporaryDirectory(dir=directory) as own:
-            runs.append(await run_side(pathlib.Path(own), plan, name, brokers, number))
+            runs.append(await run_side(pathlib.Path(own), plan, name, cluster, number))
         if runs[-1].get("error") == _INTERRUPTED:
             break
     return found | {"runs": runs, "medians": report.medians(runs)}
 
 
-def _turns(plan: Plan) -> Iterator[tuple[str, int, int]]:
-    """(side, brokers, round). Every second round has the sides in reverse."""
+def _turns(plan: Plan) -> Iterator[tuple[str, Cluster, int]]:
+    """(side, cluster, round). Every second round has the sides in reverse."""
     names = list(plan.sides)
     for number in range(1, plan.times + 1):
-        for brokers in plan.brokers:
-            yield from ((name, brokers, number) for name in names)
+        for cluster in plan.clusters:
+            yield from ((name, cluster, number) for name in names)
         names.reverse()
 
 
 async def run_side(
-    directory: pathlib.Path, plan: Plan, name: str, brokers: int, number: int
+    directory: pathlib.Path, plan: Plan, name: str, cluster: Cluster, number: int
 ) -> dict[str, Any]:
     """The figures of each phase. After a failure: those of the earlier phases, and the error."""
-    found: dict[str, Any] = {"round": number, "brokers": brokers, "side": name, "phases": {}}
-    label, began = f"round {number}, {brokers} brokers, {name}", time.perf_counter()
+    found: dict[str, Any] = {
+        "round": number,
+        "cluster": cluster.kind,
+        "brokers": cluster.brokers,
+        "side": name,
+        "phases": {},
+    }
+    label, began = report.label(found), time.perf_counter()
     gc.disable()  # a collection of the driver's partitions would stall its clients
     try:
-        async with started(plan.sides[name], directory, plan.settings) as one:
-            await one.warm_up(plan.warm_up_partitions // PARTITIONS_PER_TOPIC)
-            await one.add_brokers(up_to=brokers)
+        async with started(plan.sides[name], cluster, directory, plan.settings) as one:
+            await one.warm_up(plan.warm_up_partitions)
+            await one.add_brokers(up_to=cluster.brokers)
             pids = one.quorum.pids()
             _print(
                 f"{label}: ready after {time.perf_counter() - began:.0f} s; leader's pid {pids[one.controllers.leader]}"
             )
-            one.name_topics("topic", plan.partitions // PARTITIONS_PER_TOPIC)
-            for phase in plan.phases[name]:
+            one.plan_topics("topic", plan.partitions)
+            for phase in possible(plan.phases[name], cluster):
+                if cluster.is_mixed and list(found["phases"]) == ["create"]:
+                    await one.mix_epochs()
                 found["phases"][phase] = await one.measure(phase)
                 _print(f"{label}, {phase}: {report.line(found['phases'][phase])}")
     except* KeyboardInterrupt:
