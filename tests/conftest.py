@@ -76,11 +76,12 @@ def _is_selected(item: pytest.Item, named: list[pathlib.Path]) -> bool:
 
 
 def _in_shares(items: list[pytest.Item], workers: int) -> list[pytest.Item]:
-    """`--dist worksteal` starts each worker on an equal slice. Half of the slices begin with end-to-end modules.
+    """`--dist worksteal` starts each worker on an equal slice. Three of four slices begin with end-to-end modules.
 
-    Those tests are the longest and often wait; the other workers use the CPU meanwhile.
+    Those tests are the longest and often wait; the other workers use the CPU meanwhile. With fewer such slices the
+    short tests end first, and the run ends with long ones on idle cores.
     """
-    shares: list[list[pytest.Item]] = [[] for _ in range(max(1, workers // 2))]
+    shares: list[list[pytest.Item]] = [[] for _ in range(max(1, workers * 3 // 4))]
     e2e = (item for item in items if item.get_closest_marker("e2e"))
     others = (item for item in items if not item.get_closest_marker("e2e"))
     for share, (_, module) in zip(itertools.cycle(shares), itertools.groupby(e2e, lambda item: item.path)):
