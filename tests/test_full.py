@@ -24,7 +24,7 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.full
 def test_the_matrix_passes_its_seeds_to_the_simulator(capfd: pytest.CaptureFixture[str]) -> None:
     """The real simulator, with few seeds; pytest is only asked for its version."""
     code = full.main(["--first-seed", "11", "--seeds", "2", *ONLY_TWO_STEPS, "--", "--version"])
@@ -40,12 +40,13 @@ def test_the_matrix_passes_its_seeds_to_the_simulator(capfd: pytest.CaptureFixtu
 def test_the_matrix_continues_after_a_failure_and_exits_with_the_highest_code(
     capfd: pytest.CaptureFixture[str],
 ) -> None:
-    code = full.main(["--first-seed", "1", "--seeds", "1", *ONLY_TWO_STEPS, "--", "--no-such-option"])
+    code = full.main(["--first-seed", "11", "--seeds", "1", *ONLY_TWO_STEPS, "--", "--no-such-option"])
 
     said = capfd.readouterr()
     assert code == 4  # pytest's "usage"
     assert "exit code 4" in said.out
-    assert "seed 1:" in said.out
+    assert "seed 11:" in said.out
+    assert said.out.count("          ok  ") == 3
 
 
 def test_a_step_that_a_signal_ended_counts_as_a_failure() -> None:

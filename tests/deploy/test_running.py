@@ -100,6 +100,7 @@ def test_a_quorum_loses_its_majority_and_a_volume_and_recovers(site: Site) -> No
     assert site.processes[2].wait(WITHIN_S) == 0
 
 
+@pytest.mark.full  # the gate has these steps in e2e/test_membership.py and e2e/test_auto_join.py
 def test_a_quorum_that_was_scaled_up_and_down_survives_the_loss_of_a_pod(site: Site) -> None:
     """The steps of docs/deploy.md."""
     added = range(len(PODS), size(4, full=5))

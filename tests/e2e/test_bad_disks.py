@@ -148,7 +148,7 @@ def fail_fsync(
         yield fail
 
 
-@pytest.mark.parametrize("role", ["leader", "follower"])
+@pytest.mark.parametrize("role", ["leader", pytest.param("follower", marks=pytest.mark.full)])
 async def test_a_failed_flush_stops_only_its_own_node(
     role: str, fail_fsync: Callable[[NodeProcess], None], make_cluster: MakeCluster
 ) -> None:

@@ -160,7 +160,7 @@ async def test_an_old_voter_that_returns_after_a_recovery_is_not_a_voter(make_cl
         assert await add_back(cluster, 1) == [1, 3]
 
 
-@pytest.mark.parametrize("new_id", [False, True])
+@pytest.mark.parametrize("new_id", [pytest.param(False, marks=pytest.mark.full), True])
 async def test_a_restored_backup_serves_the_saved_metadata(
     make_cluster: MakeCluster, tmp_path: pathlib.Path, new_id: bool
 ) -> None:

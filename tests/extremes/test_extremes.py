@@ -25,8 +25,11 @@ from tests.extremes.scenarios import SCENARIOS, SHAPES
 from tests.sizes import size
 
 each_scenario = pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)
-few_examples = settings(max_examples=size(2, full=15), phases=(Phase.explicit, Phase.generate))
-"""Without shrinking: an example has many megabytes, and only three parameters."""
+few_examples = settings(max_examples=size(1, full=15), phases=(Phase.explicit, Phase.generate))
+"""Without shrinking: an example has many megabytes, and only three parameters.
+
+The first one is exactly at the limits, with characters of four bytes.
+"""
 
 
 def test_every_api_that_writes_has_a_scenario():

@@ -121,7 +121,17 @@ def check_labels(page, run):
             assert (faults, flying - set(texts)) == ([], set()), (run["text"], screen, time)
 
 
-@pytest.mark.parametrize("lesson", lessons()[:-1], ids=lambda lesson: lesson.name)
+ONLY_AT_FULL_SIZE = {"raft", "agreement", "paxos-and-raft"}
+"""They take long in a browser. `test_captions.py` runs every lesson without one."""
+
+
+@pytest.mark.parametrize(
+    "lesson",
+    [
+        pytest.param(one, id=one.name, marks=pytest.mark.full if one.name in ONLY_AT_FULL_SIZE else ())
+        for one in lessons()[:-1]
+    ],
+)
 def test_every_lesson_plays_through_on_a_phone_screen_and_its_labels_cover_nothing(lab, page, lesson):
     page.add_init_script(FAST_FRAMES)
     page.add_init_script('addEventListener("resize", () => { window.resizedTo = innerWidth; })')

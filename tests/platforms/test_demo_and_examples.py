@@ -8,12 +8,20 @@ import sys
 
 import pytest
 
-from tests.sizes import FULL
+from tests.sizes import size
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 ROOT = pathlib.Path(__file__).parents[2]
 AS_MACOS = {"PYTHONPATH": str(pathlib.Path(__file__).with_name("macos"))}
+EXAMPLES = size(
+    [
+        "examples/test_kafka_python.py::test_a_user_without_acls_cannot_create_topics",
+        "examples/test_coordination.py::test_elect_a_leader",
+    ],
+    full=["examples"],
+)
+"""At least a secured cluster and an ensemble. The demo has a failover."""
 
 
 def run(*words, environment=None):
@@ -30,10 +38,9 @@ def run(*words, environment=None):
 
 
 def run_demo_and_examples(python, directory, environment=None):
-    without_java = [] if FULL else ["--ignore=examples/test_messages.py"]
-    options = ["-p", "no:cacheprovider", f"--basetemp={directory / 'examples'}", *without_java]
+    options = ["-p", "no:cacheprovider", f"--basetemp={directory / 'examples'}"]
     run(python, "-P", "-m", "quorate", "demo", environment=environment)
-    run(python, "-P", "-m", "pytest", "examples", *options, environment=environment)
+    run(python, "-P", "-m", "pytest", *EXAMPLES, *options, environment=environment)
 
 
 def test_the_demo_and_the_examples_pass_without_the_calls_of_linux(tmp_path):

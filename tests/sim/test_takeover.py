@@ -48,7 +48,7 @@ def test_without_both_takeover_rules_the_cluster_waits_for_the_replay(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(size(2, full=4)))
+@pytest.mark.parametrize("seed", range(size(1, full=4)))
 def test_the_invariants_hold_if_all_controllers_replay_slowly(seed: int) -> None:
     world = World(
         seed, WorldOptions(brokers=1, clients=2, propose_every_ms=None, crash_every_ms=1500, crash_all=0.3)

@@ -193,7 +193,7 @@ def _mutations(records: list[AnyDataRecord], rng: random.Random) -> Iterator[tup
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.full)])
 def test_verify_finds_any_changed_field_in_the_log(seed: int) -> None:
     tree = real("rich")
     records = _records(tree)

@@ -33,6 +33,7 @@ from tests.e2e.java.jvm import Jvm
 from tests.e2e.java.shape import without_error_texts, without_random_order
 from tests.e2e.java.walk import Place, arguments, golden_path, tell
 from tests.secured import ADMIN, MODES, Secured, secured
+from tests.sizes import size
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
@@ -158,7 +159,9 @@ def test_every_exempted_comparison_names_an_existing_chapter_and_cell() -> None:
 
 
 @pytest.mark.parametrize("cell", CELLS[:1], indirect=True, ids="-".join)
-@pytest.mark.parametrize("chapter", [TOPICS, USERS, ELECTIONS], ids=lambda chapter: chapter.name)
+@pytest.mark.parametrize(
+    "chapter", size([TOPICS], full=[TOPICS, USERS, ELECTIONS]), ids=lambda chapter: chapter.name
+)
 def test_controllers_serve_tools_that_use_bootstrap_server(cell: Cell, chapter: Chapter) -> None:
     """`--bootstrap-server` with the addresses of controllers, which Kafka's controllers would reject."""
     at_controllers = attrs.evolve(cell.place, brokers=cell.place.controllers, controllers="none")
