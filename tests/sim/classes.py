@@ -318,7 +318,7 @@ CLASSES: Final = (
 _HEAD: Final = """# Bug classes
 
 Bugs that other systems had, and the planted bugs that stand for them. "Scenario" is the kind of simulated cluster in
-which a bug is searched for, "caught at seed" the first seed that shows it. [testing.md](../../docs/testing.md).
+which a bug is searched for, "caught at seed" a seed that shows it. [testing.md](../../docs/testing.md).
 
 `python -m tests.sim.classes --rewrite` measures the seeds and writes this page. `--bug NAME` runs one bug.
 """

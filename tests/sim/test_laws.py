@@ -29,7 +29,7 @@ FIRST: Final = {
     ),
     "what a client asked for once was carried out twice": (
         "refused_though_appended",
-        13,
+        17,
         "the history would tell it too, at the end of the world and after a long search",
     ),
 }

@@ -166,7 +166,7 @@ def test_the_gap_without_a_leader_is_short(
 @pytest.mark.slow
 def test_whole_cluster_seeds_cover_client_broker_and_disk_events() -> None:
     marks: Counter[str] = Counter()
-    for seed in (131, 135, 160, 173, *range(100, 130)):  # the first ones show what is seldom seen
+    for seed in (173, 108, 113, 131, 135, 160, *range(100, 130)):  # the first ones show what is seldom seen
         options = KINDS["whole"](seed)
         worse = attrs.evolve(
             options,
