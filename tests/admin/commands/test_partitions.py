@@ -45,7 +45,9 @@ def test_a_warning_for_each_dead_broker_names_its_partitions():
 @pytest.mark.e2e
 def test_reassign_execute_warns_of_an_offline_replica_and_still_prints_its_json(run, tmp_path):
     quick = {"broker.session.timeout.ms": "4000"}
-    with started(tmp_path, ClusterSpec(controllers=1, brokers=3, controller_settings=quick)) as cluster:
+    often = {"broker.heartbeat.interval.ms": "250"}  # a busy machine must not fence the live brokers
+    spec = ClusterSpec(controllers=1, brokers=3, controller_settings=quick, broker_settings=often)
+    with started(tmp_path, spec) as cluster:
         where = ("--bootstrap", cluster["bootstrap_controllers"], "--output", "json", "--timeout", "60")
         assert run("topics", "create", "--topic", "t", "--replica-assignment", "101:102", *where).code == 0
         os.kill(next(one["pid"] for one in cluster["brokers"] if one["id"] == 102), signal.SIGKILL)
