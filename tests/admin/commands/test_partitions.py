@@ -11,8 +11,7 @@ from quorate.admin.commands.partitions import dropped_replica_warnings, offline_
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from quorate.metadata.protocol.topics import OngoingPartitionReassignment
 from tests.e2e.conftest import started
-
-_TRIES = 400
+from tests.e2e.ensemble.servers import wait_until
 
 
 def test_a_lower_replication_factor_gets_a_warning_and_a_move_gets_none():
@@ -51,10 +50,12 @@ def test_reassign_execute_warns_of_an_offline_replica_and_still_prints_its_json(
         where = ("--bootstrap", cluster["bootstrap_controllers"], "--output", "json", "--timeout", "60")
         assert run("topics", "create", "--topic", "t", "--replica-assignment", "101:102", *where).code == 0
         os.kill(next(one["pid"] for one in cluster["brokers"] if one["id"] == 102), signal.SIGKILL)
-        for _ in range(_TRIES):
+
+        def is_fenced():
             listed = json.loads(run("brokers", "list", *where).out)["brokers"]
-            if any(one["id"] == 102 and one["fenced"] for one in listed):
-                break
+            return any(one["id"] == 102 and one["fenced"] for one in listed)
+
+        wait_until(is_fenced, "broker 102 is not fenced")
         plan = tmp_path / "plan.json"
         plan.write_text(
             json.dumps({"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [103, 102]}]})
