@@ -71,7 +71,7 @@ async def run_broker(
     If the quorum was recovered from another log, the broker restarts itself with an empty log.
 
     Raises:
-        CannotListen, TlsConfigError, StorageRefused: it cannot start.
+        CannotListen, TlsConfigError, StorageRefused, InvalidSettings: it cannot start.
         CannotJoin: it was not registered in time, or the bootstrap servers belong to several quorums.
         StorageFailed, InvariantViolated: the process must end: its disk or its state can no longer be trusted.
     """

@@ -22,6 +22,7 @@ from quorate.metadata.protocol.raft import DescribeQuorumRequest
 from quorate.metadata.protocol.table import APIS
 from quorate.metadata.raft.status.quorum import QuorumStatus
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
+from quorate.metadata.server.authorizer_loading import load_hook
 from quorate.metadata.server.queries.api_versions import api_versions_response, rebootstrap_response
 from quorate.metadata.server.queries.configs import DescribingNode
 from quorate.metadata.server.queries.coordinators import find_coordinator_response
@@ -65,7 +66,11 @@ class BrokerServer:
         self._image = image
         self._forwarder = forwarder
         self._authorizer = RequestAuthorizer(
-            config.authorizer, published, at_controller=False, former_grants=config.former_spelling_grants
+            config.authorizer,
+            published,
+            at_controller=False,
+            former_grants=config.former_spelling_grants,
+            hook=load_hook(config),
         )
         self._kraft_version = kraft_version
         self._quorum = quorum
@@ -110,11 +115,11 @@ class BrokerServer:
     def handle(self, call: Call) -> None:
         if isinstance(call.request, DescribeQuorumRequest) and self._quorum().leader_id < 0:
             # Without a leader this broker responds from its own view of the quorum.
-            if self._authorizer.authorize(call):
+            if self._authorizer.authorize(call, self.handle):
                 respond_to_read(call, lambda call: describe_quorum_response(self._quorum(), call.request))
         elif type(call.request) not in self._reads.kinds:
             self._forward(call)
-        elif self._authorizer.authorize(call):
+        elif self._authorizer.authorize(call, self.handle):
             self._reads.serve(call, self._image(), lambda name: self._topic_creator.create(name, call))
 
     def _forward(self, call: Call) -> None:

@@ -28,6 +28,7 @@ from quorate.metadata.protocol import brokers, cluster, configs, envelope, migra
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records import MigrationState
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
+from quorate.metadata.server.authorizer_loading import load_hook
 from quorate.metadata.server.converted_snapshots import OlderReaderService
 from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
 from quorate.metadata.server.log_levels import LOG_LEVELS
@@ -90,6 +91,7 @@ class ControllerServer:
             lambda: machine.caught_up_image,
             at_controller=True,
             former_grants=config.former_spelling_grants,
+            hook=load_hook(config),
         )
         self._migration_requests = migration_requests
         self._quorum = QuorumService(node, lambda: self._shared_ids().values())
@@ -132,7 +134,7 @@ class ControllerServer:
         return self._raft.with_identity(response)
 
     def handle(self, call: Call) -> None:
-        if not self._authorizer.authorize(call):
+        if not self._authorizer.authorize(call, self.handle):
             return
         request = call.request
         if call.raft_message is not None:

@@ -3,6 +3,6 @@
 import pathlib
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).parent))  # for fencing.py, with any import mode
+sys.path.insert(0, str(pathlib.Path(__file__).parent))  # for the modules here, with any import mode
 
 pytest_plugins = ["quorate.testing"]

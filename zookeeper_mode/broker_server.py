@@ -43,9 +43,13 @@ class ZooKeeperBrokerServer:
         self._cluster_id = cluster_id
         self._forwarder = forwarder
         self._controller = controller
-        # Without an image only super users are authorized; used for DescribeLogDirs only.
+        # Without an image no ACL allows anything; used for DescribeLogDirs only.
         self._authorizer = RequestAuthorizer(
-            config.authorizer, lambda: None, at_controller=False, former_grants=config.former_spelling_grants
+            config.authorizer,
+            lambda: None,
+            at_controller=False,
+            former_grants=config.former_spelling_grants,
+            hook=controller.hook,
         )
         own = (EnvelopeRequest.api_key, log_dirs.DescribeLogDirsRequest.api_key)
         self.serves: Final = frozenset((*controller.serves, *own))
@@ -63,7 +67,7 @@ class ZooKeeperBrokerServer:
         if isinstance(call.request, EnvelopeRequest):
             self._controller.handle(call)
         elif isinstance(call.request, log_dirs.DescribeLogDirsRequest):
-            if self._authorizer.authorize(call):
+            if self._authorizer.authorize(call, self.handle):
                 respond_to_read(call, self._describe_log_dirs)
         else:
             self._forwarder.forward(call)

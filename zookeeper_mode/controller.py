@@ -37,6 +37,7 @@ from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.network.call import Call, handle_envelope
 from quorate.metadata.network.supervision import keep_running, survive
 from quorate.metadata.network.workers import Worker
+from quorate.metadata.server.access.hook import AuthorizerHook
 from quorate.metadata.server.metrics.families import Sample
 from quorate.metadata.server.queries.read_scheduler import ReadScheduler
 from quorate.metadata.zookeeper.controller_fence import Fence
@@ -121,7 +122,9 @@ class ZooKeeperController:
         rng: random.Random,
         policies: Policies,
         own_keys: Mapping[str, ConfigKey],
+        hook: AuthorizerHook | None,
     ) -> None:
+        self.hook: Final = hook
         self._config = config
         self._zookeeper = zookeeper
         self._cluster_id = cluster_id
@@ -146,6 +149,7 @@ class ZooKeeperController:
             image=self.image,
             scheduler=self._scheduler,
             own_keys=own_keys,
+            hook=hook,
         )
 
     @property
@@ -206,7 +210,7 @@ class ZooKeeperController:
 
         `own`: sent by this broker itself; others need CLUSTER_ACTION.
         """
-        if not own and not self._server.authorizer.authorize(envelope):
+        if not own and not self._server.authorizer.authorize(envelope, self.handle):
             return
         if self._serving is None:
             envelope.reject(ErrorCode.not_controller)
@@ -215,10 +219,10 @@ class ZooKeeperController:
 
     def _handle_forwarded(self, envelope: Call, call: Call) -> None:
         active = self._serving
-        if active is None:  # it ended while a large request was decoded
+        if active is None:  # it ended while the request was decoded or authorized
             envelope.reject(ErrorCode.not_controller)
             return
-        if not self._server.authorizer.authorize(call):
+        if not self._server.authorizer.authorize(call, partial(self._handle_forwarded, envelope)):
             return
         if self._server.is_change(call):
             self._submit(self._server.pending(call))

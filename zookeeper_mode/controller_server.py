@@ -18,6 +18,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
+from quorate.metadata.server.access.hook import AuthorizerHook
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
 from quorate.metadata.server.queries.configs import DescribingNode
 from quorate.metadata.server.queries.image_reads import ImageReads, ReadContext
@@ -45,10 +46,15 @@ class ZooKeeperControllerServer:
         image: Callable[[], MetadataImage | None],
         scheduler: ReadScheduler,
         own_keys: Mapping[str, ConfigKey],
+        hook: AuthorizerHook | None,
     ) -> None:
         """`image`: None unless this broker is the controller. `own_keys`: configs that Kafka does not have."""
         self.authorizer: Final = RequestAuthorizer(
-            config.authorizer, image, at_controller=False, former_grants=config.former_spelling_grants
+            config.authorizer,
+            image,
+            at_controller=False,
+            former_grants=config.former_spelling_grants,
+            hook=hook,
         )
         self._config = config
         self._cluster_id = cluster_id

@@ -13,6 +13,7 @@ import trio
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.policy_loading import load_policies
 from quorate.metadata.network.security.tls_contexts import TlsContexts
+from quorate.metadata.server.authorizer_loading import load_hook
 from quorate.metadata.server.config import files as config_files
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config import settings
@@ -102,7 +103,7 @@ async def run_zookeeper_node(
     """Runs the broker until `stop` is set.
 
     Raises:
-        InvalidSettings: a policy cannot be loaded.
+        InvalidSettings: a policy or the authorizer cannot be loaded.
         see `run_zookeeper_broker`.
     """
     certificates = load_certificates(node.broker)
@@ -117,6 +118,7 @@ async def run_zookeeper_node(
 
 
 def controller_factory(node: ZooKeeperNode, policies: Policies) -> ControllerFactory:
+    hook = load_hook(node.controller)
 
     def make(zookeeper: ZooKeeper, cluster_id: str) -> ZooKeeperController:
         return ZooKeeperController(
@@ -125,6 +127,7 @@ def controller_factory(node: ZooKeeperNode, policies: Policies) -> ControllerFac
             cluster_id,
             rng=random.Random(),
             policies=policies,
+            hook=hook,
             own_keys={**ZooKeeperControllerConfig.own_keys(), **ZooKeeperBrokerConfig.own_keys()},
         )
 

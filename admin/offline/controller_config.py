@@ -245,7 +245,10 @@ def _check_plugins(where: str, values: Configs, choices: ControllerChoices, issu
         if key in POLICIES:
             other = f"a Python class, or none, with --controller-set {key}=CLASS"
         elif key == AUTHORIZER:
-            other = f"Kafka's ACLs with --controller-set {key}={STANDARD_AUTHORIZER}"
+            other = (
+                f"a Python authorizer (quorate.metadata.acls.authorizers) with --controller-set {key}=MODULE:CLASS, "
+                f"or Kafka's ACLs with --controller-set {key}={STANDARD_AUTHORIZER}"
+            )
         else:
             other = f"Kafka's default principals, also on the brokers, with --controller-set {_BUILDER}="
         words = f"{key} is {value!r:.200}, and Quorate's controllers cannot load Java classes"

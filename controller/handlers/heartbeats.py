@@ -16,7 +16,7 @@ import attrs
 
 from quorate.controller.handlers import isr
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.result import ControllerResult, Records, parts_of, reject
+from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest, BrokerHeartbeatResponse
@@ -191,7 +191,7 @@ def broker_heartbeat(
     records = change.records
     if (cordoned := _newly_cordoned(context, found.broker, request)) is not None:
         # First: the records may fill several batches, and no image may show the broker unfenced without its cordon.
-        records = Records([*isr.cordon(context, found.broker, cordoned).records, *parts_of(records)])
+        records = Records(isr.cordon(context, found.broker, cordoned).records, records)
     return ControllerResult(
         records, found.response, atomic=False, more_partitions_of=change.more_partitions_of
     )

@@ -16,6 +16,7 @@ import attrs
 import structlog
 
 from quorate.metadata.acls.spellings import RespelledPrincipal, all_spellings
+from quorate.metadata.acls.verdicts import Verdicts
 from quorate.metadata.errors import ErrorCode, InvariantViolated, RemoteProtocolError, RequestRejected
 from quorate.metadata.ids import NodeId
 from quorate.metadata.network.supervision import survive
@@ -102,6 +103,7 @@ class Call:
         "request",
         "responded",
         "uses_workers",
+        "verdicts",
     )
 
     def __init__(
@@ -160,6 +162,8 @@ class Call:
         self.received_ms: int = received_ms
         """Monotonic."""
         self.on_gone: Callable[[], None] | None = None
+        self.verdicts: Verdicts | None = None
+        """Set once an operator's authorizer has decided."""
         self.responded: bool = False
         self.data: bytes | None = None  # for the sink: the response while it waits for earlier ones
         self._sink = sink

@@ -21,7 +21,7 @@ BUDGET_BYTES: Final = 8 * 1024 * 1024
 """Of the large requests in progress. Decoded, they may take fifty times as much."""
 MAX_RECEIVED_BYTES: Final = 256 * 1024 * 1024
 """Of requests that are not decoded yet; at least four frames."""
-_MAX_CHARGE_BYTES: Final = BUDGET_BYTES // 4
+MAX_CHARGE_BYTES: Final = BUDGET_BYTES // 4
 """A frame of this size may reach the limit of elements, so a larger one takes little more memory."""
 _HUGE_BYTES: Final = 256 * 1024
 """Full garbage collections wait while a larger request is in progress. Its objects make one due as soon as it is
@@ -63,7 +63,7 @@ class Intake:
 
     async def reserve(self, frame_bytes: int) -> None:
         """Waits until a large request may be in progress, in the order of arrival."""
-        charge = min(frame_bytes, _MAX_CHARGE_BYTES)
+        charge = min(frame_bytes, MAX_CHARGE_BYTES)
         async with self._first:
             while self._used_bytes + charge > BUDGET_BYTES:
                 await self._freed.park()
@@ -72,7 +72,7 @@ class Intake:
             NO_FULL_COLLECTIONS.hold()
 
     def release(self, frame_bytes: int) -> None:
-        self._used_bytes -= min(frame_bytes, _MAX_CHARGE_BYTES)
+        self._used_bytes -= min(frame_bytes, MAX_CHARGE_BYTES)
         self._freed.unpark()
         if frame_bytes > _HUGE_BYTES:
             NO_FULL_COLLECTIONS.release()

@@ -96,7 +96,7 @@ class _SharedSetting:
                 self._set(self._usual)
 
 
-_FREQUENT_SWITCHES: Final = _SharedSetting(
+FREQUENT_SWITCHES: Final = _SharedSetting(
     sys.getswitchinterval, sys.setswitchinterval, lambda: _SWITCH_INTERVAL_S
 )
 NO_FULL_COLLECTIONS: Final = _SharedSetting(
@@ -107,10 +107,10 @@ NO_FULL_COLLECTIONS: Final = _SharedSetting(
 
 
 def _work(work: Callable[[], T]) -> T:
-    _FREQUENT_SWITCHES.hold()
+    FREQUENT_SWITCHES.hold()
     NO_FULL_COLLECTIONS.hold()
     try:
         return work()
     finally:
         NO_FULL_COLLECTIONS.release()
-        _FREQUENT_SWITCHES.release()
+        FREQUENT_SWITCHES.release()

@@ -5,6 +5,7 @@ from typing import Any
 
 import attrs
 import pytest
+import trio
 from structlog.testing import capture_logs
 
 from quorate.broker.server import BrokerServer
@@ -15,16 +16,18 @@ from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.protocol import cluster
 from quorate.metadata.protocol.table import APIS, Access, has_error
 from quorate.metadata.protocol.tokens import DescribeDelegationTokenRequest
+from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.metadata.server.queries.read_scheduler import SLOW_PARTITIONS, ReadScheduler
 from tests.broker.test_server import CONFIG, QUORUM
 from tests.controller.test_server import Sent
 from tests.metadata.network.security.cases import BROKER_READS, READS, SECRET, WRITES, Case
 from tests.metadata.network.security.rights import ALICE, Right, acl_records, on_cluster, on_topic
+from tests.metadata.server.access import authorizers
 from tests.metadata.server.queries.small_clusters import Broker, Cluster, Partition
 
 ANONYMOUS = "User:ANONYMOUS"
 ALL_READS = (*READS, *BROKER_READS)
-GUARDED = attrs.evolve(CONFIG, has_authorizer=True, super_users=frozenset({"User:node"}))
+GUARDED = attrs.evolve(CONFIG, authorizer_class=STANDARD_AUTHORIZER, super_users=frozenset({"User:node"}))
 CLUSTER = Cluster(
     brokers={1: Broker(listeners={"CONTROLLER": 9092})},  # the listener of the calls below
     topics={SECRET: (Partition(replicas=(1,), isr=(1,), leader=1),)},
@@ -43,12 +46,12 @@ def with_rights(
 class AuthorizingBroker:
     """A broker with an authorizer; it only records what is forwarded."""
 
-    def __init__(self, *rights: Right, published: bool = True) -> None:
+    def __init__(self, *rights: Right, published: bool = True, **settings: Any) -> None:
         self.image = with_rights(CLUSTER.image(), rights)
         self.forwarded: list[Any] = []
         forwarder: Any = self
         self.server = BrokerServer(
-            config=GUARDED,
+            config=attrs.evolve(GUARDED, **settings),
             cluster_id="a-cluster",
             image=lambda: self.image if published else MetadataImage.EMPTY,
             published=lambda: self.image if published else None,
@@ -192,3 +195,16 @@ def test_a_cached_response_is_never_sent_to_another_principal() -> None:
     assert alice.asked_from != anonymous.asked_from
     assert alice.asked_from == later.asked_from
     assert alice.parts[2] is not later.parts[2]
+
+
+async def test_a_large_read_that_a_python_authorizer_decided_is_not_cached(
+    monkeypatch: pytest.MonkeyPatch, mock_clock: object
+) -> None:
+    submitted, sources = trio.open_memory_channel[Any](1)
+    monkeypatch.setattr(ReadScheduler, "submit_slow", lambda *arguments: submitted.send_nowait(arguments[-1]))
+    broker = AuthorizingBroker(authorizer_class=f"{authorizers.__name__}:NoSecrets")
+    request = cluster.MetadataRequest(topics=(cluster.MetadataRequestTopic(name=SECRET),) * 2_001)
+
+    for principal, is_cached in ((ALICE, False), ("User:node", True)):
+        broker.ask(request, principal)
+        assert (await sources.receive() is not None) == is_cached

@@ -19,6 +19,7 @@ from quorate.metadata.protocol import cluster, topics
 from quorate.metadata.protocol.error_responses import error_response
 from quorate.metadata.protocol.table import APIS, Access, has_error
 from quorate.metadata.protocol.tokens import CreateDelegationTokenRequest, DescribeDelegationTokenRequest
+from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
 from tests.controller.cluster_state import ClusterState, config
 from tests.controller.test_server import CLUSTER, FakeBackend, Sent
@@ -34,7 +35,9 @@ class Controller:
     """A controller with an authorizer, a cluster with one topic, and rights of alice."""
 
     def __init__(self, *rights: Right) -> None:
-        self.state = ClusterState(config=config(has_authorizer=True, super_users=frozenset({NODE})))
+        self.state = ClusterState(
+            config=config(authorizer_class=STANDARD_AUTHORIZER, super_users=frozenset({NODE}))
+        )
         self.state.add_broker(1)
         self.state.add_topic(SECRET, (1,))
         self.grant(rights)

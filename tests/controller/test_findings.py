@@ -12,6 +12,7 @@ from quorate.controller.findings import FORGET_AFTER_MS, MAX_REMEMBERED, RETURNS
 from quorate.controller.findings_watch import FindingsWatch
 from quorate.metadata.acls.permissions import Operation
 from quorate.metadata.protocol.brokers import Listener, UnregisterBrokerRequest
+from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.controller.cluster_state import config
 from tests.controller.hosted_controller import HostedController
 from tests.controller.stepped_controller import create, data_batch, registration
@@ -201,7 +202,7 @@ def add_acl(node: HostedController) -> None:
 
 @pytest.mark.parametrize("has_authorizer", [False, True])
 def test_a_standby_with_acls_and_no_authorizer_warns(has_authorizer: bool) -> None:
-    node = HostedController(config(has_authorizer=has_authorizer))
+    node = HostedController(config(authorizer_class=STANDARD_AUTHORIZER if has_authorizer else ""))
     node.follow(leading())
     assert findings(node) == []
     add_acl(node)

@@ -26,6 +26,7 @@ from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire, response_to_wire
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
 from tests.controller.cluster_state import config
 from tests.metadata.protocol.messages import values
@@ -129,7 +130,7 @@ def backend() -> FakeBackend:
 def serving(backend: FakeBackend) -> ControllerServer:
     stands: Any = backend
     # The sender of all calls here: test_access.py tests the ACLs.
-    trusting = config(has_authorizer=True, super_users=frozenset({"User:alice"}))
+    trusting = config(authorizer_class=STANDARD_AUTHORIZER, super_users=frozenset({"User:alice"}))
     return ControllerServer(
         config=trusting,
         machine=stands,

@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 from typing import Any, Final
 
 import attrs
+import pytest
 import trio
 
 from quorate.admin.cli.client_settings import load_client_settings
@@ -21,6 +22,7 @@ from quorate.metadata.network.cluster_client import ClusterClient, open_client
 from quorate.metadata.protocol import acls, brokers, cluster, configs, raft, topics
 from quorate.metadata.protocol.table import has_error
 from tests.e2e.conftest import WITHIN_S
+from tests.metadata.server.access import authorizers
 from tests.secured import USER, login_entry, secured
 
 _TIMEOUT_MS: Final = 60_000
@@ -179,3 +181,39 @@ def _describing(host: str, permission: Permission) -> acls.CreateAclsRequest:
 def _create(name: str) -> Any:
     topic = topics.CreatableTopic(name=name, num_partitions=1, replication_factor=1)
     return topics.CreateTopicsRequest(topics=(topic,), timeout_ms=5000)
+
+
+@pytest.mark.slow
+async def test_super_users_elect_and_register_while_the_authorizer_hangs_or_raises(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PYTHONPATH", str(pathlib.Path(authorizers.__file__).parent))
+    broken = {"authorizer.class.name": "authorizers:Broken", "quorate.authorizer.timeout.ms": "50"}
+    mode = secured("sasl_ssl", tmp_path / "security")
+    wanted = mode.wanted(controllers=3, brokers=1, controller_settings=broken, broker_settings=broken)
+    with HeldPorts() as ports:
+        files = lay_out(tmp_path / "cluster", ports, random.Random(), wanted)
+    assert files.client_config is not None
+    of_alice = alices_config(files, dict(mode.client_settings))
+    async with running(files) as nodes, client(files.bootstrap_controllers, files.client_config) as admin:
+        await nodes.ready(within_s=WITHIN_S)
+        await admin.call_controller(_create("orders"), _TIMEOUT_MS)
+        await admin.call_controller(_MAY_ALTER, _TIMEOUT_MS)  # ACLs are no fallback
+
+        for server in (*files.bootstrap_controllers.split(","), files.bootstrap):
+            async with client(server, of_alice) as alice:
+                assert await seen(alice) == []
+                for request in _FORBIDDEN:  # more than the authorizer has threads
+                    response = await alice.call_any(request, _TIMEOUT_MS)
+                    assert any(has_error(response, code) for code in (*_DENIED, ErrorCode.not_controller)), (
+                        request
+                    )
+
+        for node in (nodes.node((await nodes.ready(within_s=WITHIN_S)).active), nodes.brokers[0]):
+            node.kill()
+            await node.wait()
+        await nodes.brokers[0].start()
+        await nodes.ready(within_s=WITHIN_S)  # a new leader, and a broker that its heartbeats have unfenced
+        async with client(files.bootstrap, files.client_config) as at_broker:
+            await at_broker.call_controller(_create("refunds"), _TIMEOUT_MS)
+            await sees(at_broker, ["orders", "refunds"])

@@ -175,7 +175,13 @@ class BrokerCluster:
         cluster_id = await find_cluster_id(session, self.rng)
         config = config_of(broker_id, **settings)
         controller = ZooKeeperController(
-            config, session, cluster_id, rng=random.Random(broker_id), policies=NO_POLICIES, own_keys={}
+            config,
+            session,
+            cluster_id,
+            rng=random.Random(broker_id),
+            policies=NO_POLICIES,
+            own_keys={},
+            hook=None,
         )
         registration = Registration(
             session,

@@ -20,6 +20,7 @@ from quorate.metadata.server.startup import Running
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.zookeeper_mode.broker import run_zookeeper_broker
 from quorate.zookeeper_mode.node import controller_factory, zookeeper_node
+from tests.metadata.server.access import authorizers
 from tests.metadata.zookeeper.faulty import FaultyServer
 
 TIMEOUT_MS = 20_000
@@ -194,3 +195,25 @@ async def test_acls_created_at_another_broker_are_stored_by_the_controller(
     assert json.loads(node.data or b"")["acls"] == [
         {"principal": "User:alice", "permissionType": "Allow", "operation": "Read", "host": "*"}
     ]
+
+
+async def test_a_python_authorizer_decides_envelopes_their_requests_and_log_dirs(
+    nursery: trio.Nursery,
+) -> None:
+    guarded = {
+        "authorizer.class.name": f"{authorizers.__name__}:NoSecrets",
+        "quorate.authorizer.timeout.ms": str(TIMEOUT_MS),
+    }
+    brokers = Brokers(FaultyServer(), nursery)
+    for broker_id in (1, 2):
+        await brokers.start(broker_id, **guarded)
+    await both_are_known(brokers)
+    wanted = tuple(
+        CreatableTopic(name=name, num_partitions=1, replication_factor=1) for name in ("a", "secret")
+    )
+    async with brokers.client(2) as client:
+        made = await client.call_any(CreateTopicsRequest(topics=wanted), TIMEOUT_MS)
+        directories = await client.call_any(log_dirs.DescribeLogDirsRequest(), TIMEOUT_MS)
+
+    assert [one.error_code for one in made.topics] == [ErrorCode.none, ErrorCode.topic_authorization_failed]
+    assert directories.error_code is ErrorCode.none

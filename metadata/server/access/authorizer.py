@@ -37,6 +37,9 @@ class Authorizer:
     allow_if_no_acl: bool = False
     """Whether every client may access a resource without ACLs."""
 
+    def is_super_user(self, principal: str) -> bool:
+        return not self.super_users.isdisjoint(spellings(principal))
+
     def decide(
         self,
         image: MetadataImage | None,
@@ -47,7 +50,7 @@ class Authorizer:
         name: str,
     ) -> Decision:
         """`image`: None before the metadata is loaded."""
-        if not self.super_users.isdisjoint(spellings(principal)):
+        if self.is_super_user(principal):
             return ALLOWED
         if image is None:
             return NOT_ALLOWED
@@ -80,15 +83,22 @@ def parse_super_users(text: str) -> frozenset[str]:
     return frozenset(found)
 
 
-def parse_authorizer_class(text: str) -> bool:
-    """Whether `authorizer.class.name` enables the authorizer.
+def is_python_class(name: str) -> bool:
+    """Whether it has the form `package.module:Class`. The colon tells it from a Java class without an import."""
+    module, _, attribute = name.partition(":")
+    return all(part.isidentifier() for part in (*module.split("."), attribute))
+
+
+def parse_authorizer_class(text: str) -> str:
+    """The value of `authorizer.class.name`; empty: there is no authorizer.
 
     Raises:
-        ValueError: it names another class than Kafka's StandardAuthorizer.
+        ValueError: it names neither Kafka's StandardAuthorizer nor a Python class.
     """
-    if text.strip() not in ("", STANDARD_AUTHORIZER):
+    name = text.strip()
+    if name not in ("", STANDARD_AUTHORIZER) and not is_python_class(name):
         raise ValueError(
-            f"Authorizers are Java classes and cannot be loaded; only {STANDARD_AUTHORIZER} is built in. "
-            "Name that one, or leave this key empty to let every client do everything"
+            f"Java classes cannot be loaded; only {STANDARD_AUTHORIZER} is built in. Name that one, or a Python "
+            "authorizer as package.module:Class, with a colon; quorate.metadata.acls.authorizers has the interface"
         )
-    return bool(text.strip())
+    return name

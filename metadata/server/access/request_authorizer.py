@@ -1,8 +1,10 @@
 """Authorizes the requests of one server (shell: it logs denials).
 
-A server calls `authorize` once for each call, before anything else. It rejects a client that lacks the operation on the
+A server calls `authorize` for each call, before anything else. It rejects a client that lacks the operation on the
 cluster that the API requires (`Access`). Handlers check single topics, groups and configs later, through `permits`.
 Each denial is logged, up to a limit for each request.
+
+With an operator's authorizer (`hook`), both use its verdicts in place of the ACLs, and the call first waits for them.
 """
 
 from collections.abc import Callable, Hashable
@@ -18,6 +20,7 @@ from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.acls import CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest
 from quorate.metadata.protocol.table import APIS, Access
 from quorate.metadata.server.access.authorizer import Authorizer
+from quorate.metadata.server.access.hook import AuthorizerHook
 from quorate.metadata.server.access.spelling_warnings import SpellingWarnings
 
 _OPERATIONS: Final = {
@@ -47,11 +50,13 @@ class RequestAuthorizer:
         *,
         at_controller: bool,
         former_grants: bool = False,
+        hook: AuthorizerHook | None = None,
     ) -> None:
         """`image`: returns the image with the current ACLs; None before the metadata is loaded.
 
         `former_grants`: whether a principal has the rights of its former spelling too.
         """
+        self._hook = hook
         self._former_grants = former_grants
         self._authorizer = authorizer
         self._image = image
@@ -68,8 +73,11 @@ class RequestAuthorizer:
         """Whether an authorizer is configured."""
         return self._authorizer is not None
 
-    def authorize(self, call: Call) -> bool:
-        """Whether the call may proceed; if not, it has been rejected."""
+    def authorize(self, call: Call, resume: Callable[[Call], None]) -> bool:
+        """Whether the call may proceed now. If not, it has been rejected, or it waits for the hook.
+
+        `resume` gets the call after that wait, and must authorize it again.
+        """
         if isinstance(call.principal, RespelledPrincipal):
             # This node's setting decides, also for a call that a broker has forwarded.
             call.principal = RespelledPrincipal(call.principal, call.principal.former, self._former_grants)
@@ -84,6 +92,13 @@ class RequestAuthorizer:
             return False
         required = self._required if call.forwarded_by is None else self._at_brokers
         operation = required[call.api_key]
+        if (
+            self._hook is not None
+            and call.verdicts is None
+            and not self._authorizer.is_super_user(call.principal)
+            and self._hook.defers(call, operation, self._image, resume)
+        ):
+            return False
         if operation is None or self.permits(call)(operation, Resource.CLUSTER, CLUSTER_NAME):
             return True
         call.reject(
@@ -108,7 +123,16 @@ class RequestAuthorizer:
 class _Permissions:
     """The permissions of one caller; implements `Permits`."""
 
-    __slots__ = ("_api_key", "_authorizer", "_denials", "_host", "_image", "_principal", "_warnings")
+    __slots__ = (
+        "_api_key",
+        "_authorizer",
+        "_denials",
+        "_host",
+        "_image",
+        "_principal",
+        "_verdicts",
+        "_warnings",
+    )
 
     def __init__(
         self,
@@ -123,6 +147,7 @@ class _Permissions:
         self._principal = call.principal
         self._host = call.client_host
         self._api_key = call.api_key
+        self._verdicts = call.verdicts
         self._denials = 0
 
     def __call__(
@@ -130,29 +155,39 @@ class _Permissions:
     ) -> bool:
         if self._principal in self._authorizer.super_users:  # other nodes, all the time
             return True
+        if self._verdicts is not None:
+            allowed = self._verdicts.allows(operation, resource, name)
+            if not allowed and log_if_denied and self._count_denial():
+                self._log_denial(operation, resource, name, self._verdicts.why_denied)
+            return allowed
         image = self._image()
         decision = self._authorizer.decide(image, self._principal, self._host, operation, resource, name)
         if isinstance(self._principal, RespelledPrincipal) and image is not None:
             self._warnings.check_acls(self._principal, self._host, image.acls.index, resource, name)
-        if decision.allowed or not log_if_denied:
-            return decision.allowed
+        if not decision.allowed and log_if_denied and self._count_denial():
+            why = self._why_former_spelling_fails(image, operation, resource, name)
+            self._log_denial(operation, resource, name, why or _why(image, decision.forbidden_by))
+        return decision.allowed
+
+    def _count_denial(self) -> bool:
+        """Returns whether to log it."""
         self._denials += 1
         if self._denials == MAX_DENIALS_LOGGED + 1:
             _log.info(
                 "further denials of this request are not logged", principal=self._principal, host=self._host
             )
-        elif self._denials <= MAX_DENIALS_LOGGED:
-            _log.info(
-                "denied",
-                principal=self._principal,
-                host=self._host,
-                operation=operation.name,
-                resource=f"{resource.name}:{name}",
-                api=APIS[self._api_key].name,
-                because=self._why_former_spelling_fails(image, operation, resource, name)
-                or _why(image, decision.forbidden_by),
-            )
-        return False
+        return self._denials <= MAX_DENIALS_LOGGED
+
+    def _log_denial(self, operation: Operation, resource: Resource, name: str, why: str) -> None:
+        _log.info(
+            "denied",
+            principal=self._principal,
+            host=self._host,
+            operation=operation.name,
+            resource=f"{resource.name}:{name}",
+            api=APIS[self._api_key].name,
+            because=why,
+        )
 
     def _why_former_spelling_fails(
         self, image: MetadataImage | None, operation: Operation, resource: Resource, name: str

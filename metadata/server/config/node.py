@@ -37,6 +37,7 @@ from quorate.metadata.network.security.settings import (
 )
 from quorate.metadata.server.access.authorizer import (
     Authorizer,
+    is_python_class,
     parse_authorizer_class,
     parse_super_users,
 )
@@ -214,7 +215,15 @@ class NodeConfig:
     delegation_token_secret_key: str | None = setting("delegation.token.secret.key", secret=True)
     """The secret for the HMACs of delegation tokens, equal on all nodes; None: tokens are disabled."""
 
-    has_authorizer: bool = setting("authorizer.class.name", convert=parse_authorizer_class)
+    authorizer_class: str = setting("authorizer.class.name", convert=parse_authorizer_class)
+    authorizer_timeout_ms: int = own_setting(
+        "authorizer.timeout.ms",
+        ConfigType.INT,
+        "2000",
+        "A request that a Python authorizer has not decided in this time is denied.",
+        allowed=at_least(1),
+        unit="ms",
+    )
     super_users: frozenset[str] = plugin_setting(
         "super.users",
         ConfigType.STRING,
@@ -238,6 +247,8 @@ class NodeConfig:
 
     static: Mapping[str, str] = attrs.field(default=_NO_TEXTS, repr=False)
     """The text values of the keys that have an effect."""
+    authorizer_configs: Mapping[str, str] = attrs.field(factory=dict, repr=False)
+    """The keys of a Python authorizer. They may be secret, so they are not in `static`, which clients can describe."""
     listener_security: Mapping[str, ListenerSettings] = attrs.field(factory=dict, repr=False)
     """How each listener authenticates clients; a listener without an entry is PLAINTEXT."""
     controller_security: ClientSettings = attrs.field(factory=ClientSettings, repr=False)
@@ -300,12 +311,21 @@ class NodeConfig:
         cls.check(reader)
         security = cls.check_security(reader)
         used = cls.used_keys().union(also_used)
-        for key in raw.texts:
-            check_unused(reader, key, used, cls.ROLE)
+        has_hook = is_python_class(reader.values.get("authorizer.class.name") or "")
+        of_hook = {}
+        for key, text in raw.texts.items():
+            if has_hook and key.startswith("authorizer."):
+                of_hook[key] = text.value
+            else:
+                check_unused(reader, key, used, cls.ROLE)
         reader.check()
         values = {name: reader.values[declared.key] for name, declared in settings.settings_of(cls)}
         return cls(
-            **values, static=_static(reader.raw, used), source=ConfigSource(raw), **security
+            **values,
+            static=_static(reader.raw, used),
+            authorizer_configs=of_hook,
+            source=ConfigSource(raw),
+            **security,
         ), reader.warnings
 
     @classmethod
@@ -351,6 +371,10 @@ class NodeConfig:
     def known_keys(cls) -> frozenset[str]:
         """Keys that a file may contain, whether they are used or not."""
         return cls.used_keys() | BROKER_KEYS.keys() | REMOVED_KEYS | {"zookeeper.connect"}
+
+    @property
+    def has_authorizer(self) -> bool:
+        return bool(self.authorizer_class)
 
     @property
     def authorizer(self) -> Authorizer | None:

@@ -29,6 +29,7 @@ from quorate.metadata.network.security.settings import (
 )
 from quorate.metadata.server.access.authorizer import (
     USER,
+    is_python_class,
 )
 from quorate.metadata.server.config import settings
 from quorate.metadata.server.config.settings import (
@@ -137,8 +138,11 @@ def _warn_of_wildcard_servers(reader: Reader) -> None:
 def check_authorizer(reader: Reader) -> None:
     """Warns of authorization settings that have no effect."""
     for key in ("super.users", "allow.everyone.if.no.acl.found"):
-        if reader.values.get("authorizer.class.name") is False and reader.values.get(key):
+        if reader.values.get("authorizer.class.name") == "" and reader.values.get(key):
             reader.warn(key, "it has no effect without authorizer.class.name: every client may do everything")
+    key = "allow.everyone.if.no.acl.found"
+    if is_python_class(reader.values.get("authorizer.class.name") or "") and reader.values.get(key):
+        reader.warn(key, "it has no effect: a Python authorizer decides in place of the ACLs")
     for principal in sorted(reader.values.get("super.users") or ()):
         if not principal.startswith(f"{USER}:"):
             reader.warn(

@@ -108,9 +108,9 @@ class ImageReads:
                 context.authorizer.cache_key(call),
                 forwarded_configs(call),
             )
-            self._scheduler.submit_slow(
-                call, lambda: read(call, image), sources_of(request, image, asked_from)
-            )
+            # An operator's authorizer may change its mind while the image stays the same.
+            sources = sources_of(request, image, asked_from) if call.verdicts is None else None
+            self._scheduler.submit_slow(call, lambda: read(call, image), sources)
         else:
             self._scheduler.submit_quick(call, lambda call: read(call, image), cost + call.elements)
 

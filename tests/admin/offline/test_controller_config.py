@@ -168,3 +168,11 @@ def test_a_java_plugin_blocks_quorates_controllers_and_moves_to_kafkas(key):
     settled = converted(file, choices=ControllerChoices(settings={base: ""}))
     assert settled.manifest is not None
     assert base not in settled.of_controllers
+
+
+def test_a_python_authorizer_takes_the_place_of_a_java_one(load):
+    file = {"authorizer.class.name": "com.example.Ranger", "super.users": "User:admin"}
+    chosen = {"authorizer.class.name": "rules:Ranger", "authorizer.url": "u"}
+
+    assert "--controller-set authorizer.class.name=MODULE:CLASS" in repr(converted(file).issues)
+    assert load(converted(file, choices=ControllerChoices(settings=chosen))).authorizer_configs == chosen

@@ -106,7 +106,9 @@ def test_each_api_is_allowed_only_by_its_required_operation(api: Any, at_control
 
     for operation in ON_CLUSTER:
         one = asked(api)
-        admitted = request_authorizer(on_cluster(operation), at_controller=at_controller).authorize(one.call)
+        admitted = request_authorizer(on_cluster(operation), at_controller=at_controller).authorize(
+            one.call, pytest.fail
+        )
         assert admitted == (operation in lets_in), operation.name
         assert len(one.frames) == (0 if admitted else 1)
 
@@ -117,7 +119,7 @@ def test_an_unauthorized_request_is_denied_and_one_line_is_logged(api: Any, at_c
     needed = demanded(api, at_controller)
     one = asked(api, "User:ANONYMOUS")
     with capture_logs() as lines:
-        admitted = request_authorizer(at_controller=at_controller).authorize(one.call)
+        admitted = request_authorizer(at_controller=at_controller).authorize(one.call, pytest.fail)
 
     assert admitted == (needed is None)
     if needed is None:
@@ -147,7 +149,7 @@ def test_super_users_are_authorized_before_the_metadata_is_loaded(
 ) -> None:
     one = asked(api, NODE)
 
-    assert request_authorizer(at_controller=at_controller, loaded=loaded).authorize(one.call)
+    assert request_authorizer(at_controller=at_controller, loaded=loaded).authorize(one.call, pytest.fail)
     assert one.frames == []
 
 
@@ -158,7 +160,7 @@ def test_other_users_are_denied_before_the_metadata_is_loaded(api: Any, at_contr
     here = request_authorizer(at_controller=at_controller, authorizer=lenient, loaded=False)
     one = asked(api)
 
-    assert here.authorize(one.call) == (demanded(api, at_controller) is None)
+    assert here.authorize(one.call, pytest.fail) == (demanded(api, at_controller) is None)
     assert not here.permits(one.call)(Operation.DESCRIBE, Resource.TOPIC, "t")
 
 
@@ -168,10 +170,10 @@ def test_without_an_authorizer_only_the_acl_apis_are_rejected(api: Any) -> None:
     here = request_authorizer(at_controller=True, authorizer=None)
 
     if "Acls" in api.name:
-        assert not here.authorize(one.call)
+        assert not here.authorize(one.call, pytest.fail)
         assert has_error(one.answer, ErrorCode.security_disabled) or _has_no_code_of_its_own(one.answer)
     else:
-        assert here.authorize(one.call)
+        assert here.authorize(one.call, pytest.fail)
         assert here.permits(one.call) is permit_everything
 
 
@@ -180,7 +182,9 @@ def test_a_deny_acl_wins_and_is_named_in_the_log() -> None:
     lenient = Authorizer(allow_if_no_acl=True)
     one = asked(APIS[EnvelopeRequest.api_key])
     with capture_logs() as lines:
-        assert not RequestAuthorizer(lenient, lambda: denying, at_controller=True).authorize(one.call)
+        assert not RequestAuthorizer(lenient, lambda: denying, at_controller=True).authorize(
+            one.call, pytest.fail
+        )
 
     assert one.answer.error_code is ErrorCode.cluster_authorization_failed
     assert "permission_type=2" in lines[0]["because"]

@@ -47,7 +47,7 @@ def call(principal):
 
 def may_read(guard, principal):
     asked = call(principal)
-    return guard.authorize(asked) and guard.permits(asked)(Operation.READ, Resource.TOPIC, "t")
+    return guard.authorize(asked, pytest.fail) and guard.permits(asked)(Operation.READ, Resource.TOPIC, "t")
 
 
 @pytest.mark.parametrize(
@@ -118,7 +118,7 @@ def test_request_about_a_token_of_the_former_spelling_names_the_key():
     asked = RecordedCall(DescribeDelegationTokenRequest(), 3, RespelledPrincipal(NEW, FORMER)).call
 
     with capture_logs() as logs:
-        authorizer([token], former_grants=False).authorize(asked)
+        authorizer([token], former_grants=False).authorize(asked, pytest.fail)
 
     assert [FORMER_SPELLING_KEY in one["event"] for one in logs] == [True]
 

@@ -200,7 +200,8 @@ _DESCRIPTIONS: Final[Mapping[str, str]] = {
     "advertised.listeners": "The addresses under which others reach the listeners; by default those of `listeners`.",
     "allow.everyone.if.no.acl.found": "Whether every client may access a resource without ACLs.",
     "alter.config.policy.class.name": "A Python class or entry point that may reject config changes.",
-    "authorizer.class.name": "Empty: every client may do everything. Otherwise Kafka's `StandardAuthorizer`.",
+    "authorizer.class.name": "Empty: every client may do everything. Otherwise Kafka's `StandardAuthorizer`, "
+    "or a Python class as `package.module:Class`.",
     "auto.create.topics.enable": "Whether a Metadata request for a missing topic creates it.",
     "auto.leader.rebalance.enable": "Whether leadership returns to the preferred replica by itself.",
     "broker.heartbeat.interval.ms": "Interval of the broker's heartbeats; two must fit into the session timeout.",

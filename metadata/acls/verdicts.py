@@ -1,0 +1,19 @@
+"""What an operator's authorizer has allowed for one request (pure)."""
+
+from quorate.metadata.acls.permissions import Operation, Resource
+
+
+class Verdicts:
+    """Denies all that was not allowed, also what the authorizer was never asked."""
+
+    def __init__(self, why_denied: str = "the authorizer has not allowed it") -> None:
+        self.why_denied = why_denied
+        # Operations as bits: a request may name a million topics.
+        self._allowed: dict[Resource, dict[str, int]] = {resource: {} for resource in Resource}
+
+    def allow(self, operation: Operation, resource: Resource, name: str) -> None:
+        names = self._allowed[resource]
+        names[name] = names.get(name, 0) | 1 << operation
+
+    def allows(self, operation: Operation, resource: Resource, name: str) -> bool:
+        return bool(self._allowed[resource].get(name, 0) >> operation & 1)

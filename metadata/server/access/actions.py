@@ -1,0 +1,183 @@
+"""The actions that the handler of each request may check (pure).
+
+Handlers cannot wait, so an operator's authorizer decides these before the handler runs. An action that is missing here
+is denied: a handler that checks a new one needs it here too.
+"""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import compress, islice
+from typing import Any, Final
+
+import attrs
+
+from quorate.metadata.acls.authorizers import Action
+from quorate.metadata.acls.permissions import CLUSTER_NAME, SUPPORTED_OPERATIONS, Operation, Resource
+from quorate.metadata.acls.verdicts import Verdicts
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.protocol import cluster, configs, coordinators, tokens, topics
+
+MAX_ACTIONS: Final = 1_000
+"""In one call of the authorizer."""
+
+_CONFIGS_BY_NAME: Final = {ResourceType.TOPIC: Resource.TOPIC, ResourceType.GROUP: Resource.GROUP}
+_COORDINATED: Final = {
+    coordinators.GROUP: Resource.GROUP,
+    coordinators.TRANSACTION: Resource.TRANSACTIONAL_ID,
+}
+
+
+@attrs.frozen
+class Inquiry:
+    """Collects the verdicts for one request."""
+
+    decide: Callable[[Sequence[Action]], Sequence[bool]]
+    image: MetadataImage
+    api_version: int
+    verdicts: Verdicts = attrs.Factory(Verdicts)
+
+    def ask(self, operations: Sequence[Operation], resource: Resource, names: Iterable[str]) -> None:
+        actions = (Action(operation, resource, name) for name in names for operation in operations)
+        while batch := tuple(islice(actions, MAX_ACTIONS)):
+            for action in compress(batch, self.decide(batch)):
+                self.verdicts.allow(*action)
+
+    def on_cluster(self, operation: Operation) -> bool:
+        """Asks, and returns whether it is allowed."""
+        self.ask([operation], Resource.CLUSTER, [CLUSTER_NAME])
+        return self.verdicts.allows(operation, Resource.CLUSTER, CLUSTER_NAME)
+
+    def on_topics(self, operation: Operation, names: Sequence[str]) -> list[str]:
+        """Asks, and returns the topics on which it is allowed."""
+        self.ask([operation], Resource.TOPIC, names)
+        return [name for name in names if self.verdicts.allows(operation, Resource.TOPIC, name)]
+
+
+def _names(image: MetadataImage, wanted: Iterable[Any]) -> list[str]:
+    """Of topics that a request gives by name or by id."""
+    found = ((image.topics.by_id(one.topic_id) or one).name for one in wanted)
+    return [name for name in found if name is not None]
+
+
+def _all_operations(inquiry: Inquiry, resource: Resource, names: Iterable[str]) -> None:
+    inquiry.ask(SUPPORTED_OPERATIONS[resource], resource, names)
+
+
+def _metadata(inquiry: Inquiry, request: cluster.MetadataRequest) -> None:
+    known = inquiry.image.topics
+    if request.topics is None or (inquiry.api_version == 0 and not request.topics):
+        names = [topic.name for topic in known]
+    else:
+        names = _names(inquiry.image, request.topics)
+    visible = inquiry.on_topics(Operation.DESCRIBE, names)
+    if request.allow_auto_topic_creation:
+        missing = [name for name in visible if known.by_name(name) is None]
+        if missing and not inquiry.on_cluster(Operation.CREATE):
+            inquiry.ask([Operation.CREATE], Resource.TOPIC, missing)
+    if request.include_topic_authorized_operations:
+        _all_operations(inquiry, Resource.TOPIC, visible)
+    _describe_cluster(inquiry, request)
+
+
+def _describe_cluster(
+    inquiry: Inquiry, request: cluster.DescribeClusterRequest | cluster.MetadataRequest
+) -> None:
+    if request.include_cluster_authorized_operations:
+        _all_operations(inquiry, Resource.CLUSTER, [CLUSTER_NAME])
+
+
+def _describe_topic_partitions(inquiry: Inquiry, request: topics.DescribeTopicPartitionsRequest) -> None:
+    if request.topics:
+        visible = inquiry.on_topics(Operation.DESCRIBE, [topic.name for topic in request.topics])
+    else:
+        names = inquiry.image.topics.names_from("" if request.cursor is None else request.cursor.topic_name)
+        # Each topic of a page has a partition in it, except perhaps that of the cursor.
+        most = max(request.response_partition_limit, 1) + 1
+        visible = inquiry.on_topics(Operation.DESCRIBE, [*names])[:most]
+    _all_operations(inquiry, Resource.TOPIC, visible)
+
+
+def _configs(inquiry: Inquiry, operation: Operation, resources: Sequence[Any]) -> None:
+    for kind, resource in _CONFIGS_BY_NAME.items():
+        inquiry.ask(
+            [operation], resource, (one.resource_name for one in resources if one.resource_type == kind)
+        )
+    if any(one.resource_type not in _CONFIGS_BY_NAME for one in resources):
+        inquiry.on_cluster(operation)
+
+
+def _describe_configs(inquiry: Inquiry, request: configs.DescribeConfigsRequest) -> None:
+    _configs(inquiry, Operation.DESCRIBE_CONFIGS, request.resources)
+
+
+def _alter_configs(
+    inquiry: Inquiry, request: configs.AlterConfigsRequest | configs.IncrementalAlterConfigsRequest
+) -> None:
+    _configs(inquiry, Operation.ALTER_CONFIGS, request.resources)
+    if any(one.resource_type == ResourceType.BROKER_LOGGER for one in request.resources):
+        inquiry.on_cluster(Operation.CLUSTER_ACTION)
+
+
+def _create_topics(inquiry: Inquiry, request: topics.CreateTopicsRequest) -> None:
+    names = [topic.name for topic in request.topics]
+    if not inquiry.on_cluster(Operation.CREATE):
+        names = inquiry.on_topics(Operation.CREATE, names)
+    inquiry.ask([Operation.DESCRIBE_CONFIGS], Resource.TOPIC, names)
+
+
+def _delete_topics(inquiry: Inquiry, request: topics.DeleteTopicsRequest) -> None:
+    if not inquiry.on_cluster(Operation.DELETE):
+        inquiry.ask(
+            [Operation.DESCRIBE, Operation.DELETE], Resource.TOPIC, _names(inquiry.image, request.topics)
+        )
+
+
+def _create_partitions(inquiry: Inquiry, request: topics.CreatePartitionsRequest) -> None:
+    inquiry.ask([Operation.ALTER], Resource.TOPIC, (topic.name for topic in request.topics))
+
+
+def _find_coordinator(inquiry: Inquiry, request: coordinators.FindCoordinatorRequest) -> None:
+    if request.key_type in _COORDINATED:
+        inquiry.ask(
+            [Operation.DESCRIBE], _COORDINATED[request.key_type], request.coordinator_keys or [request.key]
+        )
+    else:
+        inquiry.on_cluster(Operation.CLUSTER_ACTION)
+
+
+def _init_producer_id(inquiry: Inquiry, _request: coordinators.InitProducerIdRequest) -> None:
+    """WRITE on any topic suffices (KIP-679). The handler would look for that topic in the ACLs."""
+    if inquiry.on_cluster(Operation.IDEMPOTENT_WRITE):
+        return
+    if inquiry.on_topics(Operation.WRITE, [topic.name for topic in inquiry.image.topics]):
+        inquiry.verdicts.allow(Operation.IDEMPOTENT_WRITE, Resource.CLUSTER, CLUSTER_NAME)
+
+
+def _create_token(inquiry: Inquiry, request: tokens.CreateDelegationTokenRequest) -> None:
+    if request.owner_principal_name:
+        owner = f"{request.owner_principal_type}:{request.owner_principal_name}"
+        inquiry.ask([Operation.CREATE_TOKENS], Resource.USER, [owner])
+
+
+def _describe_tokens(inquiry: Inquiry, _request: tokens.DescribeDelegationTokenRequest) -> None:
+    by_id = inquiry.image.tokens.by_id
+    inquiry.ask([Operation.DESCRIBE], Resource.DELEGATION_TOKEN, by_id)
+    inquiry.ask([Operation.DESCRIBE_TOKENS], Resource.USER, {token.owner for token in by_id.values()})
+
+
+INQUIRIES: Final[Mapping[type, Callable[[Inquiry, Any], None]]] = {
+    cluster.MetadataRequest: _metadata,
+    cluster.DescribeClusterRequest: _describe_cluster,
+    topics.DescribeTopicPartitionsRequest: _describe_topic_partitions,
+    topics.CreateTopicsRequest: _create_topics,
+    topics.DeleteTopicsRequest: _delete_topics,
+    topics.CreatePartitionsRequest: _create_partitions,
+    configs.DescribeConfigsRequest: _describe_configs,
+    configs.AlterConfigsRequest: _alter_configs,
+    configs.IncrementalAlterConfigsRequest: _alter_configs,
+    coordinators.FindCoordinatorRequest: _find_coordinator,
+    coordinators.InitProducerIdRequest: _init_producer_id,
+    tokens.CreateDelegationTokenRequest: _create_token,
+    tokens.DescribeDelegationTokenRequest: _describe_tokens,
+}
+"""For each request that is authorized by resource."""

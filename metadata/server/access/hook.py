@@ -1,0 +1,188 @@
+"""Asks an operator's authorizer in threads of its own, so that it cannot stall the node (shell).
+
+A call waits here before it enters any queue that it would share with super users. Python cannot end a thread, so one
+that is overdue keeps its place until it returns, and its verdicts are dropped.
+"""
+
+import contextvars
+import reprlib
+import traceback
+from collections.abc import Callable, Hashable, Sequence
+from typing import Final
+
+import attrs
+import trio
+
+from quorate.metadata.acls.authorizers import Action, Authorizer, RequestContext
+from quorate.metadata.acls.permissions import Operation
+from quorate.metadata.acls.verdicts import Verdicts
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.network.accepting import RateLimitedWarnings
+from quorate.metadata.network.call import Call
+from quorate.metadata.network.intake import BUDGET_BYTES, MAX_CHARGE_BYTES
+from quorate.metadata.network.workers import FREQUENT_SWITCHES
+from quorate.metadata.protocol.sizes import LARGE_REQUEST_BYTES
+from quorate.metadata.protocol.table import APIS
+from quorate.metadata.server.access.actions import INQUIRIES, Inquiry
+
+THREADS: Final = 8
+MAX_WAITING: Final = 1_000
+MAX_WAITING_BYTES: Final = BUDGET_BYTES // 2
+"""Of large requests. They hold a part of their listener's budget, and the rest is left for super users."""
+_MAX_TRACE_CHARACTERS: Final = 4_000
+
+
+@attrs.frozen
+class _Failure:
+    why: str
+    remedy: str
+    trace: str = ""
+
+
+_TIMED_OUT: Final = _Failure(
+    "the authorizer timed out", "check what it waits for, or raise quorate.authorizer.timeout.ms"
+)
+_HANGS: Final = _Failure(
+    "all threads of the authorizer hang", "give its calls a timeout; restart the node if they never return"
+)
+_OVERLOADED: Final = _Failure("too many requests wait for the authorizer", "make it faster, as by a cache")
+_NO_THREAD: Final = _Failure("no thread can be started for the authorizer", "raise the limit of processes")
+
+
+@attrs.define(eq=False)
+class _Job:
+    """The work of a thread for one call."""
+
+    authorizer: Authorizer
+    call: Call
+    required: Operation | None
+    is_overdue: bool = False
+
+    def run(self, image: MetadataImage) -> Verdicts:
+        inquiry, request = Inquiry(self._decide, image, self.call.api_version), self.call.request
+        if (self.required is None or inquiry.on_cluster(self.required)) and type(request) in INQUIRIES:
+            INQUIRIES[type(request)](inquiry, request)
+        return inquiry.verdicts
+
+    def _decide(self, actions: Sequence[Action]) -> Sequence[bool]:
+        if self.is_overdue:
+            raise TimeoutError
+        context = RequestContext(
+            principal=str(self.call.principal),
+            client_address=self.call.client_host,
+            client_id=self.call.client_id,
+            api=APIS[self.call.api_key].name,
+        )
+        result: object = self.authorizer.authorize(context, actions)
+        # Not by truth value: "DENIED" and {"allow": False} are true.
+        if isinstance(result, Sequence) and len(result) == len(actions) and {*map(type, result)} == {bool}:
+            return result
+        raise TypeError(
+            f"authorize returned {reprlib.repr(result)}; return a list with one bool for each action ({len(actions)})"
+        )
+
+
+class AuthorizerHook:
+    """The authorizer of one node, with its threads and the calls that wait for them."""
+
+    def __init__(self, authorizer: Authorizer, timeout_ms: int) -> None:
+        self._authorizer = authorizer
+        self._timeout_s = timeout_ms / 1000
+        self._threads = trio.CapacityLimiter(THREADS)
+        self._running: set[_Job] = set()
+        self._waiting = 0
+        self._waiting_bytes = 0
+        self._last_resumed: dict[Hashable, trio.Event] = {}
+        """Of each client's latest call. The next one waits for it, so that pipelined writes keep their order."""
+        self._warnings: dict[str, RateLimitedWarnings] = {}
+
+    def defers(
+        self,
+        call: Call,
+        required: Operation | None,
+        image: Callable[[], MetadataImage | None],
+        resume: Callable[[Call], None],
+    ) -> bool:
+        """Sets `call.verdicts`: now, or, if this returns True, before it passes the call to `resume`.
+
+        `required`: the operation on the cluster that the whole API needs.
+        """
+        if required is None and type(call.request) not in INQUIRIES:
+            call.verdicts = Verdicts()
+        elif sum(job.is_overdue for job in self._running.copy()) == THREADS:
+            call.verdicts = self._deny(call, _HANGS)
+        elif self._waiting == MAX_WAITING or self._waiting_bytes + _charge(call) > MAX_WAITING_BYTES:
+            call.verdicts = self._deny(call, _OVERLOADED)
+        else:
+            self._enqueue(_Job(self._authorizer, call, required), image, resume)
+        return call.verdicts is None
+
+    def _enqueue(
+        self, job: _Job, image: Callable[[], MetadataImage | None], resume: Callable[[Call], None]
+    ) -> None:
+        call, deadline = job.call, trio.current_time() + self._timeout_s
+        client = call.listener_name, call.connection_id, call.principal, call.client_host
+        previous = self._last_resumed.get(client)
+        resumed = self._last_resumed[client] = trio.Event()
+        self._waiting += 1
+        self._waiting_bytes += _charge(call)
+
+        async def run() -> None:
+            try:
+                if previous is not None:
+                    await previous.wait()  # its deadline is earlier
+                if call.connected():
+                    result = await self._ask(job, image() or MetadataImage.EMPTY, deadline)
+                    call.verdicts = self._deny(call, result) if isinstance(result, _Failure) else result
+                if call.connected():
+                    resume(call)
+            except Exception as error:  # noqa: BLE001  `fail` decides
+                call.fail(error)
+            finally:
+                self._waiting -= 1
+                self._waiting_bytes -= _charge(call)
+                resumed.set()
+                if self._last_resumed.get(client) is resumed:
+                    del self._last_resumed[client]
+
+        trio.lowlevel.spawn_system_task(run, context=contextvars.copy_context())
+
+    async def _ask(self, job: _Job, image: MetadataImage, deadline: float) -> Verdicts | _Failure:
+        with trio.move_on_at(deadline):
+            try:
+                return await trio.to_thread.run_sync(
+                    self._in_thread, job, image, limiter=self._threads, abandon_on_cancel=True
+                )
+            except RuntimeError:
+                return _NO_THREAD
+        job.is_overdue = True
+        return _TIMED_OUT
+
+    def _in_thread(self, job: _Job, image: MetadataImage) -> Verdicts | _Failure:
+        self._running.add(job)
+        FREQUENT_SWITCHES.hold()
+        try:
+            return job.run(image)
+        except BaseException:  # noqa: BLE001  not even its sys.exit() may end the node
+            return _Failure(
+                "the authorizer failed", "see its trace", traceback.format_exc()[-_MAX_TRACE_CHARACTERS:]
+            )
+        finally:
+            FREQUENT_SWITCHES.release()
+            self._running.remove(job)
+
+    def _deny(self, call: Call, failure: _Failure) -> Verdicts:
+        warnings = self._warnings.setdefault(call.listener_name, RateLimitedWarnings(call.listener_name))
+        warnings.warn(
+            f"{failure.why}, so a request is denied",
+            principal=call.principal,
+            api=APIS[call.api_key].name,
+            remedy=failure.remedy,
+            **({"trace": failure.trace} if failure.trace else {}),
+        )
+        return Verdicts(failure.why)
+
+
+def _charge(call: Call) -> int:
+    size = len(call.frame)
+    return min(size, MAX_CHARGE_BYTES) if size > LARGE_REQUEST_BYTES else 0

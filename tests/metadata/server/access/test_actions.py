@@ -1,0 +1,120 @@
+"""Each check of a handler gets the verdict that the authorizer would give if the handler could ask it."""
+
+from unittest import mock
+
+import pytest
+
+from quorate.controller.handlers.table import HANDLERS
+from quorate.controller.loggers import alter_log_levels, is_about_loggers
+from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
+from quorate.metadata.protocol import cluster, configs, coordinators, tokens, topics
+from quorate.metadata.protocol.table import APIS, Access
+from quorate.metadata.records import DelegationTokenRecord
+from quorate.metadata.server.access.actions import INQUIRIES, Inquiry
+from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
+from quorate.metadata.server.log_levels import LOG_LEVELS
+from tests.broker import test_access as at_broker
+from tests.controller.cluster_state import ClusterState
+from tests.controller.test_access import decided
+from tests.metadata.network.security.cases import BROKER_READS, READS, SECRET, WRITES
+
+RULES = {
+    "all": lambda *_: True,
+    "nothing": lambda *_: False,
+    "not the cluster": lambda operation, resource, _: (
+        resource is not Resource.CLUSTER and operation is not Operation.WRITE
+    ),
+    "not tokens": lambda _, resource, __: resource is not Resource.DELEGATION_TOKEN,
+}
+STATE = ClusterState()
+STATE.add_broker(1)
+for _name in ("a", "b", SECRET):
+    STATE.add_topic(_name, (1,))
+STATE.replay(
+    [
+        DelegationTokenRecord(
+            owner="User:bob",
+            requester="User:bob",
+            renewers=(),
+            issue_timestamp=1,
+            max_timestamp=3,
+            expiration_timestamp=2,
+            token_id="1",
+        )
+    ]
+)
+_LOGGER = configs.IncrementalAlterConfigsResource(resource_type=8, resource_name="1")
+REQUESTS = [
+    *((case.request(STATE.topic(SECRET).id), None) for case in (*READS, *BROKER_READS, *WRITES)),
+    (cluster.MetadataRequest(topics=None), 0),
+    (cluster.MetadataRequest(topics=(cluster.MetadataRequestTopic(name="new"),)), None),
+    (
+        cluster.MetadataRequest(
+            topics=None, include_topic_authorized_operations=True, include_cluster_authorized_operations=True
+        ),
+        8,
+    ),
+    (cluster.DescribeClusterRequest(include_cluster_authorized_operations=True), None),
+    (
+        topics.DescribeTopicPartitionsRequest(
+            response_partition_limit=1, cursor=topics.Cursor(topic_name="a", partition_index=1)
+        ),
+        None,
+    ),
+    (coordinators.FindCoordinatorRequest(key="g"), 3),
+    (coordinators.FindCoordinatorRequest(key_type=coordinators.SHARE, coordinator_keys=("g",)), None),
+    (configs.IncrementalAlterConfigsRequest(resources=(_LOGGER,)), None),
+    (
+        tokens.CreateDelegationTokenRequest(
+            owner_principal_type="User", owner_principal_name="bob", max_lifetime_ms=-1
+        ),
+        None,
+    ),
+    (tokens.DescribeDelegationTokenRequest(owners=None), None),
+]
+
+
+def verdicts_for(request, version, rule):
+    inquiry = Inquiry(lambda actions: [rule(*one) for one in actions], STATE.image, version)
+    INQUIRIES[type(request)](inquiry, request)
+    return inquiry.verdicts
+
+
+def test_every_api_that_is_authorized_by_resource_has_an_inquiry_and_a_request_here():
+    by_resource = {
+        key for key, api in APIS.items() if Access.PER_RESOURCE in (api.access, api.access_at_controllers)
+    }
+    by_resource &= at_broker.AuthorizingBroker().server.serves | {kind.api_key for kind in HANDLERS}
+
+    assert {kind.api_key for kind in INQUIRIES} == by_resource == {request.api_key for request, _ in REQUESTS}
+
+
+@pytest.mark.parametrize("rule", RULES.values(), ids=RULES)
+def test_handlers_check_only_what_the_authorizer_was_asked(rule):
+    for request, version in REQUESTS:
+        verdicts = verdicts_for(request, APIS[request.api_key].last if version is None else version, rule)
+        permits = mock.Mock(side_effect=lambda *action, **_: rule(*action))
+        if is_about_loggers(request):
+            alter_log_levels(LOG_LEVELS, 1, request, permits)
+        elif type(request) in HANDLERS:
+            decided(STATE.context(permits=permits, principal="User:alice"), request)
+        else:
+            broker = at_broker.AuthorizingBroker(delegation_token_secret_key="secret")
+            broker.image = STATE.image
+            with (
+                mock.patch.object(RequestAuthorizer, "permits", return_value=permits),
+                mock.patch("quorate.broker.server.AutoTopicCreator.create"),
+            ):
+                broker.ask(request, version=version)
+
+        checked = [one.args for one in permits.call_args_list]
+        assert checked, request
+        assert [one for one in checked if verdicts.allows(*one) != rule(*one)] == [], request
+
+
+def test_write_on_one_topic_allows_a_producer_id():
+    verdicts = verdicts_for(
+        coordinators.InitProducerIdRequest(), 0, lambda *one: one == (Operation.WRITE, Resource.TOPIC, "b")
+    )
+
+    assert verdicts.allows(Operation.IDEMPOTENT_WRITE, Resource.CLUSTER, CLUSTER_NAME)
