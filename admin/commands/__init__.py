@@ -1,1 +1,1 @@
-"""One file per group of commands, without business logic."""
+"""A module or package for each group of commands, with the logic that only this group needs."""
