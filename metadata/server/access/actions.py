@@ -33,7 +33,6 @@ class Inquiry:
 
     decide: Callable[[Sequence[Action]], Sequence[bool]]
     image: MetadataImage
-    api_version: int
     verdicts: Verdicts = attrs.Factory(Verdicts)
 
     def ask(self, operations: Sequence[Operation], resource: Resource, names: Iterable[str]) -> None:
@@ -65,10 +64,9 @@ def _all_operations(inquiry: Inquiry, resource: Resource, names: Iterable[str]) 
 
 def _metadata(inquiry: Inquiry, request: cluster.MetadataRequest) -> None:
     known = inquiry.image.topics
-    if request.topics is None or (inquiry.api_version == 0 and not request.topics):
-        names = [topic.name for topic in known]
-    else:
-        names = _names(inquiry.image, request.topics)
+    names = (
+        [topic.name for topic in known] if request.topics is None else _names(inquiry.image, request.topics)
+    )
     visible = inquiry.on_topics(Operation.DESCRIBE, names)
     if request.allow_auto_topic_creation:
         missing = [name for name in visible if known.by_name(name) is None]

@@ -59,7 +59,7 @@ class _Job:
     is_overdue: bool = False
 
     def run(self, image: MetadataImage) -> Verdicts:
-        inquiry, request = Inquiry(self._decide, image, self.call.api_version), self.call.request
+        inquiry, request = Inquiry(self._decide, image), self.call.request
         if (self.required is None or inquiry.on_cluster(self.required)) and type(request) in INQUIRIES:
             INQUIRIES[type(request)](inquiry, request)
         return inquiry.verdicts

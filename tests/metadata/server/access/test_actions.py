@@ -74,8 +74,8 @@ REQUESTS = [
 ]
 
 
-def verdicts_for(request, version, rule):
-    inquiry = Inquiry(lambda actions: [rule(*one) for one in actions], STATE.image, version)
+def verdicts_for(request, rule):
+    inquiry = Inquiry(lambda actions: [rule(*one) for one in actions], STATE.image)
     INQUIRIES[type(request)](inquiry, request)
     return inquiry.verdicts
 
@@ -92,7 +92,7 @@ def test_every_api_that_is_authorized_by_resource_has_an_inquiry_and_a_request_h
 @pytest.mark.parametrize("rule", RULES.values(), ids=RULES)
 def test_handlers_check_only_what_the_authorizer_was_asked(rule):
     for request, version in REQUESTS:
-        verdicts = verdicts_for(request, APIS[request.api_key].last if version is None else version, rule)
+        verdicts = verdicts_for(request, rule)
         permits = mock.Mock(side_effect=lambda *action, **_: rule(*action))
         if is_about_loggers(request):
             alter_log_levels(LOG_LEVELS, 1, request, permits)
@@ -114,7 +114,7 @@ def test_handlers_check_only_what_the_authorizer_was_asked(rule):
 
 def test_write_on_one_topic_allows_a_producer_id():
     verdicts = verdicts_for(
-        coordinators.InitProducerIdRequest(), 0, lambda *one: one == (Operation.WRITE, Resource.TOPIC, "b")
+        coordinators.InitProducerIdRequest(), lambda *one: one == (Operation.WRITE, Resource.TOPIC, "b")
     )
 
     assert verdicts.allows(Operation.IDEMPOTENT_WRITE, Resource.CLUSTER, CLUSTER_NAME)
