@@ -16,7 +16,7 @@ from quorate.controller.engine.events import BootstrapRead
 from quorate.controller.findings_watch import FindingsWatch
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.metrics import controller_samples
-from quorate.controller.partition_health import PartitionHealth
+from quorate.controller.partition_health import health_samples
 from quorate.controller.policy_loading import load_policies
 from quorate.controller.self_registration import keep_registered
 from quorate.controller.server import ControllerServer
@@ -242,8 +242,6 @@ async def _serve_metrics(
     stop: trio.Event,
 ) -> None:
     active = machine.active
-    health = PartitionHealth(lambda: machine.image.topics)
-    supervise(nursery, "counting offline partitions", health.run)
     await nursery.start(
         partial(
             serve_metrics,
@@ -252,7 +250,7 @@ async def _serve_metrics(
             image=lambda: machine.image,
             listeners=lambda: listeners,
             certificates=certificates,
-            of_the_role=lambda: chain(controller_samples(active), health.samples()),
+            of_the_role=lambda: chain(controller_samples(active), health_samples(machine.image.topics.table)),
             readiness=parts.node.readiness,
             stop=stop,
         )

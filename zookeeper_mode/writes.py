@@ -17,7 +17,7 @@ from typing import Final
 import attrs
 
 from quorate.metadata.errors import ErrorCode, check
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions, partition_state
 from quorate.metadata.zookeeper.kafka_znodes.topics import encode_state

@@ -9,7 +9,7 @@ from quorate.metadata.acls.permissions import Permission
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.configs import BROKER, TOPIC
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration
 
 _VERBS: Final = {
     "topic": ("created", "deleted"),

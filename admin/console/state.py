@@ -1,6 +1,5 @@
 """The cluster at one offset: its image, and health counts that are updated with each change (pure)."""
 
-import itertools
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
@@ -10,8 +9,8 @@ from immutables import Map
 
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.patch import patched
-from quorate.metadata.image.rows import CHUNK_SLOTS, PartitionRegistration, row_offsets, unpack_row
 from quorate.metadata.image.topics import TopicImage
 
 MIN_ISR: Final = "min.insync.replicas"
@@ -89,26 +88,16 @@ def partition_health(partition: PartitionRegistration, required: int) -> Health:
     return Health(reassigning=1) if moving else HEALTHY
 
 
-def changed_chunks(old: TopicImage | None, new: TopicImage | None) -> Iterator[tuple[int, bytes, bytes]]:
-    """(first partition, before, after)."""
-    pairs = itertools.zip_longest(old.chunks if old else (), new.chunks if new else (), fillvalue=b"")
-    return ((place * CHUNK_SLOTS, a, b) for place, (a, b) in enumerate(pairs) if a is not b)
-
-
 def changed_partitions(
     old: TopicImage | None, new: TopicImage | None
 ) -> Iterator[tuple[int, PartitionRegistration | None, PartitionRegistration | None]]:
-    """(partition, before, after). Only rows that differ are decoded."""
-    for first, old_chunk, new_chunk in changed_chunks(old, new):
-        before, after = _rows(old_chunk), _rows(new_chunk)
-        for slot in before | after:
-            a, b = before.get(slot), after.get(slot)
-            if a != b:
-                yield first + slot, unpack_row(a) if a else None, unpack_row(b) if b else None
-
-
-def _rows(chunk: bytes) -> dict[int, bytes]:
-    return {slot: chunk[a:b] for slot, (a, b) in enumerate(itertools.pairwise(row_offsets(chunk))) if a != b}
+    """(partition, before, after)."""
+    if old and new:
+        yield from ((index, old.partition(index), new.partition(index)) for index in new.differences(old))
+    elif old:
+        yield from ((index, partition, None) for index, partition in old.partitions())
+    elif new:
+        yield from ((index, None, partition) for index, partition in new.partitions())
 
 
 def advance(state: State, image: MetadataImage, topics: Iterable[str]) -> State:

@@ -88,17 +88,10 @@ def _topic_row(state: State, name: str) -> Document:
     }
 
 
-_REPLICA_COUNTS: weakref.WeakKeyDictionary[TopicImage, tuple[int, int]] = weakref.WeakKeyDictionary()
-"""Weak: a topic may have a hundred megabytes, and must be freed with the history that holds it."""
-
-
 def _replica_counts(topic: TopicImage) -> tuple[int, int]:
     """The lowest and highest number of replicas of a partition, without those that are being added."""
-    known = _REPLICA_COUNTS.get(topic)
-    if known is None:
-        counts = {len(one.replicas) - len(one.adding_replicas) for _, one in topic.partitions()}
-        known = _REPLICA_COUNTS[topic] = min(counts, default=0), max(counts, default=0)
-    return known
+    counts = {one.size - len(one.positions.adding) for one in set(topic.patterns())}
+    return min(counts, default=0), max(counts, default=0)
 
 
 def topic(query: Query) -> Document:

@@ -12,7 +12,7 @@ from quorate.admin.console.state import State
 from quorate.metadata.acls.permissions import Acl, Operation, Pattern, Permission, Resource
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.ids import NodeId, uuid_to_text
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.settings import QuotaKey
 from quorate.metadata.records import BrokerEndpoint, MigrationOrder
 from quorate.metadata.records.features import METADATA_VERSION, describe_level

@@ -51,7 +51,7 @@ def _intact(path: pathlib.Path, file: File, base: Offset, position: int) -> Gene
 
 
 def snapshot_pieces(path: pathlib.Path) -> Iterator[Piece | UnreadableTail]:
-    """The batches of format 2 are converted. Each has the position of the last stored batch that it needed."""
+    """The batches of formats 2 and 3 are converted. Each has the position of the last stored batch that it needed."""
     begin = end = 0
     problem = None
 

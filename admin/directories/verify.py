@@ -18,15 +18,16 @@ from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.image_differences import image_differences
 from quorate.admin.directories.kraft_snapshots import KafkaAllowances
 from quorate.admin.directories.offline_log import LogFiles, described_member, locate, read_consistently
+from quorate.admin.directories.stored_index import has_wrong_index
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
+from quorate.metadata.image.chunks import CHUNKS_FORMAT
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.packed import is_index_exact
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.errors import in_members_words
 from quorate.metadata.raft.log.layout import META_PROPERTIES
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.server.snapshot_formats import is_packed
+from quorate.metadata.server.snapshot_formats import stored_format
 
 _SHOWN_DIFFERENCES: Final = 10
 
@@ -41,7 +42,7 @@ class VerifiedSnapshot:
     agrees: bool | None
     differences: tuple[str, ...] = ()
     """The first few."""
-    has_mended_index: bool = False
+    has_wrong_index: bool = False
 
 
 @attrs.frozen(kw_only=True)
@@ -60,10 +61,10 @@ class Verified:
             *self.info.log.lines()[1:],
             *(
                 f"Snapshot {one.id} has a wrong index of replicas, which release 0.2.0 wrote. Its partitions are "
-                "intact, and this release rebuilds the index when it loads them. A controller of 0.2.0 can leave a "
+                "intact, and this release does not read the index. A controller of 0.2.0 can leave a "
                 "fenced broker as leader: upgrade all controllers."
                 for one in self.snapshots
-                if one.has_mended_index
+                if one.has_wrong_index
             ),
         ]
 
@@ -164,7 +165,6 @@ def _verified_snapshots(files: LogFiles, info: DirectoryInfo) -> Iterator[Verifi
         from_log = builder.image() if at >= id.offset else None
         load = builder.load_snapshot(id, files.snapshot_batches(id))
         own, at = digest(builder.image()), id.offset
-        _check_index(files, id, builder.image())
         if kafka is not None:
             from_log = from_log and kafka.expected(from_log, builder.image())
             kafka = KafkaAllowances(builder.image())
@@ -173,20 +173,14 @@ def _verified_snapshots(files: LogFiles, info: DirectoryInfo) -> Iterator[Verifi
             records=load.record_count,
             digest=own.hex(),
             agrees=None,
-            has_mended_index=load.has_mended_index,
+            has_wrong_index=_has_wrong_index(files, id),
         )
         yield verified if from_log is None else _compared(verified, from_log, builder.image())
 
 
-def _check_index(files: LogFiles, id: OffsetAndEpoch, image: MetadataImage) -> None:
-    """Format 2 stores the index of replicas, and a node checks only its structure."""
-    if is_packed(files.snapshot_batches(id)) and not is_index_exact(image.topics):
-        raise Refused(
-            f"The index of snapshot {id} differs from its partitions.",
-            where=str(files.directory),
-            why="the file is intact, but a controller that loads it may miss partitions of a broker",
-            remedy="keep a copy and report this. `quorate storage downgrade` rewrites it without an index",
-        )
+def _has_wrong_index(files: LogFiles, id: OffsetAndEpoch) -> bool:
+    has_index = stored_format(files.snapshot_batches(id)) == CHUNKS_FORMAT
+    return has_index and has_wrong_index(files.snapshot_batches(id))
 
 
 def _replay(batch: RecordBatch, builder: ImageBuilder, kafka: KafkaAllowances | None) -> None:

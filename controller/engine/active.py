@@ -58,7 +58,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected, check
 from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.image.committed import CommittedImage, PendingBatch
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.kafka_rows import RecentBatches
+from quorate.metadata.image.kafka_runs import RecentBatches
 from quorate.metadata.protocol.brokers import (
     AlterPartitionRequest,
     BrokerHeartbeatRequest,

@@ -20,13 +20,13 @@ from quorate.controller.engine.activation import no_op
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.handlers import elections, isr
 from quorate.controller.handlers.context import UNCLEAN_ELECTION, Context
-from quorate.controller.handlers.isr import Slice
 from quorate.controller.handlers.result import ControllerResult
+from quorate.controller.handlers.scans import Slice, in_slices
 from quorate.controller.handlers.tokens import MAX_REMOVED_AT_ONCE, remove_expired_tokens
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.image.configs import Resource
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.rows import LEADERLESS
+from quorate.metadata.image.patterns import Trait
 
 SLICE_PAUSE_MS: Final = 25
 """Pause between two slices of a scan of all partitions; a slice takes some milliseconds."""
@@ -242,7 +242,7 @@ class Tasks:
             self._scanned_for[broker_id] = broker.epoch, failed
             self._failures["directories", broker_id] = _Job(
                 f"check the replicas of broker {broker_id} for failed directories",
-                isr.find_replicas(image, broker_id, self.partitions_per_slice),
+                isr.find_replicas(self._newest, broker_id, self.partitions_per_slice),
                 partial(_remove_offline_replicas, broker_id),
             )
 
@@ -274,8 +274,11 @@ class Tasks:
                 continue
             if type_ != ResourceType.TOPIC:
                 self._leaderless.restart(now_ms)
-            elif image.topics.has_key(LEADERLESS) and (topic := image.topics.by_name(name)) is not None:
-                slices = isr.slices_of(topic, self.partitions_per_slice)
+            elif (
+                image.topics.table.count(Trait.LEADERLESS)
+                and (topic := image.topics.by_name(name)) is not None
+            ):
+                slices = in_slices(topic.rows, self.partitions_per_slice)
                 self._elections[name] = _Job(f"elect leaders for {name}", slices, elections.elect_leaderless)
 
     def next_deadline_ms(self, now_ms: int) -> int:

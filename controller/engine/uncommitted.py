@@ -20,9 +20,8 @@ from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.image.committed import PendingBatch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
-from quorate.metadata.image.kafka_rows import LARGE_BATCH_RECORDS, RecentBatches
-from quorate.metadata.image.row_codec import encode_run
-from quorate.metadata.image.topics import PartitionRows
+from quorate.metadata.image.kafka_runs import LARGE_BATCH_RECORDS, RecentBatches
+from quorate.metadata.image.runs import Run, encode_run
 from quorate.metadata.image.transactions import is_marker
 from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.batch import RecordBatch
@@ -224,13 +223,11 @@ def _in_groups(records: Sequence[AnyDataRecord], limit: BatchLimit | None) -> It
 
 def _encoded(parts: Iterable[Part], limit: BatchLimit | None) -> Iterator[tuple[Part, int, bytes]]:
     for part in parts:
-        if not isinstance(part, PartitionRows):
+        if not isinstance(part, Run):
             yield part, 1, encode_records((part,))
             continue
         count, data = encode_run(part)
         if limit is None or count == 1 or limit.admits(count, len(data)):
             yield part, count, data
         else:
-            rows = [*part.rows.items()]
-            halves = (rows[: count // 2], rows[count // 2 :])
-            yield from _encoded([attrs.evolve(part, rows=dict(half)) for half in halves], limit)
+            yield from _encoded([Run(part.flats[: count // 2]), Run(part.flats[count // 2 :])], limit)

@@ -5,17 +5,17 @@ resigns as leader, waits for newer metadata, or leaves out an ineligible replica
 """
 
 from typing import Final
-from uuid import UUID
 
 import attrs
 
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.decisions import Decision, Decisions, Electorate
+from quorate.controller.handlers.decisions import Decisions, Electorate
 from quorate.controller.handlers.partition_change import Target
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.image.rows import PartitionRegistration, unpack_row
-from quorate.metadata.image.topics import TopicImage, merge
+from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.image.runs import Flat, in_runs
+from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.protocol.brokers import (
     AlterPartitionRequest,
     AlterPartitionRequestPartitionData,
@@ -24,7 +24,7 @@ from quorate.metadata.protocol.brokers import (
     AlterPartitionResponsePartitionData,
     AlterPartitionResponseTopicData,
 )
-from quorate.metadata.records import RECOVERED, RECOVERING, UNCHANGED, PartitionChangeRecord
+from quorate.metadata.records import RECOVERED, RECOVERING
 
 _EPOCH_UNKNOWN: Final = -1
 """The leader does not know the broker epoch of a member: it is not checked."""
@@ -37,8 +37,8 @@ class _Alteration:
     context: Context
     sender: int
     decisions: Decisions
-    records: Records = attrs.Factory(Records)
-    seen: dict[UUID, set[int]] = attrs.Factory(dict)
+    changes: list[Flat] = attrs.Factory(list)
+    seen: dict[int, set[int]] = attrs.Factory(dict)
     admitted: set[tuple[int, int]] = attrs.Factory(set)
     """(broker id, broker epoch) of the members that passed their check."""
 
@@ -59,67 +59,57 @@ def alter_partition(
         )
     alteration = _Alteration(context, request.broker_id, Decisions(Electorate(context)))
     topics = tuple([_alter_topic(alteration, topic) for topic in request.topics])
-    return ControllerResult(alteration.records, AlterPartitionResponse(topics=topics), atomic=False)
+    return ControllerResult(
+        Records(in_runs(alteration.changes)), AlterPartitionResponse(topics=topics), atomic=False
+    )
 
 
 def _alter_topic(
     alteration: _Alteration, requested: AlterPartitionRequestTopicData
 ) -> AlterPartitionResponseTopicData:
     topic = alteration.context.image.topics.by_id(requested.topic_id)
-    seen = alteration.seen.setdefault(requested.topic_id, set())
+    seen = alteration.seen.setdefault(requested.topic_id.int, set())
     results = []
-    changes: dict[int, Decision] = {}
     for wanted in requested.partitions:
         try:
             if wanted.partition_index in seen:
                 # The second one would not see the record of the first.
                 reject(ErrorCode.invalid_request, "The request names this partition twice.")
             seen.add(wanted.partition_index)
-            results.append(_alter(alteration, topic, wanted, changes))
+            results.append(_alter(alteration, topic, wanted))
         except RequestRejected as rejection:
             results.append(
                 AlterPartitionResponsePartitionData(
                     partition_index=wanted.partition_index, error_code=rejection.code
                 )
             )
-    if topic is not None:
-        alteration.decisions.add(alteration.records, topic, changes)
     return AlterPartitionResponseTopicData(topic_id=requested.topic_id, partitions=tuple(results))
 
 
 def _alter(
-    alteration: _Alteration,
-    topic: TopicImage | None,
-    wanted: AlterPartitionRequestPartitionData,
-    changes: dict[int, Decision],
+    alteration: _Alteration, topic: TopicImage | None, wanted: AlterPartitionRequestPartitionData
 ) -> AlterPartitionResponsePartitionData:
     if topic is None:
         reject(ErrorCode.unknown_topic_id, "No such topic id.")
     index, decisions = wanted.partition_index, alteration.decisions
-    if not (row := topic.row(index)):
+    if (partition := topic.partition(index)) is None:
         reject(ErrorCode.unknown_topic_or_partition, f"No such partition {topic.name}-{index}.")
-    partition = unpack_row(row)
     isr, recovery = tuple([one.broker_id for one in wanted.new_isr_with_epochs]), wanted.leader_recovery_state
     _check_epochs(alteration.sender, partition, wanted)
     _check_isr(partition, isr, recovery)
     _check_members(alteration, wanted)
     if recovery == partition.leader_recovery_state:
-        decision = decisions.decide(topic, row, isr)
+        change = decisions.decide(topic.rows[index], isr)
     else:
-        decision = decisions.decide_alone(topic, partition, Target(isr=isr, leader_recovery_state=recovery))
-    changes[index] = decision
-    if isinstance(decision, PartitionChangeRecord):
-        after = merge(partition, decision)
-        isr, recovery, has_new_epoch = (
-            after.isr,
-            after.leader_recovery_state,
-            decision.leader is not UNCHANGED,
+        change = decisions.decide_alone(
+            topic.key, index, partition, Target(isr=isr, leader_recovery_state=recovery)
         )
-    else:
-        isr = partition.isr if decision is None or decision.isr is None else decision.isr
-        recovery = partition.leader_recovery_state
-        has_new_epoch = decision is not None and decision.leader is not None
-    if has_new_epoch:
+    isr, leader, recovery = partition.isr, None, partition.leader_recovery_state
+    if change is not None:
+        alteration.changes.append(change)
+        isr, leader = isr if change[4] is None else change[4], change[5]
+        recovery = recovery if change[9] is None else change[9]
+    if leader is not None:
         # The change ended a reassignment that removes the sender as leader. It IS written; after this code the sender
         # waits for the metadata.
         reject(ErrorCode.new_leader_elected, "The change made another replica the leader.")
@@ -129,7 +119,7 @@ def _alter(
         leader_epoch=partition.leader_epoch,
         isr=isr,
         leader_recovery_state=recovery,
-        partition_epoch=partition.partition_epoch + (decision is not None),
+        partition_epoch=partition.partition_epoch + (change is not None),
     )
 
 

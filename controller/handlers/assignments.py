@@ -13,9 +13,8 @@ from quorate.controller.handlers.isr import default_directory
 from quorate.controller.handlers.placement import Candidate, Placer
 from quorate.controller.handlers.result import reject
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.image.rows import new_row
-from quorate.metadata.image.topics import PartitionRows
-from quorate.metadata.records import PartitionRecord
+from quorate.metadata.image.runs import PARTITION, Flat, Run, in_version
+from quorate.metadata.records import RECOVERED, PartitionRecord
 
 
 def check_manual_assignment(
@@ -73,7 +72,6 @@ class NewPartitions:
 
     def __init__(self, context: Context) -> None:
         self._context = context
-        self._rows: dict[tuple[int, ...], bytes] = {}
 
     def place(self, count: int, replication_factor: int) -> list[tuple[int, ...]]:
         """Replicas for new partitions, chosen by the controller.
@@ -85,16 +83,17 @@ class NewPartitions:
 
     def records(
         self, topic_id: UUID, first_partition: int, assignments: Iterable[tuple[int, ...]]
-    ) -> PartitionRows:
+    ) -> Sequence[PartitionRecord | Run]:
         """The active replicas form the ISR, and the first of them is the leader."""
-        known = self._rows.get
-        rows = {index: known(one) or self._row(one) for index, one in enumerate(assignments, first_partition)}
-        return PartitionRows(topic_id, rows, self._context.version_of(PartitionRecord))
-
-    def _row(self, replicas: tuple[int, ...]) -> bytes:
-        isr = tuple(filter(self._active.__contains__, replicas))
-        row = self._rows[replicas] = new_row(replicas, isr, map(self._directories.__getitem__, replicas))
-        return row
+        key, active, directory = topic_id.bytes, self._active, self._directories.__getitem__
+        flats: list[Flat] = []
+        for index, replicas in enumerate(assignments, first_partition):
+            isr = replicas if active.issuperset(replicas) else tuple(filter(active.__contains__, replicas))
+            places = tuple(map(directory, replicas))
+            flats.append(
+                (PARTITION, 2, index, key, replicas, isr, (), (), isr[0], RECOVERED, 0, 0, places, (), ())
+            )
+        return in_version(flats, self._context.version_of(PartitionRecord))
 
     @cached_property
     def _active(self) -> set[int]:

@@ -143,7 +143,7 @@ class Context:
         if not self.keeps_eligible_leaders:
             return None
         overrides = self.image.configs.of(ResourceType.TOPIC, topic.name)
-        check(bool(topic.row(0)), f"topic {topic.name} has no partition 0")
+        check(topic.row(0) >= 0, f"topic {topic.name} has no partition 0")
         wanted = min_isr_number(effective_topic_value(MIN_ISR, overrides, self.node_configs()))
         return min(wanted, topic.replication_factor)
 

@@ -1,15 +1,14 @@
 """Applies one rule to many partitions, and decides once for all that are alike.
 
-`change_partition` makes every decision. It is asked once for each *pattern*: the positions of the leader and of the
-ISR among the replicas, and the role of each replica in the operation. A million partitions have a handful of patterns.
-A decision that changes more than the ISR and the leader is reused only for rows that differ in nothing but epochs.
+`change_partition` makes every decision. Partitions are *alike* if they have the same pattern (`image.patterns`), if
+their replicas have the same roles in the operation, and if their topics have the same configs for elections. The
+decision for the first of them is kept with positions in place of brokers. A change of the assignment is not kept.
 
 Decisions live for one operation, on one image, so none can be outdated.
 """
 
-from collections.abc import Callable, Collection, Iterable, Mapping
-from functools import lru_cache, partial
-from struct import Struct
+from collections.abc import Callable, Collection, Iterable
+from functools import partial
 from typing import Final, TypeAlias
 from uuid import UUID
 
@@ -27,28 +26,21 @@ from quorate.controller.handlers.partition_change import (
 from quorate.controller.handlers.result import Records
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.ids import LOST_DIRECTORY, uuid_from_bytes
-from quorate.metadata.image.rows import (
-    LISTS,
-    IsrChange,
-    PartitionRegistration,
-    row_layout,
-    unpack_row,
-    without_epochs,
-)
-from quorate.metadata.image.topics import PartitionRows, Rows, TopicImage, as_isr_change
-from quorate.metadata.records import NO_LEADER, PartitionChangeRecord
+from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.image.patterns import FREE, Numbers, picker
+from quorate.metadata.image.runs import CHANGE, Flat, flat_change, in_runs
+from quorate.metadata.image.table import PAGE_ROWS, Page
+from quorate.metadata.image.topics import TopicImage
+from quorate.metadata.records import PartitionChangeRecord
 
 Rule: TypeAlias = Callable[[PartitionRegistration], Target | None]
 """The target of a partition; None if the rule does not apply to it.
 
 It must not read epochs. It may tell brokers apart only by their positions and by their roles in the `Electorate`.
 """
-Decision: TypeAlias = IsrChange | PartitionChangeRecord | None
-"""None: no change. `Decisions.add` gives a record its topic id and partition id."""
+_Mode: TypeAlias = tuple[Election, int | None, dict[object, "_Template | None"]]
+"""An election, a min.insync.replicas, and the decisions for topics that have both."""
 
-_MAX_REPLICAS: Final = 32
-"""Of a row with a pattern."""
-_NO_OTHER_LISTS: Final = bytes(4)
 _NOW: Final = 2**40
 """Above the number of any departure."""
 
@@ -110,18 +102,26 @@ class _Roles(dict[tuple[int, bytes], int]):
         return role
 
 
-@attrs.define
-class _Mode:
-    """The decisions for topics with the same election and min.insync.replicas."""
+class _Template:
+    """A change of leader, ISR, recovery state and eligible replicas, for any members."""
 
-    election: Election
-    min_isr: int | None
-    by_row: dict[object, Decision] = attrs.Factory(dict)
-    by_pattern: dict[object, IsrChange | None] = attrs.Factory(dict)
-    """These have positions instead of brokers."""
+    __slots__ = ("_isr", "_leader", "_lists", "_rest", "_version")
 
+    def __init__(self, change: Flat, members: Numbers) -> None:
+        self._isr, *lists = (
+            None if brokers is None else picker(tuple(map(members.index, brokers)))
+            for brokers in (change[4], *change[11:])
+        )
+        self._version, self._leader = change[1], None if change[5] is None else members.index(change[5])
+        self._rest, self._lists = (change[6:11], lists) if any(lists) else (change[6:], [])
 
-_layout: Callable[[bytes], Struct] = lru_cache(256)(row_layout)
+    def fill(self, index: int, topic_id: bytes, members: Numbers) -> Flat:
+        isr, leader = (
+            self._isr and self._isr(members),
+            None if self._leader is None else members[self._leader],
+        )
+        change = (CHANGE, self._version, index, topic_id, isr, leader) + self._rest  # noqa: RUF005  faster
+        return change + tuple([pick and pick(members) for pick in self._lists]) if self._lists else change
 
 
 class Decisions:
@@ -142,109 +142,89 @@ class Decisions:
         self._stopped_uncleanly = stopped_uncleanly
         self._version = self._context.version_of(PartitionChangeRecord)
         self._roles = _Roles(electorate, stopped_uncleanly)
+        self._topics = self._context.image.topics
+        self._pages = self._topics.table.pages
+        self._configs_of = partial(self._context.image.configs.of, int(ResourceType.TOPIC))
         self._modes: dict[object, _Mode] = {}
-        self._last: tuple[TopicImage, _Mode] | None = None
+        self._by_topic: dict[bytes, _Mode] = {}
 
-    def for_all(self, partitions: Iterable[Rows]) -> Records:
-        """A change for each partition that needs one."""
-        records = Records()
-        for topic, rows in partitions:
-            mode = self._mode(topic)
-            known, changes = mode.by_row, {}
-            for index, row in rows:
-                key = without_epochs(row)
-                if key not in known:
-                    known[key] = self._by_pattern(mode, topic, row, None)
-                changes[index] = known[key]
-            self.add(records, topic, changes)
-        return records
+    def for_all(self, rows: Iterable[int]) -> Records:
+        """A change for each of these rows that has a partition, and needs one."""
+        return Records(in_runs([*filter(None, map(self.decide, rows))]))
 
-    def decide(self, topic: TopicImage, row: bytes, isr: tuple[int, ...] | None = None) -> Decision:
-        """The change of one partition. `isr`: its target, instead of the rule's."""
-        mode, key = self._mode(topic), (without_epochs(row), isr)
-        if key not in mode.by_row:
-            mode.by_row[key] = self._by_pattern(mode, topic, row, isr)
-        return mode.by_row[key]
+    def decide(self, row: int, isr: Numbers | None = None) -> Flat | None:
+        """The change of one row. `isr`: replicas that are its target, instead of the rule's."""
+        place, slot = divmod(row, PAGE_ROWS)
+        try:
+            page = self._pages[place]
+            pattern = page.patterns[slot]
+        except IndexError:  # its topic was deleted, and the table has shrunk
+            return None
+        if pattern is FREE or row < 0:
+            return None
+        start, topic_id = page.starts[slot], page.topic_ids[slot]
+        members = pattern.read(page.brokers, 4 * start) + pattern.others
+        if len(pattern.others) > 1 or len(set(members)) < len(members):  # positions and roles do not say all
+            return self._by_rule(page, slot, isr)
+        roles = map(self._roles.__getitem__, zip(members, page.directories[start : start + pattern.size]))  # noqa: B905
+        case: object = (pattern, isr and tuple(map(members.index, isr)), *roles)
+        key, known = case, (self._by_topic.get(topic_id) or self._mode(topic_id))[2]
+        if key not in known:
+            # Eligible replicas are listed by id. A decision about several holds only for ids in the same order.
+            key = (case, *map(sorted(members).index, members))
+            if key not in known:
+                change = self._by_rule(page, slot, isr)
+                if change is None or not _changes_assignment(change):
+                    lists = (pattern.positions.eligible, *(change or ())[11:12])
+                    is_ordered = any(len(one or ()) > 1 for one in lists)
+                    known[key if is_ordered else case] = (
+                        None if change is None else _Template(change, members)
+                    )
+                return change
+        template = known[key]
+        return None if template is None else template.fill(page.indexes[slot], topic_id, members)
 
-    def decide_alone(self, topic: TopicImage, partition: PartitionRegistration, target: Target) -> Decision:
+    def decide_alone(
+        self, topic_id: bytes, index: int, partition: PartitionRegistration, target: Target
+    ) -> Flat | None:
         """The change of one partition to a target of its own."""
-        return self._change(self._mode(topic), topic, partition, target)
-
-    def add(self, records: Records, topic: TopicImage, decisions: Mapping[int, Decision]) -> None:
-        """Appends the records of these decisions, by partition id."""
-        run: dict[int, bytes | IsrChange] = {}
-        for index, decision in decisions.items():
-            if isinstance(decision, IsrChange):
-                run[index] = decision
-            elif decision is not None:
-                if run:
-                    records.append(PartitionRows(topic.id, run, self._version))
-                    run = {}
-                records.append(attrs.evolve(decision, topic_id=topic.id, partition_id=index))
-        if run:
-            records.append(PartitionRows(topic.id, run, self._version))
-
-    def _mode(self, topic: TopicImage) -> _Mode:
-        if self._last is not None and self._last[0] is topic:
-            return self._last[1]
-        context = self._context
-        overrides = context.image.configs.of(ResourceType.TOPIC, topic.name)
-        key = (overrides.get(MIN_ISR), overrides.get(UNCLEAN_ELECTION), topic.replication_factor)
-        mode = self._modes.get(key)
-        if mode is None:
-            allowed = Election.UNCLEAN if context.unclean_election_allowed(topic.name) else Election.ONLINE
-            mode = self._modes[key] = _Mode(self._election or allowed, context.effective_min_isr(topic))
-        self._last = topic, mode
-        return mode
-
-    def _by_pattern(
-        self, mode: _Mode, topic: TopicImage, row: bytes, isr: tuple[int, ...] | None
-    ) -> Decision:
-        count, in_sync = row[0], row[1]
-        if count > _MAX_REPLICAS or row[2:LISTS] != _NO_OTHER_LISTS:
-            return self._by_rule(mode, topic, row, isr)
-        values = _layout(row[:LISTS]).unpack_from(row, LISTS)
-        directories_at = 4 + count + in_sync
-        brokers = (*values[4 : 4 + count], NO_LEADER)
-        members = (values[1], *values[4 + count : directories_at], *(isr or ()))
-        if len(distinct := set(brokers)) <= count or not distinct.issuperset(members):
-            return self._by_rule(mode, topic, row, isr)
-        position = brokers.index
-        roles = map(self._roles.__getitem__, zip(brokers, values[directories_at:], strict=False))
-        pattern = (row[: LISTS + 1], isr is None, *roles, *map(position, members))
-        if pattern not in mode.by_pattern:
-            decision = self._by_rule(mode, topic, row, isr)
-            if not isinstance(decision, PartitionChangeRecord):
-                mode.by_pattern[pattern] = _renamed(decision, position)
-            return decision
-        return _renamed(mode.by_pattern[pattern], brokers.__getitem__)
-
-    def _by_rule(self, mode: _Mode, topic: TopicImage, row: bytes, isr: tuple[int, ...] | None) -> Decision:
-        partition = unpack_row(row)
-        target = self._rule(partition) if isr is None else Target(isr=isr)
-        return None if target is None else self._change(mode, topic, partition, target)
-
-    def _change(
-        self, mode: _Mode, topic: TopicImage, partition: PartitionRegistration, target: Target
-    ) -> Decision:
-        placed = with_directories(partition, target)
+        (election, min_isr, _), placed = self._mode(topic_id), with_directories(partition, target)
         record = change_partition(
             partition,
-            topic_id=topic.id,
-            partition_id=0,
+            topic_id=uuid_from_bytes(topic_id),
+            partition_id=index,
             version=self._version,
             may_lead=partial(self._electorate.admits, partition=placed),
-            election=mode.election,
+            election=election,
             target=target,
-            min_isr=mode.min_isr,
+            min_isr=min_isr,
             stopped_uncleanly=self._stopped_uncleanly,
             served_until=partial(self._electorate.served_until, partition=placed),
         )
-        return None if record is None else as_isr_change(record) or record
+        return None if record is None else flat_change(record)
+
+    def _by_rule(self, page: Page, slot: int, isr: Numbers | None) -> Flat | None:
+        partition = page.partition(slot)
+        target = self._rule(partition) if isr is None else Target(isr=isr)
+        return (
+            None
+            if target is None
+            else self.decide_alone(page.topic_ids[slot], page.indexes[slot], partition, target)
+        )
+
+    def _mode(self, topic_id: bytes) -> _Mode:
+        topic = self._topics.by_key[topic_id]
+        own, factor = self._configs_of(topic.name), self._topics.table.size(topic.rows[0])
+        key = (factor, own.get(MIN_ISR), own.get(UNCLEAN_ELECTION)) if own else factor
+        if key not in self._modes:
+            context = self._context
+            allowed = Election.UNCLEAN if context.unclean_election_allowed(topic.name) else Election.ONLINE
+            min_isr = context.effective_min_isr(TopicImage(topic, self._topics.table))
+            alike = (self._election or allowed, min_isr)
+            self._modes[key] = self._modes.setdefault(alike, (*alike, {}))
+        mode = self._by_topic[topic_id] = self._modes[key]
+        return mode
 
 
-def _renamed(change: IsrChange | None, name: Callable[[int], int]) -> IsrChange | None:
-    if change is None:
-        return None
-    isr, leader = change
-    return IsrChange(None if isr is None else tuple(map(name, isr)), None if leader is None else name(leader))
+def _changes_assignment(change: Flat) -> bool:
+    return any(field is not None for field in change[6:9] + change[10:11])

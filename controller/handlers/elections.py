@@ -1,27 +1,24 @@
 """ElectLeaders (KIP-183, KIP-460), and the periodic elections of preferred leaders and for leaderless partitions.
 
-The two periodic tasks find their partitions in the index of the image at their start, and elect in slices. The
+The two periodic tasks find their partitions in the image at their start, and elect in slices. The
 partitions of a slice are checked again on the latest image.
 """
 
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from quorate.controller.handlers import isr
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.decisions import Decision, Decisions, Electorate, Rule
-from quorate.controller.handlers.isr import Slice, newest
+from quorate.controller.handlers.decisions import Decisions, Electorate, Rule
 from quorate.controller.handlers.partition_change import UNCHANGED_TARGET, Election, Target
 from quorate.controller.handlers.result import ControllerResult, Records, reject
+from quorate.controller.handlers.scans import Slice, partitions_with
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.rows import (
-    LEADERLESS,
-    NOT_PREFERRED,
+from quorate.metadata.image.partition import (
     PartitionRegistration,
-    row_leaders,
-    unpack_row,
 )
+from quorate.metadata.image.patterns import Trait
+from quorate.metadata.image.runs import Flat, in_runs
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.protocol.topics import (
     ElectLeadersRequest,
@@ -62,7 +59,7 @@ def elect_leaders(context: Context, request: ElectLeadersRequest) -> ControllerR
         if outcomes or request.topic_partitions is not None:
             results.append(ReplicaElectionResult(topic=topic, partition_result=tuple(outcomes)))
     response = ElectLeadersResponse(replica_election_results=tuple(results))
-    return ControllerResult(decisions.records, response, atomic=False)
+    return ControllerResult(Records(in_runs(decisions.changes)), response, atomic=False)
 
 
 def _every_partition(context: Context) -> Iterator[tuple[str, Iterable[int]]]:
@@ -93,33 +90,28 @@ class _Requested(Decisions):
         # Kafka would elect another leader if the preferred one may not lead and the current one may not stay.
         rule = _if_preferred_can_lead(electorate) if election is Election.PREFERRED else _if_leaderless
         super().__init__(electorate, rule, election=election)
-        self.records = Records()
+        self.changes: list[Flat] = []
 
     def elect(self, name: str, partitions: Iterable[int]) -> list[PartitionResult]:
         topic, results = self._context.image.topics.by_name(name), []
-        changes: dict[int, Decision] = {}
         for index in partitions:
-            row = b"" if topic is None else topic.row(index)
-            if topic is not None and row and (decision := self.decide(topic, row)) is not None:
-                changes[index] = decision
-                self._context.check_record_limit(self.records, len(changes), "this election")
+            if topic is not None and (change := self.decide(topic.row(index))):
+                self.changes.append(change)
+                self._context.check_record_limit((), len(self.changes), "this election")
                 results.append(PartitionResult(partition_id=index))
             else:
                 code, message = self._why_not(topic, name, index)
                 results.append(PartitionResult(partition_id=index, error_code=code, error_message=message))
-        if topic is not None:
-            self.add(self.records, topic, changes)
         return results
 
     def _why_not(self, topic: TopicImage | None, name: str, index: int) -> tuple[ErrorCode, str]:
         if topic is None:
             return ErrorCode.unknown_topic_or_partition, f"No such topic as {name}"
-        if not (row := topic.row(index)):
+        if (partition := topic.partition(index)) is None:
             return ErrorCode.unknown_topic_or_partition, f"No such partition as {name}-{index}"
-        leader, preferred = row_leaders(row)
+        leader, preferred = partition.leader, partition.preferred_replica
         if leader != NO_LEADER and (self._election is Election.UNCLEAN or leader == preferred):
             return ErrorCode.election_not_needed, "Leader election not needed for topic partition."
-        partition = unpack_row(row)
         if self._election is Election.PREFERRED:
             return ErrorCode.preferred_leader_not_available, (
                 f"The preferred leader, broker {preferred}, is fenced, shutting down or not in the ISR "
@@ -150,19 +142,19 @@ def _if_leaderless(partition: PartitionRegistration) -> Target | None:
 
 def find_not_preferred(image: MetadataImage, size: int) -> Iterator[Slice]:
     """The partitions whose leader is not the preferred replica although that one is in the ISR, a slice at a time."""
-    return isr.in_slices(image.topics.rows_with_key(NOT_PREFERRED), size)
+    return partitions_with(Trait.PREFERRED_WAITS, image, size)
 
 
 def find_leaderless(image: MetadataImage, size: int) -> Iterator[Slice]:
     """The leaderless partitions, a slice at a time."""
-    return isr.in_slices(image.topics.rows_with_key(LEADERLESS), size)
+    return partitions_with(Trait.LEADERLESS, image, size)
 
 
 def elect_preferred(context: Context, candidates: Slice) -> ControllerResult[None]:
     """Elects preferred replicas that may lead."""
     electorate = Electorate(context)
     decisions = Decisions(electorate, _if_preferred_can_lead(electorate), election=Election.PREFERRED)
-    return ControllerResult(decisions.for_all(newest(context, candidates)), None, atomic=False)
+    return ControllerResult(decisions.for_all(candidates), None, atomic=False)
 
 
 def elect_leaderless(context: Context, candidates: Slice) -> ControllerResult[None]:
@@ -171,4 +163,4 @@ def elect_leaderless(context: Context, candidates: Slice) -> ControllerResult[No
     Clean elections are needed here if a controller failed between unfencing a broker and the elections after it.
     """
     decisions = Decisions(Electorate(context), _if_leaderless)
-    return ControllerResult(decisions.for_all(newest(context, candidates)), None, atomic=False)
+    return ControllerResult(decisions.for_all(candidates), None, atomic=False)

@@ -20,7 +20,7 @@ from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.effective import NodeConfigs, effective_topic_value
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.rows import HAS_ELR
+from quorate.metadata.image.patterns import Trait
 from quorate.metadata.records import AnyDataRecord, ClearElrRecord, ConfigRecord, FeatureLevelRecord
 from quorate.metadata.records.features import ELR_VERSION
 
@@ -109,7 +109,9 @@ def check_config(context: Context, type_: int, name: str, changes: Mapping[str, 
 
 def clear_records(context: Context, record: ConfigRecord) -> Iterator[ClearElrRecord]:
     """Clears the eligible replicas if the record changes min.insync.replicas. They outlast the disabled feature."""
-    if record.name == MIN_ISR and (context.keeps_eligible_leaders or context.image.topics.has_key(HAS_ELR)):
+    if record.name == MIN_ISR and (
+        context.keeps_eligible_leaders or context.image.topics.table.count(Trait.HAS_ELR)
+    ):
         of_topic = record.resource_type == ResourceType.TOPIC
         yield ClearElrRecord(
             version=context.version_of(ClearElrRecord), topic_name=record.resource_name if of_topic else ""

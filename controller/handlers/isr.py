@@ -15,9 +15,9 @@ Clients wait for the partitions that the broker led, so these come first. A new 
 that the previous one has started.
 """
 
-import itertools
+from array import array
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 from uuid import UUID
 
 import attrs
@@ -31,21 +31,12 @@ from quorate.controller.handlers.partition_change import (
     without,
 )
 from quorate.controller.handlers.result import ControllerResult, Records
+from quorate.controller.handlers.scans import Newest, Slice, in_slices, replicas_on
 from quorate.metadata.ids import MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.rows import (
-    ELIGIBLE,
-    IN_SYNC,
-    LEADERLESS,
-    OUT_OF_SYNC,
-    PartitionRegistration,
-    row_leaders,
-    rows_at,
-    slots_in_sync,
-    unpack_row,
-)
-from quorate.metadata.image.topics import Rows, TopicImage, chunks_in
+from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.image.patterns import Pattern, Trait
 from quorate.metadata.records import (
     NO_LEADER,
     UNCHANGED,
@@ -54,15 +45,6 @@ from quorate.metadata.records import (
     Unchanged,
     UnregisterBrokerRecord,
 )
-
-_K = TypeVar("_K")
-_V = TypeVar("_V")
-
-CHUNKS_PER_SLICE: Final = 400
-"""A slice ends after this many chunks, however few of their partitions it has."""
-
-Slice: TypeAlias = list[tuple[UUID, list[int]]]
-"""Partitions to check: topic ids, each with partition numbers."""
 
 
 def default_directory(broker: BrokerRegistration | None) -> UUID:
@@ -95,7 +77,7 @@ def fence(context: Context, broker: BrokerRegistration) -> BrokerChange:
 
 def unfence(context: Context, broker: BrokerRegistration) -> BrokerChange:
     """Unfences a broker, which may then become the leader of leaderless partitions."""
-    first, has_more = _first(context, context.image.topics.rows_with_replica(broker.id))
+    first, _, has_more = _first(context, broker.id)
     change = _registration_change(context, broker, fenced=False)
     return BrokerChange(Records([change], _given_to(context, broker, first)), broker.id if has_more else None)
 
@@ -129,7 +111,7 @@ def remove_unclean_incarnation(context: Context, broker_id: int) -> BrokerChange
         # It is in a list that has outlasted the feature. As the last member of an ISR it stays, so the partitions that
         # have it are no measure of the work that is left.
         return None
-    first, has_more = _first(context, _in_sync_or_eligible(context.image, broker_id))
+    first, has_more = _first_in_sync_or_eligible(context, broker_id)
     return None if has_more else BrokerChange(_data_lost(context, broker_id, first))
 
 
@@ -138,79 +120,47 @@ def only_fence(context: Context, broker: BrokerRegistration | None) -> list[AnyD
     return [] if broker is None or broker.fenced else [_registration_change(context, broker, fenced=True)]
 
 
-def find_in_sync_or_eligible(
-    current: Callable[[], MetadataImage], broker_id: int, size: int
-) -> Iterator[Slice]:
-    """The partitions for `remove_unclean_replicas`, in the image that is current at the first slice."""
-    yield from in_slices(_in_sync_or_eligible(current(), broker_id), size)
+def find_in_sync_or_eligible(newest: Newest, broker_id: int, size: int) -> Iterator[Slice]:
+    """The partitions that have the broker in their ISR or as an eligible leader."""
+    return replicas_on(
+        newest, broker_id, lambda _, one, at: at in one.isr or at in one.positions.eligible, size
+    )
 
 
 def remove_unclean_replicas(context: Context, broker_id: int, candidates: Slice) -> ControllerResult[None]:
     """As `remove_unclean_incarnation`, for one slice."""
-    return ControllerResult(_data_lost(context, broker_id, newest(context, candidates)), None, atomic=False)
+    return ControllerResult(_data_lost(context, broker_id, candidates), None, atomic=False)
 
 
 def continue_change(context: Context, broker_id: int, candidates: Slice) -> ControllerResult[None]:
     """Changes further partitions of a broker for its current state: active or not."""
-    broker, partitions = context.broker(broker_id), newest(context, candidates)
+    broker = context.broker(broker_id)
     if broker is not None and context.is_active(broker_id):
-        return ControllerResult(_given_to(context, broker, partitions), None, atomic=False)
-    return ControllerResult(_taken_from(context, broker_id, partitions), None, atomic=False)
+        return ControllerResult(_given_to(context, broker, candidates), None, atomic=False)
+    return ControllerResult(_taken_from(context, broker_id, candidates), None, atomic=False)
 
 
-def find_partitions(
-    current: Callable[[], MetadataImage], broker_id: int, size: int
-) -> tuple[Iterator[Slice], Iterator[Slice]]:
+def find_partitions(newest: Newest, broker_id: int, size: int) -> tuple[Iterator[Slice], Iterator[Slice]]:
     """The partitions that may have to change for the broker's state, a slice at a time, in two stages.
 
     The first stage has those that an inactive broker leads, and must be finished before the second begins.
     """
-    image = current()
-    if image.cluster.is_active(broker_id):
-        return iter(()), in_slices(
-            image.topics.rows_with_replica(broker_id, *_pending_keys(image, broker_id)), size
-        )
-    followed: Slice = []
-    numbers = image.topics.index.chunks_of((IN_SYNC + broker_id,))
+    image, followed = newest(), array("i")
+    is_active, is_misplaced = image.cluster.is_active(broker_id), _is_misplaced(image, broker_id)
 
-    def led() -> Iterator[tuple[UUID, list[int]]]:
-        for topic, first, chunk in chunks_in(lambda: current().topics, numbers):
-            leads, follows = slots_in_sync(chunk, broker_id, first)
-            if follows:
-                followed.append((topic.id, follows))
-            yield topic.id, leads
+    def awaits(_: int, pattern: Pattern, position: int) -> bool:
+        return (Trait.LEADERLESS, -1) in pattern.traits or (is_misplaced and position not in pattern.isr)
 
-    return _limited(led(), size), _limited(followed, size)
+    def leads(row: int, pattern: Pattern, position: int) -> bool:
+        if position != pattern.leader and position in pattern.isr:
+            followed.append(row)
+        return position == pattern.leader
 
-
-def in_slices(partitions: Iterable[Rows], size: int) -> Iterator[Slice]:
-    return _limited(((topic.id, [index for index, _ in rows]) for topic, rows in partitions), size)
-
-
-def slices_of(topic: TopicImage, size: int) -> Iterator[Slice]:
-    """All partitions of one topic."""
-    indexes = topic.indexes()
-    while part := [*itertools.islice(indexes, size)]:
-        yield [(topic.id, part)]
-
-
-def _limited(groups: Iterable[tuple[_K, list[_V]]], limit: int) -> Iterator[list[tuple[_K, list[_V]]]]:
-    """The groups in parts of at most `limit` members. An empty group counts too: finding it was work."""
-    part: list[tuple[_K, list[_V]]] = []
-    room, groups_left = limit, CHUNKS_PER_SLICE
-    for key, members in groups:
-        at = 0
-        while at == 0 or at < len(members):
-            if not room or not groups_left:
-                yield part
-                part, room, groups_left = [], limit, CHUNKS_PER_SLICE
-            taken = members[at : at + room]
-            if taken:
-                part.append((key, taken))
-            size = len(taken) or 1
-            at, room, groups_left = at + size, room - size, groups_left - 1
-    if part:
-        yield part
+    if is_active and (is_misplaced or image.topics.table.count(Trait.LEADERLESS)):
+        return iter(()), replicas_on(newest, broker_id, awaits, size)
+    return replicas_on(newest, broker_id, leads, size) if is_misplaced else iter(()), in_slices(
+        followed, size
+    )
 
 
 def brokers_with_pending_changes(image: MetadataImage) -> list[int]:
@@ -221,28 +171,16 @@ def brokers_with_pending_changes(image: MetadataImage) -> list[int]:
     stopping = [
         one.id for one in image.cluster.brokers.values() if one.in_controlled_shutdown and not one.fenced
     ]
-    pending = [
-        broker_id
-        for broker_id in image.topics.brokers_with_replicas()
-        if any(key != LEADERLESS and image.topics.has_key(key) for key in _pending_keys(image, broker_id))
-    ]
+    pending = [one for one in image.topics.brokers_with_replicas() if _is_misplaced(image, one)]
     return sorted({*stopping, *pending})
 
 
-def _pending_keys(image: MetadataImage, broker_id: int) -> tuple[int, ...]:
+def _is_misplaced(image: MetadataImage, broker_id: int) -> bool:
     """A broker that is not active belongs in no ISR, and an active lightweight one in all of its own."""
-    broker = image.cluster.broker(broker_id)
+    broker, table = image.cluster.broker(broker_id), image.topics.table
     if broker is None or broker.fenced or broker.in_controlled_shutdown:
-        return (IN_SYNC + broker_id,)
-    return (LEADERLESS, OUT_OF_SYNC + broker_id) if broker.is_lightweight else (LEADERLESS,)
-
-
-def newest(context: Context, candidates: Slice) -> Iterator[Rows]:
-    """The current state of those partitions that still exist."""
-    topics = context.image.topics
-    for topic_id, indexes in candidates:
-        if (topic := topics.by_id(topic_id)) is not None:
-            yield topic, rows_at(topic.chunks, indexes)
+        return table.count_in_sync(broker_id) > 0
+    return broker.is_lightweight and table.count(Trait.OUT_OF_SYNC, broker_id) > 0
 
 
 def newly_offline(broker: BrokerRegistration, offline: Iterable[UUID]) -> frozenset[UUID]:
@@ -262,16 +200,18 @@ def lose_directories(context: Context, broker: BrokerRegistration, offline: Iter
     lost = newly_offline(broker, offline)
     if not lost:
         return NO_CHANGE
-    first, _ = _first(context, _in_sync_or_eligible(context.image, broker.id))
-    records = _data_lost(context, broker.id, _where(first, lambda one: one.directory(broker.id) in lost))
+    first, _ = _first_in_sync_or_eligible(context, broker.id)
+    records = _data_lost(
+        context, broker.id, _where(context, first, lambda one: one.directory(broker.id) in lost)
+    )
     remaining = tuple([d for d in broker.log_dirs if d not in lost])
     records.append(_registration_change(context, broker, log_dirs=remaining))
     return BrokerChange(records)
 
 
-def find_replicas(image: MetadataImage, broker_id: int, size: int) -> Iterator[Slice]:
+def find_replicas(newest: Newest, broker_id: int, size: int) -> Iterator[Slice]:
     """All partitions with a replica on the broker, a slice at a time."""
-    return in_slices(image.topics.rows_with_replica(broker_id), size)
+    return replicas_on(newest, broker_id, lambda *_: True, size)
 
 
 def remove_offline_replicas(broker_id: int, candidates: Slice, context: Context) -> ControllerResult[None]:
@@ -285,15 +225,17 @@ def remove_offline_replicas(broker_id: int, candidates: Slice, context: Context)
             and not broker.has_online_directory(partition.directory(broker_id) or UNASSIGNED_DIRECTORY)
         )
 
-    affected = _where(newest(context, candidates), is_offline)
+    affected = _where(context, candidates, is_offline)
     return ControllerResult(_data_lost(context, broker_id, affected), None, atomic=False)
 
 
-def _where(partitions: Iterable[Rows], wanted: Callable[[PartitionRegistration], bool]) -> Iterator[Rows]:
-    return ((topic, [one for one in rows if wanted(unpack_row(one[1]))]) for topic, rows in partitions)
+def _where(context: Context, rows: Slice, wanted: Callable[[PartitionRegistration], bool]) -> Slice:
+    return [
+        row for row in rows if (partition := context.image.topics.table.partition(row)) and wanted(partition)
+    ]
 
 
-def _data_lost(context: Context, broker_id: int, partitions: Iterable[Rows]) -> Records:
+def _data_lost(context: Context, broker_id: int, partitions: Slice) -> Records:
     """The broker leaves the ISRs and is not eligible: it stopped uncleanly, or an empty disk may replace its own."""
 
     def target(partition: PartitionRegistration) -> Target | None:
@@ -312,39 +254,40 @@ def cordon(context: Context, broker: BrokerRegistration, directories: Iterable[U
 
 def leads_something(context: Context, broker_id: int) -> bool:
     """Whether the broker leads any partition; also True if it has more than a slice of partitions."""
-    first, has_more = _first(context, context.image.topics.rows_with_replica(broker_id))
-    return has_more or any(row_leaders(row)[0] == broker_id for _, rows in first for _, row in rows)
+    _, led, has_more = _first(context, broker_id)
+    return has_more or bool(led)
 
 
-def _in_sync_or_eligible(image: MetadataImage, broker_id: int) -> Iterator[Rows]:
-    """The partitions that have the broker in their ISR or as an eligible leader."""
-    found = image.topics.rows_with_replica(broker_id, IN_SYNC + broker_id, ELIGIBLE + broker_id)
-    return (one for one in found if one[1])
+def _first(context: Context, broker_id: int) -> tuple[Slice, Slice, bool]:
+    """The first slice of the broker's partitions, those of it that the broker leads, and whether there are more."""
+    count, led = context.image.topics.table.count(Trait.REPLICA, broker_id), set()
+
+    def note(row: int, pattern: Pattern, position: int) -> bool:
+        if position == pattern.leader:
+            led.add(row)
+        return True
+
+    slices = replicas_on(lambda: context.image, broker_id, note, context.partitions_per_slice)
+    first = next(slices, ()) if count else ()
+    return first, [row for row in first if row in led], len(first) < count
 
 
-def _first(context: Context, partitions: Iterator[Rows]) -> tuple[list[Rows], bool]:
-    """The first slice of the partitions, and whether there are more."""
-    first: list[Rows] = []
-    room = context.partitions_per_slice
-    for topic, rows in partitions:
-        first.append((topic, rows[:room]))
-        room -= len(rows)
-        if room < 0:
-            return first, True
-    return first, False
+def _first_in_sync_or_eligible(context: Context, broker_id: int) -> tuple[Slice, bool]:
+    """The first slice of these partitions, and whether there are more."""
+    table = context.image.topics.table
+    count = table.count_in_sync(broker_id) + table.count(Trait.ELIGIBLE, broker_id)
+    slices = find_in_sync_or_eligible(lambda: context.image, broker_id, context.partitions_per_slice)
+    first = next(slices, ()) if count else ()
+    return first, len(first) < count
 
 
 def _first_taken_from(context: Context, broker_id: int) -> tuple[Records, int | None]:
     """The changes of a leaving broker's first partitions, and the broker if it has more; then only leaders change."""
-    first, has_more = _first(context, context.image.topics.rows_with_replica(broker_id))
-    if has_more:
-        first = [
-            (topic, [one for one in rows if row_leaders(one[1])[0] == broker_id]) for topic, rows in first
-        ]
-    return _taken_from(context, broker_id, first), broker_id if has_more else None
+    first, led, has_more = _first(context, broker_id)
+    return _taken_from(context, broker_id, led if has_more else first), broker_id if has_more else None
 
 
-def _taken_from(context: Context, broker_id: int, partitions: Iterable[Rows]) -> Records:
+def _taken_from(context: Context, broker_id: int, partitions: Slice) -> Records:
     """A change for each partition that has the broker in its ISR. An imported ISR waits for brokers to register."""
     is_unknown = context.broker(broker_id) is None
 
@@ -356,12 +299,12 @@ def _taken_from(context: Context, broker_id: int, partitions: Iterable[Rows]) ->
     return Decisions(Electorate(context, leaving=broker_id), target).for_all(partitions)
 
 
-def _given_to(context: Context, broker: BrokerRegistration, partitions: Iterable[Rows]) -> Records:
+def _given_to(context: Context, broker: BrokerRegistration, partitions: Slice) -> Records:
     """A change for each partition that the active broker may lead or whose ISR it rejoins."""
     rejoins = broker.is_lightweight
 
     def target(partition: PartitionRegistration) -> Target | None:
-        if rejoins and broker.id not in partition.isr:
+        if rejoins and broker.id in partition.replicas and broker.id not in partition.isr:
             return Target(isr=tuple([r for r in partition.replicas if r == broker.id or r in partition.isr]))
         return UNCHANGED_TARGET if partition.leader == NO_LEADER else None
 

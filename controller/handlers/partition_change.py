@@ -39,7 +39,7 @@ from uuid import UUID
 import attrs
 
 from quorate.metadata.ids import UNASSIGNED_DIRECTORY
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.records import NO_LEADER, RECOVERING, UNCHANGED, PartitionChangeRecord, Unchanged
 from quorate.metadata.values import value_class
 

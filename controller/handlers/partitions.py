@@ -10,10 +10,10 @@ from quorate.controller.handlers.assignments import (
 )
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.partition_change import without
-from quorate.controller.handlers.result import ControllerResult, Records, TooLarge, reject
+from quorate.controller.handlers.result import ControllerResult, Part, Records, TooLarge, reject
 from quorate.metadata.acls.permissions import Operation, Resource
 from quorate.metadata.errors import ErrorCode, RequestRejected, check
-from quorate.metadata.image.topics import PartitionRows, TopicImage
+from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.protocol.topics import (
     CreatePartitionsAssignment,
     CreatePartitionsRequest,
@@ -36,7 +36,7 @@ def create_partitions(
                 reject(ErrorCode.invalid_request, "Duplicate topic name.")
             if not context.permits(Operation.ALTER, Resource.TOPIC, topic.name):
                 reject(ErrorCode.topic_authorization_failed, f"Not authorized to alter topic '{topic.name}'.")
-            records.append(_grow(context, topic, records, partitions))
+            records.extend(_grow(context, topic, records, partitions))
         except TooLarge:
             raise
         except RequestRejected as rejection:
@@ -53,7 +53,7 @@ def create_partitions(
 
 def _grow(
     context: Context, wanted: CreatePartitionsTopic, before: Records, partitions: NewPartitions
-) -> PartitionRows:
+) -> Sequence[Part]:
     topic = context.image.topics.by_name(wanted.name)
     if topic is None:
         reject(ErrorCode.unknown_topic_or_partition, f"This server does not host topic '{wanted.name}'.")

@@ -1,6 +1,6 @@
 """Replica placement for new partitions: striped over brokers and racks.
 
-As in Kafka, disks, load and the replicas of other topics have no influence. The rules:
+As in Kafka, disks, load and the replicas of existing topics have no influence. The rules:
 
 1. Fenced brokers count toward the replication factor, but never lead and come last within their rack; brokers
    in controlled shutdown are no candidates. At least one candidate must be unfenced.
@@ -9,7 +9,8 @@ As in Kafka, disks, load and the replicas of other topics have no influence. The
    the brokers within them in step; if the two counts share a divisor (3 racks of 3), it repeats the same few leaders
    until the next shuffle.
 4. When every unfenced broker has led once, all orders are shuffled again, so that a broker's followers vary. The
-   numbers of followers stay even.
+   numbers of followers stay even. Small topics of one request may share such a round, because the shuffle of a
+   hundred brokers costs more than their creation.
 """
 
 import random
@@ -45,6 +46,9 @@ class Placer:
             by_rack.setdefault(broker.rack or "", []).extend(() if broker.fenced else (broker.id,))
         self._racks = [*by_rack.values()]
         """The unfenced brokers of each rack."""
+        self._stripes: _Stripes | None = None
+        self._turns_left = 0
+        """Of the last topic's round, while every rack still has a leader for it."""
 
     def place(
         self, partition_count: int, replication_factor: int, rng: random.Random
@@ -58,8 +62,11 @@ class Placer:
         sizes = [*map(len, self._racks)]
         if min(sizes) == max(sizes) and replication_factor <= sum(sizes):
             return _on_rings(self._racks, partition_count, replication_factor, rng)
-        stripes = _Stripes(self._brokers, rng)
-        return [stripes.next_partition(replication_factor) for _ in range(partition_count)]
+        if self._stripes is None or partition_count > self._turns_left:
+            self._stripes = _Stripes(self._brokers, rng)
+            self._turns_left = min(filter(None, sizes)) * (len(sizes) - sizes.count(0))
+        self._turns_left -= partition_count
+        return [self._stripes.next_partition(replication_factor) for _ in range(partition_count)]
 
 
 def _on_rings(racks: list[list[int]], count: int, factor: int, rng: random.Random) -> list[tuple[int, ...]]:

@@ -29,7 +29,7 @@ from quorate.controller.handlers.isr import default_directory
 from quorate.controller.handlers.partition_change import Target, change_partition, without
 from quorate.controller.handlers.result import ControllerResult, TooLarge, reject
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.protocol.topics import (
     AlterPartitionReassignmentsRequest,

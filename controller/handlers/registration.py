@@ -26,7 +26,7 @@ from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import FIRST_FREE_UUID, ZERO_UUID, NodeId, uuid_to_text
 from quorate.metadata.image.cluster import BrokerRegistration
-from quorate.metadata.image.rows import ELIGIBLE
+from quorate.metadata.image.patterns import Trait
 from quorate.metadata.protocol.brokers import (
     BrokerRegistrationRequest,
     BrokerRegistrationResponse,
@@ -121,7 +121,7 @@ def _former_process_removed(
 ) -> isr.BrokerChange | None:
     """None: the broker stopped uncleanly, and has more partitions than one operation changes."""
     topics = context.image.topics
-    may_be_eligible = context.keeps_eligible_leaders or topics.has_key(ELIGIBLE + request.broker_id)
+    may_be_eligible = context.keeps_eligible_leaders or topics.table.count(Trait.ELIGIBLE, request.broker_id)
     if may_be_eligible and not _kept_its_data(request, known):
         return isr.remove_unclean_incarnation(context, request.broker_id)
     if known is not None and (not known.fenced or _stopped_uncleanly(context, request, known)):

@@ -14,7 +14,8 @@ from quorate.controller.handlers.partition_change import Target, without
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.cluster import BrokerRegistration
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.image.runs import Flat, in_runs
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.protocol.brokers import (
     AssignReplicasToDirsRequest,
@@ -51,7 +52,9 @@ def assign_replicas_to_dirs(
     assignment = _Assignment(context, broker)
     directories = tuple([assignment.to_directory(directory) for directory in request.directories])
     return ControllerResult(
-        assignment.records, AssignReplicasToDirsResponse(directories=directories), atomic=False
+        Records(in_runs(assignment.changes)),
+        AssignReplicasToDirsResponse(directories=directories),
+        atomic=False,
     )
 
 
@@ -59,7 +62,7 @@ class _Assignment:
     """The state of one request: the records so far."""
 
     def __init__(self, context: Context, broker: BrokerRegistration) -> None:
-        self.records = Records()
+        self.changes: list[Flat] = []
         self._context = context
         self._with_data = Decisions(Electorate(context))
         self._without_data = Decisions(Electorate(context), stopped_uncleanly=(broker.id,))
@@ -106,7 +109,8 @@ class _Assignment:
             isr=None if keeps_data else without(partition.isr, self._broker.id),
         )
         decisions = self._with_data if keeps_data else self._without_data
-        decisions.add(self.records, topic, {index: decisions.decide_alone(topic, partition, target)})
+        if change := decisions.decide_alone(topic.key, index, partition, target):
+            self.changes.append(change)
         return ErrorCode.none
 
 

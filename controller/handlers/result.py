@@ -8,13 +8,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Generic, NoReturn, TypeAlias, TypeVar
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.image.topics import PartitionRows
+from quorate.metadata.image.runs import Run
 from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.values import value_class
 
 Response = TypeVar("Response", covariant=True)
 
-Part: TypeAlias = AnyDataRecord | PartitionRows
+Part: TypeAlias = AnyDataRecord | Run
 
 
 class Records(Sequence[AnyDataRecord]):
@@ -33,7 +33,7 @@ class Records(Sequence[AnyDataRecord]):
 
     def append(self, part: Part) -> None:
         self.parts.append(part)
-        self._count += len(part.rows) if type(part) is PartitionRows else 1
+        self._count += len(part.flats) if type(part) is Run else 1
 
     def extend(self, source: Iterable[Part]) -> None:
         for part in parts_of(source):
@@ -44,7 +44,7 @@ class Records(Sequence[AnyDataRecord]):
 
     def __iter__(self) -> Iterator[AnyDataRecord]:
         for part in self.parts:
-            if isinstance(part, PartitionRows):
+            if isinstance(part, Run):
                 yield from part.records()
             else:
                 yield part

@@ -113,7 +113,7 @@ def _create_topic(creation: _Creation, topic: CreatableTopic) -> CreatableTopicR
     creation.records.append(TopicRecord(name=topic.name, topic_id=topic_id))
     for key, value in overrides.items():
         creation.records.append(config_record(ResourceType.TOPIC, topic.name, key, value))
-    creation.records.append(creation.partitions.records(topic_id, 0, assignments))
+    creation.records.extend(creation.partitions.records(topic_id, 0, assignments))
     creation.names[_collision_form(topic.name)] = topic.name
     result = CreatableTopicResult(name=topic.name, topic_id=topic_id)
     return _with_details(creation, result, overrides, assignments)

@@ -17,7 +17,7 @@ from quorate.metadata.ids import NodeId
 from quorate.metadata.image.cluster import BrokerRegistration, ControllerRegistration
 from quorate.metadata.image.configs import Resource
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.security import DelegationToken, ScramCredential, UserAndMechanism
 from quorate.metadata.image.settings import QuotaKey
 from quorate.metadata.image.topics import TopicImage, TopicsImage
@@ -140,5 +140,6 @@ def _topics(before: TopicsImage, after: TopicsImage) -> _Topics:
 
 
 def _partitions(before: TopicImage | None, after: TopicImage) -> dict[int, PartitionRegistration]:
-    known = {} if before is None else dict(before.partitions())
-    return {index: partition for index, partition in after.partitions() if known.get(index) != partition}
+    if before is None:
+        return dict(after.partitions())
+    return {index: partition for index in after.differences(before) if (partition := after.partition(index))}

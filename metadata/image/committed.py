@@ -16,8 +16,7 @@ from quorate.metadata.ids import Offset
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.row_codec import packed_records, read_in_steps
-from quorate.metadata.image.topics import PartitionRows
+from quorate.metadata.image.runs import Run, read_in_steps, records_and_runs
 from quorate.metadata.image.transactions import TransactionReader, is_marker
 from quorate.metadata.records import AnyRecord
 from quorate.metadata.records.batch import RecordBatch
@@ -100,7 +99,6 @@ class CommittedImage:
             for record in records:
                 delta.replay(record)
                 yield
-            yield from delta.prepare()
             self._prepared = PendingBatch(
                 batch, delta.apply(_provenance(batch, batch.end_offset - 1)), (delta,)
             )
@@ -141,7 +139,7 @@ class CommittedImage:
 
     def _replay(self, batch: RecordBatch) -> Iterator[CommittedStep]:
         try:
-            yield from self.replay(batch, () if batch.is_control else packed_records(batch))
+            yield from self.replay(batch, () if batch.is_control else records_and_runs(batch))
         except (ReplayError, MalformedRecord) as error:
             raise InvariantViolated(
                 f"the committed batch at offset {batch.base_offset}, epoch {batch.epoch}, cannot be replayed: "
@@ -149,7 +147,7 @@ class CommittedImage:
                 "or give it a new directory so that it fetches the log again."
             ) from error
 
-    def replay(self, batch: Batch, records: Sequence[AnyRecord | PartitionRows]) -> Iterator[CommittedStep]:
+    def replay(self, batch: Batch, records: Sequence[AnyRecord | Run]) -> Iterator[CommittedStep]:
         """Replays the data records of the next batch; `image` is complete after `flush`.
 
         Raises:

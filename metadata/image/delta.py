@@ -9,7 +9,7 @@ and `committed.CommittedImage` handles transaction records.
 """
 
 import uuid
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from quorate.metadata.ids import NodeId
@@ -17,11 +17,12 @@ from quorate.metadata.image.changes import Changes, Deferred
 from quorate.metadata.image.cluster import BrokerRegistration, ClusterDelta, ControllerRegistration
 from quorate.metadata.image.configs import TOPIC, ConfigsDelta, Resource
 from quorate.metadata.image.image import MetadataImage, Provenance
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.runs import Run
 from quorate.metadata.image.security import AclsDelta, CredentialsDelta, TokensDelta
 from quorate.metadata.image.settings import FeaturesDelta, QuotasDelta
-from quorate.metadata.image.topics import PartitionRows, TopicImage, TopicsDelta
+from quorate.metadata.image.topics import TopicImage, TopicsDelta
 from quorate.metadata.image.unclean import UncleanElection
 from quorate.metadata.records import (
     AccessControlEntryRecord,
@@ -93,7 +94,7 @@ class MetadataDelta:
         self._migration_claims = image.migration_claims
         self._recoveries = image.recoveries
 
-    def replay(self, record: AnyRecord | PartitionRows, offset: int | None = None) -> None:
+    def replay(self, record: AnyRecord | Run, offset: int | None = None) -> None:
         """Replays one record.
 
         Raises:
@@ -109,9 +110,7 @@ class MetadataDelta:
         except ReplayError as e:
             raise ReplayError(_at(offset, str(e))) from None
 
-    def replay_all(
-        self, records: Iterable[AnyRecord | PartitionRows], base_offset: int | None = None
-    ) -> None:
+    def replay_all(self, records: Iterable[AnyRecord | Run], base_offset: int | None = None) -> None:
         """Replays records. `base_offset` is the offset of the first one, for error messages.
 
         Raises:
@@ -121,12 +120,7 @@ class MetadataDelta:
         for record in records:
             self.replay(record, offset)
             if offset is not None:
-                offset += len(record.rows) if type(record) is PartitionRows else 1
-
-    def prepare(self) -> Iterator[None]:
-        """Does most of the work of `apply`, in steps. No record may follow."""
-        if self._topics is not None:
-            yield from self._topics.prepare()
+                offset += len(record.flats) if type(record) is Run else 1
 
     def apply(self, provenance: Provenance) -> MetadataImage:
         """The next image; shares everything that no record touched."""
@@ -286,7 +280,7 @@ _INTERPRETERS: Final[Mapping[type, Callable[[MetadataDelta, Any], object]]] = {
     RegisterBrokerRecord: lambda d, r: d._cluster_delta().replay_register(r),
     UnregisterBrokerRecord: lambda d, r: d._cluster_delta().replay_unregister(r),
     TopicRecord: lambda d, r: d._topics_delta().replay_topic(r),
-    PartitionRows: lambda d, r: d._topics_delta().replay_rows(r),
+    Run: lambda d, r: d._topics_delta().replay_run(r),
     PartitionRecord: lambda d, r: d._topics_delta().replay_partition(r),
     ConfigRecord: lambda d, r: d._configs_delta().replay(r),
     PartitionChangeRecord: lambda d, r: d._topics_delta().replay_change(r),

@@ -1,4 +1,4 @@
-"""Reads a snapshot of either format, for controllers, brokers and offline tools (pure). `packed` has the formats."""
+"""Reads a snapshot of any format, for controllers, brokers and offline tools (pure). `packed` describes them."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
@@ -7,12 +7,19 @@ import attrs
 
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.image.chunks import CHUNKS_FORMAT, ChunkReader
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
-from quorate.metadata.image.packed import FORMAT_BLOCK, BlockReader, TopicPart, TopicsBuilder
+from quorate.metadata.image.packed import (
+    PACKED_FORMAT,
+    RECORDS_FORMAT,
+    Block,
+    BlockReader,
+    TopicsBuilder,
+    format_block,
+)
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.row_codec import packed_records
-from quorate.metadata.image.topics import PartitionRows
+from quorate.metadata.image.runs import Run, records_and_runs
 from quorate.metadata.records import (
     AnyRecord,
     ClearElrRecord,
@@ -29,20 +36,23 @@ from quorate.metadata.records.codec import MalformedRecord, array_head, encode_r
 _OF_TOPICS: Final = (TopicRecord, PartitionRecord, PartitionChangeRecord, RemoveTopicRecord, ClearElrRecord)
 
 
-def begins_packed(batch: RecordBatch) -> bool:
-    """Whether this first data batch is that of a snapshot in format 2."""
-    begin = array_head(batch.record_count) + encode_records([FORMAT_BLOCK])
-    return not batch.is_control and batch.payload[: len(begin)] == begin
+def format_of(batch: RecordBatch) -> int:
+    """The format of the snapshot that has this first data batch."""
+    for number in CHUNKS_FORMAT, PACKED_FORMAT:
+        begin = array_head(batch.record_count) + encode_records([format_block(number)])
+        if not batch.is_control and batch.payload[: len(begin)] == begin:
+            return number
+    return RECORDS_FORMAT
 
 
 class PackedReader:
-    """Reads the data batches of a snapshot in format 2, from the one that `begins_packed`."""
+    """Reads the data batches of a snapshot in format 2 or 3."""
 
-    def __init__(self) -> None:
-        self.blocks = BlockReader()
+    def __init__(self, snapshot_format: int) -> None:
+        self.blocks = ChunkReader() if snapshot_format == CHUNKS_FORMAT else BlockReader()
         self._skipped = 1
 
-    def read(self, batch: RecordBatch) -> Iterator[AnyRecord | TopicPart]:
+    def read(self, batch: RecordBatch) -> Iterator[AnyRecord | Block]:
         """The records and the topics of the next batch, in the order of format 1.
 
         Raises:
@@ -53,7 +63,7 @@ class PackedReader:
             if isinstance(record, OpaqueRecord):
                 yield from self.blocks.read(record.data)
             elif isinstance(record, _OF_TOPICS):
-                raise MalformedRecord(f"a snapshot in format 2 has no {type(record).__name__}")
+                raise MalformedRecord(f"a snapshot with blocks has no {type(record).__name__}")
             else:
                 yield record
 
@@ -71,9 +81,7 @@ class SnapshotLoad:
 
     def __init__(self, snapshot_id: OffsetAndEpoch) -> None:
         self.record_count = 0
-        """Of data records. Format 2 counts each topic and partition, as format 1 does."""
-        self.has_mended_index = False
-        """Whether release 0.2.0 stored a wrong index of replicas. The image has the right one."""
+        """Of data records. Each topic and partition counts, in every format."""
         self._id = snapshot_id
         self._image = MetadataImage.EMPTY
         self._append_time_ms = 0
@@ -112,11 +120,10 @@ class SnapshotLoad:
             if isinstance(header := batch.records()[0], SnapshotHeaderRecord):
                 self._append_time_ms = header.last_contained_log_timestamp
             return
-        if self._packed is None and not self.record_count and begins_packed(batch):
-            self._packed = PackedReader()
-            self._topics = TopicsBuilder(self._packed.blocks)
+        if self._packed is None and not self.record_count and (found := format_of(batch)) != RECORDS_FORMAT:
+            self._packed, self._topics = PackedReader(found), TopicsBuilder()
         if self._packed is None:
-            self._replay(packed_records(batch), batch)
+            self._replay(records_and_runs(batch), batch)
             self.record_count += batch.record_count
         else:
             self._take_packed(self._packed, batch)
@@ -124,19 +131,19 @@ class SnapshotLoad:
     def _take_packed(self, reader: PackedReader, batch: RecordBatch) -> None:
         records: list[AnyRecord] = []
         for one in reader.read(batch):
-            if not isinstance(one, TopicPart):
+            if not isinstance(one, Block):
                 records.append(one)
             elif self._topics is not None:
                 self._topics.add(one)
-                self.record_count += one.partition_count + one.is_last
         if reader.blocks.is_complete and self._topics is not None:
-            topics, self.has_mended_index = self._topics.finish(), self._topics.has_mended_index
+            topics = self._topics.finish()
+            self.record_count += topics.topic_count + topics.partition_count
             self._image, self._topics = attrs.evolve(self._image, topics=topics), None
         if records:
             self._replay(records, batch)
             self.record_count += len(records)
 
-    def _replay(self, records: Sequence[AnyRecord | PartitionRows], batch: RecordBatch) -> None:
+    def _replay(self, records: Sequence[AnyRecord | Run], batch: RecordBatch) -> None:
         delta = MetadataDelta(self._image)
         delta.replay_all(records, batch.base_offset)
         self._image = delta.apply(self._provenance())

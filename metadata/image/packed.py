@@ -1,354 +1,234 @@
-"""Snapshot format 2: topics as blocks of bytes, with their chunks and their index as they are in memory (pure).
+"""Snapshot format 3: topics as pages of the table, and nothing that can be derived from them (pure).
 
-Format 1 has a record for each topic and each partition. Format 2 has blocks in their place, each in an OpaqueRecord;
+Format 1 has a record for each topic and each partition. Format 3 has *blocks* in their place, each in an OpaqueRecord;
 all other records are the same. The first byte of a block is its kind, and numbers are big-endian:
 
     F  the format u8; the first data record of the snapshot
-    T  the next topics by name: id · name's bytes u16 · chunks u16 · name · each chunk's length u32
-    C  the next bytes of those topics' chunks (`rows`), cut anywhere
-    I  pages of the index (`replica_index`), ascending: key i64 · page u32 · 1,024 bits
-    N  the next chunk number u64; it ends the topics
+    P  a page of the next partitions, by topic name and number: the sizes of seven sections, u32 each, then these
+         parts        for consecutive partitions of a topic: id · first partition u32 · count u32
+                      · name's bytes u16 · name
+         patterns     each as i32: replicas · leader · recovery state · the lengths of six lists · those lists
+         directories  16 bytes each
+         for each row, the number of its pattern u16; then its two epochs, i32 each
+         for each replica, its broker i32; then the number of its directory u16
+    E  ends the topics
 
-The order is F, I, (T, C…)…, I…, N. This is a stored format: so are the layout of rows and the keys of the index.
-
-The first I has no pages, and says that the index is exact. Release 0.2.0 skips it, and does not write it: its index can
-lack partitions. A reader rebuilds the index of a snapshot without that block, which takes seconds for a million rows.
+A page is complete in itself, so it can be converted without an image. It has no free rows, so a node that loads a
+snapshot has a table without gaps.
 """
 
 import struct
-import uuid
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import islice, pairwise
-from typing import Final, NamedTuple, TypeAlias
+from array import array
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from itertools import accumulate, chain, pairwise
+from operator import attrgetter
+from typing import Final, NamedTuple, TypeVar
 
 from immutables import Map
 
-from quorate.metadata.image.replica_index import ReplicaIndex
-from quorate.metadata.image.rows import (
-    CHUNK_SLOTS,
-    LISTS,
-    chunk_number,
-    index_keys_of,
-    index_keys_of_new,
-    row_offsets,
-    split_chunk,
-)
+from quorate.metadata.image.patterns import MAX_LIST, NOBODY, PATTERNS, Numbers, Pattern, Positions
 from quorate.metadata.image.sorted_keys import SortedKeys
-from quorate.metadata.image.topics import MAX_PARTITIONS_PER_TOPIC, TopicImage, TopicsImage
-from quorate.metadata.memo import Memo, small_entry
+from quorate.metadata.image.table import SHARED_IDS, Page, Span, Table, TableEdit, columns
+from quorate.metadata.image.topics import MAX_PARTITIONS_PER_TOPIC, Topic, TopicImage, TopicsImage
 from quorate.metadata.records import RECOVERED, RECOVERING, OpaqueRecord
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.records.declare import MAX_STRING_BYTES
 
 RECORDS_FORMAT: Final = 1
-PACKED_FORMAT: Final = 2
-FORMAT_BLOCK: Final = OpaqueRecord(data=b"F" + bytes((PACKED_FORMAT,)))
-EXACT_INDEX_BLOCK: Final = OpaqueRecord(data=b"I")
+PACKED_FORMAT: Final = 3
 BLOCK_BYTES: Final = 120 * 1024
-"""Such a block fills a batch of a snapshot. The entry of one topic is never cut, and always fits."""
+"""A block is larger only if it has a single row."""
 
-_BLOCK_TOPICS: Final = 128
-_MAX_CHUNKS: Final = MAX_PARTITIONS_PER_TOPIC // CHUNK_SLOTS
-_PAGE_BITS: Final = 1024
-_TOPIC: Final = struct.Struct(">16sHH")
-_PAGE: Final = struct.Struct(f">qI{_PAGE_BITS // 8}s")
-_NEXT_NUMBER: Final = struct.Struct(">Q")
-_CHUNK_HEAD: Final = struct.Struct(">IH")
-_INT_BYTES: Final = 4
-_UUID_BYTES: Final = 16
-_STATE_BYTES: Final = 13
-"""Of a row: its recovery state, its leader and both epochs."""
-_SHAPE_BYTES: Final = LISTS + 1
-"""A narrow row begins with its counts and its recovery state."""
-_WIDE: Final = 255
-_WIDE_SHAPE: Final = struct.Struct(f">x{LISTS}HB")
-
-_Pages: TypeAlias = dict[int, dict[int, int]]
-"""An index: key -> page -> bits of chunk numbers."""
+_SIZES: Final = struct.Struct(">7I")
+_PART: Final = struct.Struct(">16sIIH")
+_PATTERN_HEAD: Final = 9
+_ID: Final = struct.Struct("16s")
+_weight: Final = attrgetter("weight")
+_T = TypeVar("_T", bound=Hashable)
 
 
-# ---- writing -----------------------------------------------------------------------------------------
+class Part(NamedTuple):
+    """Consecutive partitions of a topic. A topic without partitions is one part of none."""
+
+    name: str
+    key: bytes
+    first: int
+    size: int
+
+
+class Block(NamedTuple):
+    """Parts, and all their rows."""
+
+    parts: list[Part]
+    page: Page
+
+
+def format_block(number: int) -> OpaqueRecord:
+    return OpaqueRecord(data=b"F%c" % number)
 
 
 def topic_blocks(topics: TopicsImage, block_bytes: int = BLOCK_BYTES) -> Iterator[OpaqueRecord]:
-    """All blocks after `FORMAT_BLOCK`. Each takes less than a millisecond."""
-    yield EXACT_INDEX_BLOCK
-    entries: list[bytes] = []
-    chunks: list[bytes] = []
-    size = 0
+    """All blocks after the first. Each takes a few milliseconds at most."""
+    parts: list[Part] = []
+    spans: list[Span] = []
+    room = block_bytes
     for topic in topics:
-        name, own = topic.name.encode(), topic.chunks
-        entry = (
-            _TOPIC.pack(topic.id.bytes, len(name), len(own))
-            + name
-            + struct.pack(f">{len(own)}I", *map(len, own))
-        )
-        if entries and (size + len(entry) > block_bytes or len(entries) == _BLOCK_TOPICS):
-            yield from _with_chunks(entries, chunks, block_bytes)
-            entries, chunks, size = [], [], 0
-        entries.append(entry)
-        chunks += own
-        size += len(entry)
-    if entries:
-        yield from _with_chunks(entries, chunks, block_bytes)
-    pages = _index_pages(topics.index)
-    while block := b"".join(islice(pages, max(1, block_bytes // _PAGE.size))):
-        yield OpaqueRecord(data=b"I" + block)
-    yield OpaqueRecord(data=b"N" + _NEXT_NUMBER.pack(topics.index.next_number))
+        for weight, span in _weighed(topic, block_bytes):
+            if weight > room and parts:
+                yield OpaqueRecord(data=_encode(parts, spans))
+                parts, spans, room = [], [], block_bytes
+            page, begin, end = span
+            first, count = page.indexes[begin] if begin < end else 0, end - begin
+            if first and parts and (last := parts[-1]).key == topic.key and last.first + last.size == first:
+                first, count = parts.pop().first, last.size + count
+            parts.append(Part(topic.name, topic.key, first, count))
+            spans.append(span)
+            room -= weight
+    if parts:
+        yield OpaqueRecord(data=_encode(parts, spans))
+    yield OpaqueRecord(data=b"E")
 
 
-def _with_chunks(entries: list[bytes], chunks: list[bytes], block_bytes: int) -> Iterator[OpaqueRecord]:
-    yield OpaqueRecord(data=b"".join([b"T", *entries]))
-    pieces, room = [b"C"], block_bytes
-    for chunk in chunks:
-        at = 0
-        while len(chunk) - at >= room:
-            yield OpaqueRecord(data=b"".join([*pieces, chunk[at : at + room]]))
-            at, pieces, room = at + room, [b"C"], block_bytes
-        pieces.append(chunk[at:])
-        room -= len(chunk) - at
-    if room < block_bytes:
-        yield OpaqueRecord(data=b"".join(pieces))
+def _weighed(topic: TopicImage, limit: int) -> Iterator[tuple[int, Span]]:
+    """The topic's spans with their most bytes. A span above the limit is cut into rows."""
+    of_part = _SIZES.size + _PART.size + len(topic.name.encode())
+    for page, begin, end in topic.spans() if topic.rows else [(Page(), 0, 0)]:
+        if (weight := sum(map(_weight, page.patterns[begin:end]), of_part)) <= limit or begin == end:
+            yield weight, (page, begin, end)
+        else:
+            yield from ((of_part + page.patterns[at].weight, (page, at, at + 1)) for at in range(begin, end))
 
 
-def _index_pages(index: ReplicaIndex) -> Iterator[bytes]:
-    for key in sorted(index.pages):
-        for page, bits in sorted(index.pages[key].items()):
-            yield _PAGE.pack(key, page, bits.to_bytes(_PAGE_BITS // 8))
+def _encode(parts: list[Part], spans: list[Span]) -> bytes:
+    of_rows, epochs, brokers, of_replicas = columns(spans)
+    (patterns, pattern_numbers), (directories, directory_numbers) = _coded(of_rows), _coded(of_replicas)
+    values = [one.positions for one in patterns]
+    sections = (
+        b"".join([_PART.pack(*part[1:], len(name := part.name.encode())) + name for part in parts]),
+        b"".join([_packed("i", [*one[:3], *map(len, one[3:]), *chain(*one[3:])]) for one in values]),
+        b"".join(directories),
+        pattern_numbers,
+        _packed("i", epochs),
+        brokers,
+        directory_numbers,
+    )
+    return b"".join([b"P", _SIZES.pack(*map(len, sections)), *sections])
 
 
-# ---- reading -----------------------------------------------------------------------------------------
+def _coded(column: Sequence[_T]) -> tuple[Iterable[_T], bytes]:
+    """The different values of a column, and the column as their numbers."""
+    numbers = {value: number for number, value in enumerate(dict.fromkeys(column))}
+    return numbers, _packed("H", [*map(numbers.__getitem__, column)])
 
 
-class TopicPart(NamedTuple):
-    """Consecutive chunks of a topic, checked. A topic without partitions is one part without chunks."""
+def _packed(kind: str, numbers: Sequence[int]) -> bytes:
+    return struct.pack(f">{len(numbers)}{kind}", *numbers)
 
-    name: str
-    id: uuid.UUID
-    first_place: int
-    chunks: list[bytes]
-    partition_count: int
-    is_last: bool
+
+def _unpacked(kind: str, data: bytes) -> Numbers:
+    return struct.unpack(f">{len(data) // struct.calcsize(kind)}{kind}", data)
 
 
 class BlockReader:
-    """Takes the blocks after `FORMAT_BLOCK`, and checks their order and the structure of every chunk and row.
-
-    It keeps at most one unfinished chunk. `pages` and `next_number` are the index, once `is_complete`.
-    """
+    """Takes the blocks after the first, and checks their order and every number that points to something."""
 
     def __init__(self) -> None:
-        self.pages: _Pages = {}
-        self.next_number = 0
         self.is_complete = False
-        self.has_exact_index = False
-        """Known before the first topic."""
-        self._topics: deque[tuple[str, uuid.UUID, Sequence[int]]] = deque()
-        """Those that wait for chunks, with the lengths of the chunks."""
-        self._place = 0
-        self._unfinished = bytearray()
-        self._last_name: str | None = None
-        self._last_page: tuple[int, int] | None = None
+        self._last: Part | None = None
 
-    def read(self, block: bytes) -> list[TopicPart]:
-        """The chunks that this block completes.
-
-        Raises:
-            MalformedRecord: `topic_blocks` would not have written it.
-        """
-        kind = block[:1]
-        if self.is_complete or (kind == b"C") != bool(self._topics):
-            raise MalformedRecord(f"a block of kind {kind!r} is out of order")
+    def read(self, block: bytes) -> Iterable[Block]:
+        """Raises: MalformedRecord: `topic_blocks` would not have written it."""
+        if self.is_complete or not (block == b"E" or block[:1] == b"P"):
+            raise MalformedRecord(f"a block of kind {block[:1]!r} is unknown or out of order")
+        self.is_complete = block == b"E"
         try:
-            if kind == b"C":
-                return self._read_chunks(block)
-            if kind == b"T" and not self.pages:
-                self._read_topics(block)
-                return self._read_chunks(b"C")
-            if block == EXACT_INDEX_BLOCK.data and self._last_name is None:
-                self.has_exact_index = True
-            elif kind == b"I":
-                self._read_pages(block)
-            elif kind == b"N":
-                (self.next_number,), self.is_complete = _NEXT_NUMBER.unpack(block[1:]), True
-            else:
-                raise MalformedRecord(f"a block of kind {kind!r} is unknown or out of order")
-        except (struct.error, UnicodeDecodeError) as error:
-            raise MalformedRecord(f"a block of kind {kind!r} cannot be read: {error}") from error
-        return []
+            return [] if self.is_complete else [self._read_page(block)]
+        except (struct.error, ValueError, IndexError) as error:
+            raise MalformedRecord(f"a page cannot be read: {error}") from error
 
-    def _read_topics(self, block: bytes) -> None:
-        at = 1
-        while at < len(block):
-            topic_id, name_bytes, chunks = _TOPIC.unpack_from(block, at)
-            at += _TOPIC.size + name_bytes
-            lengths = struct.unpack_from(f">{chunks}I", block, at)
-            name = block[at - name_bytes : at].decode()
-            at += chunks * _INT_BYTES
-            if name_bytes > MAX_STRING_BYTES or (self._last_name is not None and name <= self._last_name):
-                raise MalformedRecord(f"the topic name {name!r:.300} is too long, repeated or out of order")
-            if chunks > _MAX_CHUNKS or lengths[-1:] == (0,):
-                raise MalformedRecord(f"topic {name!r:.300} has too many chunks, or an empty last one")
-            self._last_name = name
-            self._topics.append((name, uuid.UUID(bytes=topic_id), lengths))
+    def _read_page(self, block: bytes) -> Block:
+        ends = [*accumulate(_SIZES.unpack_from(block, 1), initial=1 + _SIZES.size)]
+        entries, values, ids, of_rows, epochs, brokers, of_replicas = (block[a:b] for a, b in pairwise(ends))
+        parts, known = (
+            [*self._read_parts(entries)],
+            [*_read_patterns(_unpacked("i", values), len(brokers) // 4)],
+        )
+        patterns = [*map(known.__getitem__, _unpacked("H", of_rows))]
+        starts = [*accumulate([one.size for one in patterns], initial=0)]
+        sizes = (len(block), sum([part.size for part in parts]), len(epochs), len(brokers), len(of_replicas))
+        if sizes != (ends[-1], len(patterns), 8 * len(patterns), 4 * starts[-1], 2 * starts[-1]):
+            raise MalformedRecord("its sections do not have the same rows")
+        directories = [SHARED_IDS[one] for (one,) in _ID.iter_unpack(ids)]
+        page = Page(
+            [*chain(*[[part.key] * part.size for part in parts])],
+            array("i", [*chain(*[range(part.first, part.first + part.size) for part in parts])]),
+            array("i", starts),
+            bytearray(brokers),
+            [*map(directories.__getitem__, _unpacked("H", of_replicas))],
+            patterns,
+            array("i", _unpacked("i", epochs)),
+        )
+        return Block(parts, page)
 
-    def _read_chunks(self, block: bytes) -> list[TopicPart]:
-        parts: list[TopicPart] = []
-        at = 1
-        while self._topics:
-            name, topic_id, lengths = self._topics[0]
-            chunks: list[bytes] = []
-            first = place = self._place
-            while place < len(lengths) and (end := at + lengths[place] - len(self._unfinished)) <= len(block):
-                chunks.append(bytes(self._unfinished) + block[at:end])
-                self._unfinished.clear()
-                at, place = end, place + 1
-            is_last = place == len(lengths)
-            if chunks or is_last:
-                count = sum([_checked_rows(chunk, name) for chunk in chunks if chunk])
-                parts.append(TopicPart(name, topic_id, first, chunks, count, is_last))
-            if not is_last:
-                self._place = place
-                self._unfinished += block[at:]
-                return parts
-            self._place = 0
-            self._topics.popleft()
-        if at < len(block):
-            raise MalformedRecord("a block has bytes after the last chunk")
-        return parts
-
-    def _read_pages(self, block: bytes) -> None:
-        for key, page, raw in _PAGE.iter_unpack(block[1:]):
-            bits = int.from_bytes(raw)
-            if not bits or (self._last_page is not None and (key, page) <= self._last_page):
-                raise MalformedRecord(f"page {page} of index key {key} is empty, repeated or out of order")
-            self._last_page = key, page
-            self.pages.setdefault(key, {})[page] = bits
+    def _read_parts(self, entries: bytes) -> Iterator[Part]:
+        at = 0
+        while at < len(entries):
+            key, first, count, name_bytes = _PART.unpack_from(entries, at)
+            at += _PART.size + name_bytes
+            name, last = entries[at - name_bytes : at].decode(), self._last
+            if at > len(entries) or name_bytes > MAX_STRING_BYTES or first + count > MAX_PARTITIONS_PER_TOPIC:
+                raise MalformedRecord(f"topic {name!r:.300} has an impossible name or partition number")
+            if last and name <= last.name and ((name, key) != last[:2] or first < last.first + last.size):
+                raise MalformedRecord(f"topic {name!r:.300} is repeated or out of order")
+            self._last = Part(name, key, first, count)
+            yield self._last
 
 
-def _checked_rows(chunk: bytes, name: str) -> int:
-    """The number of rows. Rows with equal counts, recovery state and length are checked once."""
-    _, slots = _CHUNK_HEAD.unpack_from(chunk)
-    offsets = row_offsets(chunk) if 0 < slots <= CHUNK_SLOTS else ()
-    if not (
-        offsets
-        and offsets[0] == _CHUNK_HEAD.size + len(offsets) * _INT_BYTES
-        and offsets[-2] < offsets[-1] == len(chunk)
-    ):
-        raise MalformedRecord(f"a chunk of topic {name!r:.300} has impossible offsets")
-    if _has_one_shape(chunk, offsets):
-        return len(offsets) - 1
-    shapes = {(chunk[begin : begin + _SHAPE_BYTES], end - begin) for begin, end in pairwise(offsets)}
-    if all(_ROW_BYTES[shape] == length for shape, length in shapes):
-        return len(offsets) - 1
-    rows = [(begin, end) for begin, end in pairwise(offsets) if begin != end]  # gaps, or wide rows
-    if any(begin > end or _row_bytes(chunk[begin:end]) != end - begin for begin, end in rows):
-        raise MalformedRecord(f"a chunk of topic {name!r:.300} has an impossible row")
-    return len(rows)
-
-
-def _has_one_shape(chunk: bytes, offsets: tuple[int, ...]) -> bool:
-    """Whether all rows have the same valid shape, as in a healthy topic. It compares whole columns of bytes."""
-    first, count = offsets[0], len(offsets) - 1
-    length = _ROW_BYTES[chunk[first : first + _SHAPE_BYTES]]
-    if length is None or offsets[-1] != first + count * length:
-        return False
-    return offsets == tuple(range(first, offsets[-1] + 1, length)) and all(
-        chunk[at::length].count(chunk[at]) == count for at in range(first, first + _SHAPE_BYTES)
-    )
-
-
-def _row_bytes(row: bytes) -> int | None:
-    """The length that the beginning of a row implies; None if no row begins like this."""
-    counts: list[int]
-    if len(row) >= _WIDE_SHAPE.size and row[0] == _WIDE:
-        *counts, state = _WIDE_SHAPE.unpack_from(row)
-        before_state, is_canonical = _WIDE_SHAPE.size - 1, max(counts) >= _WIDE
-    elif len(row) >= _SHAPE_BYTES:
-        *counts, state = row[:_SHAPE_BYTES]
-        before_state, is_canonical = LISTS, max(counts) < _WIDE
-    else:
-        return None
-    if not is_canonical or state not in (RECOVERED, RECOVERING):
-        return None
-    return before_state + _STATE_BYTES + sum(counts) * _INT_BYTES + counts[0] * _UUID_BYTES
-
-
-_ROW_BYTES: Final = Memo(_row_bytes, small_entry)
+def _read_patterns(numbers: Numbers, replicas: int) -> Iterator[Pattern]:
+    """`replicas`: of the page. Each pattern has a row, so together they have no more."""
+    at = 0
+    while at < len(numbers):
+        size, leader, recovery, *lengths = numbers[at : at + _PATTERN_HEAD]
+        ends = [*accumulate(lengths, initial=at + _PATTERN_HEAD)]
+        others, *lists = (numbers[begin:end] for begin, end in pairwise(ends))
+        at, replicas, used = ends[-1], replicas - size, [leader, *chain(*lists)]
+        if (
+            min(size, replicas, len(numbers) - at, *lengths, *used) < 0
+            or max(size, *lengths[1:]) > MAX_LIST
+            or max(used) >= size + len(others)
+            or others[-1:] != NOBODY
+            or recovery not in (RECOVERED, RECOVERING)
+        ):
+            raise MalformedRecord("it has an impossible pattern")
+        yield PATTERNS[Positions(size, leader, recovery, others, *lists)]
 
 
 class TopicsBuilder:
-    """Makes the image of the topics from what a `BlockReader` returns."""
+    """Makes the image of the topics from checked blocks."""
 
-    def __init__(self, blocks: BlockReader) -> None:
-        self._blocks = blocks
-        self._rebuilt: _Pages = {}
-        self._topics = Map[int, TopicImage]().mutate()
-        self._ids = Map[str, uuid.UUID]().mutate()
-        self._owners = Map[int, uuid.UUID]().mutate()
-        self._owned: dict[int, int] = {}
-        """page -> bits of all chunk numbers."""
+    def __init__(self) -> None:
+        self._table = TableEdit(Table.EMPTY)
+        self._topics = Map[bytes, Topic]().mutate()
+        self._keys = Map[str, bytes]().mutate()
         self._names: list[str] = []
-        self._chunks: list[bytes] = []
-        self._count = self._total = 0
+        self._count = 0
 
-    def add(self, part: TopicPart) -> None:
-        """Raises: MalformedRecord: a topic id or a chunk number is repeated."""
-        for number in map(chunk_number, filter(None, part.chunks)):
-            if number in self._owners:
-                raise MalformedRecord(f"two chunks have the number {number}")
-            self._owners[number] = part.id
-            page, bit = divmod(number, _PAGE_BITS)
-            self._owned[page] = self._owned.get(page, 0) | 1 << bit
-        if not self._blocks.has_exact_index:
-            _index_chunks(self._rebuilt, part.chunks, index_keys_of_new)
-        self._chunks += part.chunks
-        self._count += part.partition_count
-        if part.is_last:
-            if part.id.int in self._topics:
-                raise MalformedRecord(f"topic {part.name!r:.300} has the id of another topic")
-            self._topics[part.id.int] = TopicImage(part.name, part.id, self._count, tuple(self._chunks))
-            self._ids[part.name] = part.id
-            self._names.append(part.name)
-            self._total += self._count
-            self._chunks, self._count = [], 0
-
-    @property
-    def has_mended_index(self) -> bool:
-        """After the last block: whether the index was rebuilt, and differs from the stored one."""
-        return not self._blocks.has_exact_index and self._rebuilt != self._blocks.pages
+    def add(self, block: Block) -> None:
+        """Raises: MalformedRecord: a topic id is repeated."""
+        rows, at = self._table.add(block.page), 0
+        self._count += len(rows)
+        for name, key, first, count in block.parts:
+            if self._names[-1:] != [name]:
+                if key in self._topics:
+                    raise MalformedRecord(f"topic {name!r:.300} has the id of another topic")
+                self._topics[key], self._keys[name] = Topic(name, key), key
+                self._names.append(name)
+            if count:
+                self._topics[key].add(first, rows[at : at + count])
+            at += count
 
     def finish(self) -> TopicsImage:
-        """Checks that the index names only chunks that exist. `is_index_exact` checks the rest.
-
-        Raises:
-            MalformedRecord: it names others.
-        """
-        owned, pages, next_number = self._owned, self._blocks.pages, self._blocks.next_number
-        if any(bits & ~owned.get(page, 0) for of_key in pages.values() for page, bits in of_key.items()):
-            raise MalformedRecord("the index names a chunk that does not exist")
-        last_page = max(owned, default=0)
-        if not last_page * _PAGE_BITS + owned.get(last_page, 0).bit_length() <= next_number < 2**32:
-            raise MalformedRecord(f"the next chunk number {next_number} is in use or too large")
-        exact = pages if self._blocks.has_exact_index else self._rebuilt
-        by_key = Map({key: Map(of_key) for key, of_key in exact.items()})
-        index = ReplicaIndex(by_key, self._owners.finish(), next_number)
         names = SortedKeys[str]().extended(self._names)
-        return TopicsImage(self._topics.finish(), self._ids.finish(), names, index, self._total)
-
-
-def is_index_exact(topics: TopicsImage) -> bool:
-    """Whether the index equals one that is built from all rows. That takes seconds for a million partitions."""
-    pages: _Pages = {}
-    for topic in topics.unordered():
-        _index_chunks(pages, topic.chunks, index_keys_of)
-    return pages == {key: dict(of_key) for key, of_key in topics.index.pages.items()}
-
-
-def _index_chunks(pages: _Pages, chunks: Iterable[bytes], keys_of: Callable[[list[bytes]], set[int]]) -> None:
-    for chunk in filter(None, chunks):
-        page, bit = divmod(chunk_number(chunk), _PAGE_BITS)
-        for key in keys_of(split_chunk(chunk)):
-            of_key = pages.setdefault(key, {})
-            of_key[page] = of_key.get(page, 0) | 1 << bit
+        return TopicsImage(
+            self._topics.finish(), self._keys.finish(), names, self._table.finish(), self._count
+        )

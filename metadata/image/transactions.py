@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, Literal, TypeVar
 
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.topics import PartitionRows
+from quorate.metadata.image.runs import Run
 from quorate.metadata.records import AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord
 
 R = TypeVar("R")
@@ -46,7 +46,7 @@ class TransactionReader:
             marker = _MARKERS.get(type(record))
             if marker is None:
                 run.append(record)
-                offset += len(record.rows) if isinstance(record, PartitionRows) else 1
+                offset += len(record.flats) if isinstance(record, Run) else 1
                 continue
             if marker == "begin" and self.began_at is not None:
                 raise ReplayError(

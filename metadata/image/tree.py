@@ -32,7 +32,7 @@ from quorate.metadata.ids import NodeId, uuid_from_text, uuid_to_text
 from quorate.metadata.image.cluster import BrokerRegistration, ControllerRegistration
 from quorate.metadata.image.configs import Resource
 from quorate.metadata.image.image import MetadataImage, Provenance
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.security import DelegationToken, ScramCredential
 from quorate.metadata.image.settings import QuotaKey
 from quorate.metadata.image.topics import TopicImage

@@ -7,7 +7,7 @@ reassignment; this one has all messages, and does not count here.
 
 from typing import NamedTuple
 
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.records import RECOVERING, UNCHANGED, PartitionChangeRecord
 
 

@@ -1,7 +1,7 @@
 """An image as records, and the digest of an image.
 
 Records are in the order of Kafka's snapshots, with metadata.version first and each type sorted, so equal images give
-the same records. Records and digests are computed lazily, so that the caller can pause between steps.
+the same records. Records are computed lazily, so that the caller can pause between steps.
 
 Record versions follow the image's metadata.version. The codec raises for a value that the version cannot hold, which
 only an unsafe downgrade could leave.
@@ -10,21 +10,22 @@ only an unsafe downgrade could leave.
 import uuid
 from collections.abc import Iterable, Iterator
 from hashlib import sha256
+from itertools import chain, islice
 from typing import Final, TypeVar
 
 import attrs
 
 from quorate.metadata.acls.conversion import convert_acl
 from quorate.metadata.acls.permissions import Acl
-from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId
+from quorate.metadata.image.chunks import chunk_contents
 from quorate.metadata.image.cluster import BrokerRegistration, ControllerRegistration
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.packed import BLOCK_BYTES, FORMAT_BLOCK, topic_blocks
-from quorate.metadata.image.row_codec import encode_chunk
-from quorate.metadata.image.rows import CHUNK_SLOTS, chunk_content, rows_of, unpack_row
+from quorate.metadata.image.packed import BLOCK_BYTES, PACKED_FORMAT, format_block, topic_blocks
+from quorate.metadata.image.partition import partition_record
+from quorate.metadata.image.runs import Flat, Run, encode_run, in_version
 from quorate.metadata.image.settings import FeaturesImage, ProducerIdsImage, QuotasImage
-from quorate.metadata.image.topics import TopicImage, partition_record
+from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.records import (
     AccessControlEntryRecord,
     AnyDataRecord,
@@ -56,6 +57,8 @@ DIGEST_FORM: Final = b"\x01"
 _DIGEST_LEVEL: Final = 30
 """Other records are hashed as this metadata.version writes them, whatever the image's own is: it loses nothing."""
 _SUM_BYTES: Final = 32
+_PIECE_RECORDS: Final = 64
+"""Five such runs fill a batch of a snapshot."""
 _NO_BROKER: Final = NodeId(-1)
 
 _Record = TypeVar("_Record")
@@ -77,8 +80,8 @@ def snapshot_records(image: MetadataImage) -> Iterator[AnyDataRecord | EncodedRe
 def packed_snapshot_records(
     image: MetadataImage, block_bytes: int = BLOCK_BYTES
 ) -> Iterator[AnyDataRecord | OpaqueRecord]:
-    """The data of a snapshot in format 2."""
-    yield FORMAT_BLOCK
+    """The data of a snapshot in format 3."""
+    yield format_block(PACKED_FORMAT)
     yield from _records_at(image, image.features.metadata_version, topic_blocks(image.topics, block_bytes))
 
 
@@ -183,22 +186,15 @@ def _topic(topic: TopicImage, metadata_version: int) -> Iterator[AnyDataRecord]:
 
 def _encoded_topic(topic: TopicImage, metadata_version: int) -> Iterator[AnyDataRecord | EncodedRecords]:
     yield TopicRecord(name=topic.name, topic_id=topic.id)
-    yield from encoded_partitions(topic, 0, metadata_version)
+    for one in snapshot_runs(topic.flats(), metadata_version):
+        yield encode_run(one) if isinstance(one, Run) else one
 
 
-def encoded_partitions(
-    topic: TopicImage, first_place: int, metadata_version: int
-) -> Iterator[PartitionRecord | EncodedRecords]:
-    """The Partition records of a topic, or of a part of it whose first chunk has this place."""
+def snapshot_runs(flats: Iterator[Flat], metadata_version: int) -> Iterator[PartitionRecord | Run]:
+    """A topic's Partition records, in the version that a snapshot has."""
     version = record_version(PartitionRecord, metadata_version)
-    for place, chunk in enumerate(topic.chunks, first_place):
-        first = place * CHUNK_SLOTS
-        encoded = encode_chunk(chunk, topic.id, first, version)
-        if encoded is None:
-            for slot, begin in rows_of(chunk):
-                yield partition_record(topic.id, first + slot, unpack_row(chunk, begin), version)
-        else:
-            yield encoded
+    while piece := [*islice(flats, _PIECE_RECORDS)]:
+        yield from in_version(piece, version)
 
 
 def _quotas(quotas: QuotasImage) -> Iterator[AnyDataRecord]:
@@ -252,50 +248,22 @@ def _tokens(image: MetadataImage) -> Iterator[AnyDataRecord]:
         )
 
 
-class DigestWork:
-    """The digest of an image, in steps: `for _ in work: …`, then `work.value`.
-
-    The digest is the sum of the SHA-256 of every topic and of every other record. A sum needs no sorting. Topics are
-    hashed as packed rows, so two million partitions take seconds. The provenance is excluded: equal metadata has an
-    equal digest.
-    """
-
-    def __init__(self, image: MetadataImage) -> None:
-        self._image = image
-        self._sum = 0
-        self._done = False
-
-    def __iter__(self) -> Iterator[None]:
-        """One step per topic or record. A step takes microseconds, unless a topic has thousands of partitions."""
-        self._sum = 0
-        self._done = False
-        no_topics: tuple[AnyDataRecord, ...] = ()
-        for record in _records_at(self._image, _DIGEST_LEVEL, no_topics):
-            self._add(b"record", encode_payload([record]))
-            yield
-        for topic in self._image.topics.unordered():
-            self._add(b"topic", topic.name.encode(), topic.id.bytes, *map(chunk_content, topic.chunks))
-            yield
-        self._done = True
-
-    def _add(self, *parts: bytes) -> None:
-        hashed = sha256()
-        for part in parts:
-            hashed.update(len(part).to_bytes(4, "big"))
-            hashed.update(part)
-        self._sum += int.from_bytes(hashed.digest(), "big")
-
-    @property
-    def value(self) -> bytes:
-        """The digest, once all steps were taken."""
-        check(self._done, "the digest was read before its last step")
-        total: int = self._sum % 2 ** (8 * _SUM_BYTES)
-        return DIGEST_FORM + total.to_bytes(_SUM_BYTES, "big")
-
-
 def digest(image: MetadataImage) -> bytes:
-    """The digest of an image, computed without pauses."""
-    work = DigestWork(image)
-    for _ in work:
-        pass
-    return work.value
+    """The sum of the SHA-256 of every topic and of every other record. A million partitions take seconds.
+
+    The provenance is excluded: equal metadata has an equal digest.
+    """
+    no_topics: tuple[AnyDataRecord, ...] = ()
+    total = sum(
+        _hash((b"record", encode_payload([one]))) for one in _records_at(image, _DIGEST_LEVEL, no_topics)
+    )
+    for topic in image.topics:
+        total += _hash(chain((b"topic", topic.name.encode(), topic.key), chunk_contents(topic)))
+    return DIGEST_FORM + (total % (1 << 8 * _SUM_BYTES)).to_bytes(_SUM_BYTES)
+
+
+def _hash(parts: Iterable[bytes]) -> int:
+    hashed = sha256()
+    for part in parts:
+        hashed.update(len(part).to_bytes(4) + part)
+    return int.from_bytes(hashed.digest())

@@ -10,6 +10,7 @@ from typing import ClassVar
 import attrs
 
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.values import value_class
 
 
 @attrs.frozen(kw_only=True)
@@ -127,13 +128,13 @@ class UnregisterControllerResponse:
     error_message: str | None = None
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class BrokerState:
     broker_id: int
     broker_epoch: int = -1
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class AlterPartitionRequestPartitionData:
     partition_index: int
     leader_epoch: int
@@ -142,7 +143,7 @@ class AlterPartitionRequestPartitionData:
     partition_epoch: int
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class AlterPartitionRequestTopicData:
     topic_id: uuid.UUID
     partitions: tuple[AlterPartitionRequestPartitionData, ...] = ()
@@ -157,7 +158,7 @@ class AlterPartitionRequest:
     topics: tuple[AlterPartitionRequestTopicData, ...] = ()
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class AlterPartitionResponsePartitionData:
     partition_index: int
     error_code: ErrorCode = ErrorCode.none
@@ -168,7 +169,7 @@ class AlterPartitionResponsePartitionData:
     partition_epoch: int = -1
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class AlterPartitionResponseTopicData:
     topic_id: uuid.UUID
     partitions: tuple[AlterPartitionResponsePartitionData, ...] = ()

@@ -39,7 +39,7 @@ class BatchLimit(NamedTuple):
 
 
 SNAPSHOT_BATCH: Final = BatchLimit(max_records=320, max_bytes=512 * 1024)
-"""Writing, converting or loading such a batch is a short slice. It holds five chunks of partitions."""
+"""Writing, converting or loading such a batch is a short slice."""
 LOG_BATCH: Final = BatchLimit(max_records=1_000, max_bytes=2 * 1024 * 1024)
 """For records that need not share a batch of the log."""
 

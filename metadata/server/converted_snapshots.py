@@ -24,7 +24,7 @@ import trio
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import OffsetAndEpoch
-from quorate.metadata.image.packed import PACKED_FORMAT
+from quorate.metadata.image.packed import PACKED_FORMAT, RECORDS_FORMAT
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol import raft
 from quorate.metadata.raft.core.holds import MAX_HELD
@@ -35,7 +35,7 @@ from quorate.metadata.raft.messages_codec import request_from_wire, response_to_
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
-from quorate.metadata.server.snapshot_formats import in_format_1, is_packed
+from quorate.metadata.server.snapshot_formats import in_format_1, stored_format
 from quorate.metadata.slices import Slices
 
 _SHARE: Final = 4
@@ -205,9 +205,10 @@ class OlderReaderService:
         if not isinstance(request, raft.FetchSnapshotRequest) or request.snapshot_format >= PACKED_FORMAT:
             return False
         try:
-            return is_packed(self._node.log.snapshot_records(_asked(request).snapshot_id))
+            stored = stored_format(self._node.log.snapshot_records(_asked(request).snapshot_id))
         except (RequestRejected, SnapshotNotFound):
             return False
+        return stored > max(request.snapshot_format, RECORDS_FORMAT)
 
     def handle(self, call: Call) -> None:
         def respond(response: FetchSnapshotResponse) -> None:

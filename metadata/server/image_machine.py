@@ -34,7 +34,7 @@ class Host(Protocol):
 class ImageMachine(StateMachine, ABC):
     """A `StateMachine` that loads and writes its snapshots as images.
 
-    It writes format 2 while all voters and registered nodes read it. So a node can return to an earlier release with
+    It writes format 3 while all voters and registered nodes read it. So a node can return to an earlier release with
     its directory as it is, until the last node is upgraded.
     """
 
@@ -82,9 +82,9 @@ class ImageMachine(StateMachine, ABC):
 
 
 def nodes_without_packed_format(image: MetadataImage, voters: Iterable[NodeId]) -> list[str]:
-    """The voters and registered nodes that may not read format 2.
+    """The voters and registered nodes that may not read format 3.
 
-    Kafka's brokers and brokers in ZooKeeper mode do not count: they read neither format.
+    Kafka's brokers and brokers in ZooKeeper mode do not count: they read none of our formats.
     """
     controllers, brokers = image.cluster.registered_controllers, image.cluster.brokers
     return [

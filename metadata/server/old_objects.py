@@ -39,7 +39,7 @@ async def freeze_as_topics_change(current: Callable[[], MetadataImage | None]) -
         image = current() or MetadataImage.EMPTY
         is_due = id(image.topics) != seen and _is_large(image) and image.offset >= due_offset
         seen, offset = id(image.topics), image.offset
-        del image  # it would keep every chunk alive that changes before the next check
+        del image  # it would keep every page alive that changes before the next check
         if is_due:
             due_offset, freezes = offset + _RECORDS, freezes + 1
             if freezes % _FREEZES == 0:

@@ -13,7 +13,7 @@ from quorate.metadata.ids import Offset
 from quorate.metadata.image.changes import difference
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
-from quorate.metadata.image.rows import CHUNK_SLOTS
+from quorate.metadata.image.runs import RUN_RECORDS
 from quorate.metadata.records import (
     AbortTransactionRecord,
     AnyDataRecord,
@@ -137,13 +137,13 @@ def test_a_prepared_batch_is_invisible_until_it_is_taken(
 
 def test_a_large_topic_is_prepared_in_steps_and_not_replayed_again(monkeypatch: pytest.MonkeyPatch) -> None:
     created = TopicRecord(name="a", topic_id=partition().topic_id)
-    first, large = sealed([FIRST, [created, *[partition(index) for index in range(10 * CHUNK_SLOTS)]]])
+    first, large = sealed([FIRST, [created, *[partition(index) for index in range(10 * RUN_RECORDS)]]])
     loader = loaded([first])
-    assert sum(1 for _ in loader.prepare(large)) >= 3 * 10  # each chunk is read, replayed and applied
+    assert sum(1 for _ in loader.prepare(large)) >= 2 * 10  # each run is read and replayed
     monkeypatch.delattr(MetadataDelta, "replay")
     publication = loader.take([large], large.end_offset)
     assert publication is not None
-    assert publication.image.topics.partition_count == 10 * CHUNK_SLOTS
+    assert publication.image.topics.partition_count == 10 * RUN_RECORDS
 
 
 def test_a_batch_inside_a_transaction_is_prepared_on_the_records_before_it() -> None:

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from quorate.admin.directories.offline_log import LogFiles
-from quorate.metadata.image.packed import is_index_exact
+from quorate.lab.sim.images import equals_rebuild
 from tests import ROOT, unpack
 from tests.admin.command import quorate
 from tests.compatibility.record_wrong_index import controller
@@ -18,12 +18,12 @@ def data(tmp_path):
     return tmp_path / "node" / "data"
 
 
-def test_the_directory_has_a_fenced_leader_and_loads_with_an_exact_index(data):
+def test_the_directory_has_a_fenced_leader_and_loads_without_its_index(data):
     image = LogFiles.at(data).image()
     harmed = image.topics.by_name("orders").partition(1)
 
     assert (harmed.leader, harmed.isr, image.cluster.broker(2).fenced) == (2, (2, 3), True)
-    assert is_index_exact(image.topics)
+    assert equals_rebuild(image.topics)
 
 
 def test_log_verify_accepts_the_wrong_index_and_says_why(data):

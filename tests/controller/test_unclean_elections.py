@@ -14,7 +14,7 @@ from quorate.controller.unclean_elections import (
     UncleanElectionLog,
 )
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.unclean import UncleanElection, uncleanly_elected
 from quorate.metadata.protocol import brokers, topics
 from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesRequest

@@ -1,4 +1,4 @@
-"""A rolling upgrade from release 2c718cc and the way back, with real processes of both. It needs the git history."""
+"""A rolling upgrade from each earlier release and the way back, with real processes. It needs the git history."""
 
 import json
 import random
@@ -17,13 +17,12 @@ from quorate.metadata.image.writer import digest
 from quorate.metadata.network.addresses import parse_servers
 from quorate.metadata.network.cluster_client import NoResponse, open_client
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
-from quorate.metadata.server.snapshot_formats import is_packed
+from quorate.metadata.server.snapshot_formats import stored_format
 from tests.compatibility.releases import check_out
 from tests.e2e.conftest import WITHIN_S, needs
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 
-RELEASE = "2c718cc"
 PARTITIONS = 20
 SETTINGS = {
     "metadata.log.max.record.bytes.between.snapshots": "8000",
@@ -32,11 +31,11 @@ SETTINGS = {
 }
 
 
-@pytest.fixture(scope="module")
-def release(tmp_path_factory):
+@pytest.fixture(scope="module", params=["2c718cc", "7ec3180"])
+def release(tmp_path_factory, request):
     """A directory for PYTHONPATH with the released source."""
     needs("git")
-    return check_out(RELEASE, tmp_path_factory.mktemp("release"))
+    return check_out(request.param, tmp_path_factory.mktemp("release"))
 
 
 class EitherRelease(NodeProcess):
@@ -50,10 +49,10 @@ class EitherRelease(NodeProcess):
         command = [sys.executable, "-P", "-m", "quorate.admin", *map(str, words)]
         return (await trio.run_process(command, env=self._environment(), capture_stdout=True)).stdout.decode()
 
-    def has_format_2(self):
+    def has_format_3(self):
         try:
             files = LogFiles.at(self.files.data)
-            return is_packed(files.snapshot_batches(files.snapshots[-1]))
+            return stored_format(files.snapshot_batches(files.snapshots[-1])) == 3
         except LookupError:  # the node has just deleted it, or has none
             return False
 
@@ -118,13 +117,13 @@ async def upgrade_and_return(cluster, writer, release, scratch):
         await restart(cluster, node, None)
         await writer.more()
     await fetches_a_snapshot(cluster, last, writer)
-    assert not any(node.count("in format 2") for node in cluster.nodes.values())
+    assert not any(node.count("in format 3") for node in cluster.nodes.values())
 
     (last.files.data / "image.cache").write_bytes(b"left over")
     await restart(cluster, last, None)
     assert not (last.files.data / "image.cache").exists()
-    await until(lambda: all(node.has_format_2() for node in cluster.nodes.values()))
-    assert all(node.count("writes snapshots in format 2") == 1 for node in cluster.nodes.values())
+    await until(lambda: all(node.has_format_3() for node in cluster.nodes.values()))
+    assert all(node.count("writes snapshots in format 3") == 1 for node in cluster.nodes.values())
     await fetches_a_snapshot(cluster, last, writer)
 
     await last.stop()
@@ -132,8 +131,8 @@ async def upgrade_and_return(cluster, writer, release, scratch):
     assert converted["converted"]
     last.release = release
     await last.run_command("snapshot", "save", scratch / "backup", "--bootstrap", first.files.address)
-    await fetches_a_snapshot(cluster, last, writer)  # from a leader that has format 2 only
-    await until(lambda: not first.has_format_2() and not second.has_format_2())
+    await fetches_a_snapshot(cluster, last, writer)  # from a leader that has format 3 only
+    await until(lambda: not first.has_format_3() and not second.has_format_3())
 
 
 async def test_a_rolling_upgrade_under_writes_loses_nothing_and_has_a_way_back(tmp_path, release):
@@ -144,7 +143,7 @@ async def test_a_rolling_upgrade_under_writes_loses_nothing_and_has_a_way_back(t
         try:
             for node in cluster.nodes.values():
                 node.release = release
-            assert "downgrade" not in await cluster.controllers[0].run_command("storage", "--help")
+            assert "an earlier release" not in await cluster.controllers[0].run_command("storage", "--help")
             await cluster.start()
             await cluster.ready(within_s=2 * WITHIN_S)
             async with trio.open_nursery() as nursery:

@@ -57,9 +57,9 @@ def test_acknowledged_extremes_arrive_on_every_route(scenario, shape):
             "snapshot": digest(routes.restart_from_snapshot(node, image)),
             "Kafka's snapshot": digest(routes.kafkas_snapshot(node)),
             "snapshot, exported and imported": digest(routes.export_and_import(scratch, node, static=True)),
-            "format 2": digest(routes.restart_from_snapshot(packed, image, snapshot_format=2)),
-            "format 2, for Kafka": digest(routes.kafkas_snapshot(packed)),
-            "format 2, for an earlier release": digest(routes.older_nodes_snapshot(packed)),
+            "format 3": digest(routes.restart_from_snapshot(packed, image, snapshot_format=3)),
+            "format 3, for Kafka": digest(routes.kafkas_snapshot(packed)),
+            "format 3, for an earlier release": digest(routes.older_nodes_snapshot(packed)),
             "backup, restored": digest(routes.backup_and_restore(scratch, image)),
         }
 

@@ -11,7 +11,7 @@ import attrs
 NAMES: Final = (
     "wire",
     "cbor_rows",
-    "row_codec",
+    "runs",
     "snapshot_blocks",
     "log_files",
     "kafka_log",

@@ -1,16 +1,12 @@
 """Caches are bounded by the bytes that they keep alive."""
 
 import re
-import tracemalloc
-import uuid
 
 import pytest
 
 from quorate.metadata import memo
 from quorate.metadata.configs.validation import validate_client_metrics_configs
 from quorate.metadata.errors import RequestRejected
-from quorate.metadata.image.rows import index_keys, pack_row, unpack_row
-from quorate.metadata.records import PartitionRecord
 
 
 def test_memo_computes_a_value_once_and_starts_again_when_it_is_full():
@@ -19,35 +15,6 @@ def test_memo_computes_a_value_once_and_starts_again_when_it_is_full():
 
     assert [cache[key] for key in (1, 2, 1, 2, 3, 4, 3, 1)] == [-1, -2, -1, -2, -3, -4, -3, -1]
     assert calls == [1, 2, 3, 4, 1]
-
-
-def test_reading_wide_partitions_keeps_a_bounded_number_of_bytes(monkeypatch):
-    monkeypatch.setattr(memo, "MAX_BYTES", 100_000)
-    rows = [
-        pack_row(
-            PartitionRecord(
-                partition_id=0,
-                topic_id=uuid.UUID(int=100),
-                replicas=tuple(range(200)),
-                directories=(uuid.UUID(int=1_000 + number),) * 200,
-                isr=(0,),
-                leader=0,
-                leader_epoch=number,
-                partition_epoch=0,
-            )
-        )
-        for number in range(300)
-    ]
-
-    tracemalloc.start()
-    try:
-        for row in rows:
-            assert len(index_keys(row)) == len(unpack_row(row).directories) == 200
-        kept, _ = tracemalloc.get_traced_memory()
-    finally:
-        tracemalloc.stop()
-
-    assert kept < 400_000
 
 
 def test_a_long_client_metrics_pattern_does_not_stay_in_the_cache_of_re():

@@ -13,7 +13,7 @@ from quorate.controller.handlers.decisions import Decisions, Electorate
 from quorate.controller.handlers.partition_change import Election, Target, change_partition, without
 from quorate.controller.handlers.result import Records
 from quorate.metadata.ids import LOST_DIRECTORY
-from quorate.metadata.image.rows import unpack_row
+from quorate.metadata.image.runs import as_record
 from quorate.metadata.records import ConfigRecord, FeatureLevelRecord, PartitionRecord, TopicRecord
 from quorate.metadata.records.features import ELR_VERSION
 from tests.controller.cluster_state import ClusterState, directory
@@ -74,10 +74,12 @@ def drawn_cluster(rng):
     return cluster
 
 
+def all_partitions(cluster):
+    return [(topic, index) for topic in cluster.image.topics for index in topic.indexes()]
+
+
 def all_rows(cluster):
-    return [
-        (topic, [(index, topic.row(index)) for index in topic.indexes()]) for topic in cluster.image.topics
-    ]
+    return [topic.row(index) for topic, index in all_partitions(cluster)]
 
 
 def decided_alone(electorate, topic, index, target, election=None, stopped_uncleanly=()):
@@ -120,9 +122,8 @@ def test_decisions_of_a_rule_equal_those_of_change_partition(seed, kind, electio
 
     expected = [
         record
-        for topic, rows in all_rows(cluster)
-        for index, row in rows
-        for record in decided_alone(electorate, topic, index, rule(unpack_row(row)), election, unclean)
+        for topic, index in all_partitions(cluster)
+        for record in decided_alone(electorate, topic, index, rule(topic.partition(index)), election, unclean)
     ]
     assert ([*made], len(made)) == (expected, len(expected))
 
@@ -135,11 +136,10 @@ def test_decisions_for_a_requested_isr_equal_those_of_change_partition(seed):
     electorate = Electorate(cluster.context())
     decisions, made, expected = Decisions(electorate), Records(), []
 
-    for topic, rows in all_rows(cluster):
-        for index, row in rows * 2:
-            isr = unpack_row(row).replicas[:: rng.choice([1, -1, 2])][: rng.randrange(4)]
-            decisions.add(made, topic, {index: decisions.decide(topic, row, isr)})
-            expected += decided_alone(electorate, topic, index, Target(isr=isr))
+    for topic, index in all_partitions(cluster) * 2:
+        isr = topic.partition(index).replicas[:: rng.choice([1, -1, 2])][: rng.randrange(4)]
+        made.extend([as_record(change)] if (change := decisions.decide(topic.row(index), isr)) else [])
+        expected += decided_alone(electorate, topic, index, Target(isr=isr))
 
     assert [*made] == expected
 

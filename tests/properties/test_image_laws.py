@@ -14,7 +14,7 @@ from quorate.metadata.image.changes import Changes, difference
 from quorate.metadata.image.committed import CommittedImage
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.writer import digest, image_records
 from quorate.metadata.records import (
     AbortTransactionRecord,
@@ -25,6 +25,7 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import decode_payload, encode_payload
+from tests.metadata.records.building import partitions_on
 from tests.properties.strategies import BROKER_IDS, histories, pieces
 from tests.sizes import size
 
@@ -95,10 +96,10 @@ def test_the_replica_index_agrees_with_a_full_scan(history: list[AnyDataRecord],
     for batch in data.draw(pieces(history)):
         image = replayed([batch], image)
         for broker in BROKER_IDS:
-            found = [(t.name, i, p) for t, i, p in image.topics.partitions_with_replica(broker)]
+            found = [(t.name, i, p) for t, i, p in partitions_on(image.topics, broker)]
             walked = [(t.name, i, p) for t in image.topics for i, p in t.partitions() if broker in p.replicas]
             assert sorted(found, key=lambda f: f[:2]) == walked
-            assert image.topics.has_replicas(broker) == bool(walked)
+            assert (broker in image.topics.brokers_with_replicas()) == bool(walked)
 
 
 @LAW

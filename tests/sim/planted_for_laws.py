@@ -18,7 +18,7 @@ from quorate.lab.sim.replica import SimReplica
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.raft.core import elections, fetching, replication, snapshots
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import Effects

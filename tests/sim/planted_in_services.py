@@ -30,7 +30,7 @@ from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.committed import CommittedImage
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.replica_index import ReplicaIndexEdit
+from quorate.metadata.image.table import TableEdit
 from quorate.metadata.raft.core import read_index, replication
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import ReadResult
@@ -518,11 +518,12 @@ def damaged_snapshot_believed() -> Iterator[None]:
 
 
 @planted(
-    "The index of replicas keeps the keys that a chunk has lost.",
+    "The counts of the table keep the rows of a deleted topic.",
     within=6,
     worlds=options.draw_eligible,
-    only="…: the index at offset",
+    only="…: the table at offset",
 )
-def index_keeps_lost_keys() -> Iterator[None]:
-    with patch.object(ReplicaIndexEdit, "drop", lambda *_: None):
+def counts_keep_deleted_rows() -> Iterator[None]:
+    real = TableEdit._count
+    with patch.object(TableEdit, "_count", lambda *given: given[-1] > 0 and real(*given)):
         yield

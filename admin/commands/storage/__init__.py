@@ -36,7 +36,7 @@ app = lazy_group(
         ),
         Entry(
             "downgrade",
-            "Rewrites snapshots for release 0.1.0.",
+            "Rewrites snapshots for an earlier release.",
             "storage.downgrade:downgrade_storage",
         ),
         Entry("random-uuid", "Generates a random UUID.", "storage.ids:random_id"),

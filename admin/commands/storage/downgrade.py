@@ -13,10 +13,11 @@ from quorate.admin.directories.backup_file import is_backup
 from quorate.admin.directories.earlier_releases import FIRST_RELEASE, RELEASES, Obstacle, obstacles
 from quorate.admin.directories.offline_log import described, described_either, refuse_kafka_directory
 from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.image.packed import RECORDS_FORMAT
 from quorate.metadata.raft.log.files import Files, RealFiles, failing_storage
 from quorate.metadata.raft.log.identity import DirectoryLock
 from quorate.metadata.raft.log.snapshot_files import FileSnapshotWriter, SnapshotReader
-from quorate.metadata.server.snapshot_formats import in_format_1, is_packed
+from quorate.metadata.server.snapshot_formats import in_format_1, stored_format
 
 
 @offline_command
@@ -35,7 +36,7 @@ def downgrade_storage(
         ),
     ] = None,
 ) -> None:
-    """Rewrites snapshots for release 0.1.0.
+    """Rewrites snapshots for an earlier release.
 
     The node must be stopped. Its snapshots get format 1, with the same metadata. Each is replaced atomically, so an
     interrupted command can be run again. Records that an earlier release cannot replay get a warning.
@@ -58,7 +59,7 @@ def downgrade_storage(
         if found and release is not None:
             raise _refused(directory, release, found)
         reader = SnapshotReader(files, directory)
-        packed = [one for one in log.snapshots if is_packed(reader.batches(one))]
+        packed = [one for one in log.snapshots if stored_format(reader.batches(one)) != RECORDS_FORMAT]
         for snapshot_id in packed:
             _rewrite(files, directory, snapshot_id)
     finally:

@@ -31,8 +31,8 @@ from quorate.metadata.ids import (
     NodeId,
     Offset,
 )
-from quorate.metadata.image.kafka_rows import RecentBatches, encode_in_steps
-from quorate.metadata.image.row_codec import read_in_steps
+from quorate.metadata.image.kafka_runs import RecentBatches, encode_in_steps
+from quorate.metadata.image.runs import read_in_steps
 from quorate.metadata.image.steps import Steps, at_once
 from quorate.metadata.protocol import raft as wire
 from quorate.metadata.raft.core import messages as raft

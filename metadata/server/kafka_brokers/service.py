@@ -20,7 +20,7 @@ import trio
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import Endpoint, ReplicaKey
-from quorate.metadata.image.kafka_rows import RecentBatches
+from quorate.metadata.image.kafka_runs import RecentBatches
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol import raft
 from quorate.metadata.raft.core.messages import (

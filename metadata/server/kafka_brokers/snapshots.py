@@ -3,34 +3,23 @@
 from collections.abc import Iterable, Iterator
 from itertools import chain, islice
 from pathlib import Path
-from typing import NamedTuple
+from typing import cast
 
 import attrs
 
 from quorate.metadata.ids import Offset
-from quorate.metadata.image.kafka_rows import encode_in_steps
-from quorate.metadata.image.packed import TopicPart
-from quorate.metadata.image.rows import CHUNK_SLOTS, split_chunk
-from quorate.metadata.image.steps import at_once
-from quorate.metadata.image.topics import PartitionRows
+from quorate.metadata.image.kafka_runs import kafka_values
+from quorate.metadata.image.packed import RECORDS_FORMAT
+from quorate.metadata.image.runs import Run
 from quorate.metadata.raft.core.log_interface import Log
 from quorate.metadata.raft.disk.free_space import FreeSpace
-from quorate.metadata.records import AnyRecord, PartitionRecord
+from quorate.metadata.records import AnyDataRecord, AnyRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import SNAPSHOT_BATCH, cut_snapshot_batch
-from quorate.metadata.records.codec import encode_records
-from quorate.metadata.records.features import record_version
+from quorate.metadata.records.kafka_format import encode_entries, encode_record, seal_entries
 from quorate.metadata.server.converted_snapshots import ConvertedSnapshots
 from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
-from quorate.metadata.server.snapshot_formats import PackedContent, is_packed
-
-
-class _Piece(NamedTuple):
-    """Records that share a batch. `size`: in CBOR or as rows; Kafka's form grows no more from rows than from CBOR."""
-
-    record_count: int
-    size: int
-    records: AnyRecord | PartitionRows
+from quorate.metadata.server.snapshot_formats import PackedContent, stored_format
 
 
 class KafkaSnapshots(ConvertedSnapshots):
@@ -41,48 +30,34 @@ class KafkaSnapshots(ConvertedSnapshots):
 
 
 def snapshot_in_kafkas_form(batches: Iterable[RecordBatch]) -> Iterator[bytes]:
-    """The batches of a snapshot in Kafka's format. Format 2 is converted straight from its rows."""
+    """The batches of a snapshot in Kafka's format. Formats 2 and 3 are converted straight from their rows."""
     rest = iter(batches)
     first = [*islice(rest, 2)]
-    if not is_packed(first):
+    if stored_format(first) == RECORDS_FORMAT:
         yield from (
             in_kafkas_form(part) for batch in chain(first, rest) for part in cut_snapshot_batch(batch)
         )
         return
     header, data = first
     yield in_kafkas_form(header)
-    content, offset = PackedContent(), header.end_offset
-    for count, records in _in_batches(_pieces(content, chain([data], rest))):
-        yield at_once(encode_in_steps(attrs.evolve(data, base_offset=offset), records))
-        offset = Offset(offset + count)
+    content, offset = PackedContent(stored_format(first)), header.end_offset
+    for values in _in_batches(content.read(chain([data], rest))):
+        yield seal_entries(attrs.evolve(data, base_offset=offset), len(values), encode_entries(0, values))
+        offset = Offset(offset + len(values))
     if content.footer is not None:
         yield in_kafkas_form(attrs.evolve(content.footer, base_offset=offset))
 
 
-def _pieces(content: PackedContent, batches: Iterable[RecordBatch]) -> Iterator[_Piece]:
-    for one in content.read(batches):
-        if not isinstance(one, TopicPart):
-            yield _Piece(1, len(encode_records([one])), one)
-            continue
-        version = record_version(PartitionRecord, content.metadata_version)
-        for place, chunk in enumerate(one.chunks, one.first_place):
-            rows = {index: row for index, row in enumerate(split_chunk(chunk), place * CHUNK_SLOTS) if row}
-            if rows and SNAPSHOT_BATCH.admits(len(rows), len(chunk)):
-                yield _Piece(len(rows), len(chunk), PartitionRows(one.id, rows, version))
-            else:
-                for index, row in rows.items():
-                    yield _Piece(1, len(row), PartitionRows(one.id, {index: row}, version))
-
-
-def _in_batches(pieces: Iterable[_Piece]) -> Iterator[tuple[int, list[AnyRecord | PartitionRows]]]:
-    """(number of records, records) of each batch. A piece above the limit is a batch of its own."""
-    count = size = 0
-    records: list[AnyRecord | PartitionRows] = []
-    for piece in pieces:
-        if count and not SNAPSHOT_BATCH.admits(count + piece.record_count, size + piece.size):
-            yield count, records
-            count, size, records = 0, 0, []
-        count, size = count + piece.record_count, size + piece.size
-        records.append(piece.records)
-    if count:
-        yield count, records
+def _in_batches(records: Iterable[AnyRecord | Run]) -> Iterator[list[bytes]]:
+    """The records of each batch, in Kafka's form. A record above the limit is a batch of its own."""
+    values: list[bytes] = []
+    size = 0
+    for one in records:
+        for value in kafka_values(one) if isinstance(one, Run) else [encode_record(cast(AnyDataRecord, one))]:
+            if values and not SNAPSHOT_BATCH.admits(len(values) + 1, size + len(value)):
+                yield values
+                values, size = [], 0
+            values.append(value)
+            size += len(value)
+    if values:
+        yield values

@@ -11,7 +11,7 @@ from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permits, 
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.protocol.cluster import (
     NOT_ASKED,

@@ -3,7 +3,8 @@
 from collections.abc import Iterable, Iterator
 
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.image.patterns import Trait
 from quorate.metadata.protocol.topics import (
     ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsResponse,
@@ -27,7 +28,9 @@ def partition_reassignments_response(
 
 
 def _everywhere(image: MetadataImage) -> Iterator[tuple[str, Iterable[tuple[int, PartitionRegistration]]]]:
-    return ((topic.name, topic.reassigning()) for topic in image.topics)
+    for topic in image.topics if image.topics.table.count(Trait.REASSIGNING) else ():
+        indexes = topic.indexes_with(Trait.REASSIGNING)
+        yield topic.name, [(index, partition) for index in indexes if (partition := topic.partition(index))]
 
 
 def _named(

@@ -9,7 +9,7 @@ from typing import Final
 from quorate.metadata.acls.permissions import Operation, Permits, Resource, permit_everything
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.rows import CHUNK_SLOTS, PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.protocol.topics import (
     Cursor,
@@ -106,7 +106,7 @@ class _Page:
     ) -> tuple[tuple[DescribeTopicPartitionsResponsePartition, ...], int | None]:
         """The partitions that fit on the page, and the index of the next one."""
         shown: list[DescribeTopicPartitionsResponsePartition] = []
-        for index in range(first, len(topic.chunks) * CHUNK_SLOTS):
+        for index in range(first, len(topic.rows)):
             partition = topic.partition(index)
             if partition is None:
                 continue

@@ -7,7 +7,7 @@ import attrs
 from quorate.metadata.acls.permissions import Acl
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.settings import QuotaKey
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS

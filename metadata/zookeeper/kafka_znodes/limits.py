@@ -153,8 +153,8 @@ def oversized_znodes(
 def _changed_znodes(after: MetadataImage, changes: Changes, limit: int) -> Iterator[tuple[str, _Data]]:
     for topic_id in changes.changed_topics:
         topic = after.topics.by_id(topic_id)
-        # The assignment as JSON is less than twice as large as the packed rows, and slow to make.
-        if topic is not None and 2 * sum(map(len, topic.chunks)) + REQUEST_OVERHEAD > limit:
+        # The assignment as JSON is slow to make, and less than twice the weight of the rows.
+        if topic is not None and 2 * sum(one.weight for one in topic.patterns()) + REQUEST_OVERHEAD > limit:
             yield paths.topic(topic.name), partial(_topic_data, topic.name)
     for kind, name in changes.changed_configs:
         if kind in _WITH_CONFIGS:

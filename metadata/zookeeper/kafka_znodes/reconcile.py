@@ -11,7 +11,7 @@ from typing import Final, TypeVar
 
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex

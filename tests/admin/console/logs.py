@@ -15,6 +15,7 @@ from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
 from quorate.metadata.records.batch import RecordBatch
 from tests.admin.disks import CLUSTER
+from tests.metadata.records.building import partitions_on
 
 MIDNIGHT_MS = 1_772_409_600_000  # 2026-03-02, UTC
 BROKERS = (101, 102, 103, 104, 105)
@@ -76,14 +77,14 @@ class Log:
                 isr=tuple({*one.isr, id}),
                 leader=id if id == one.replicas[0] else one.leader,
             )
-            for topic, index, one in self._builder.image().topics.partitions_with_replica(id)
+            for topic, index, one in partitions_on(self._builder.image().topics, id)
         ]
         for first in range(0, len(caught_up), 25):
             self.write(*caught_up[first : first + 25])
 
     def fence(self, id: int) -> int:
         image, records = self._builder.image(), []
-        for topic, index, one in image.topics.partitions_with_replica(id):
+        for topic, index, one in partitions_on(image.topics, id):
             isr = tuple(other for other in one.isr if other != id)
             leader = r.UNCHANGED if one.leader != id else isr[0] if isr else -1
             records.append(self.change(topic.name, index, isr=isr or one.isr, leader=leader))

@@ -100,7 +100,7 @@ def test_views_keep_nothing_of_a_state_that_the_history_has_dropped(log):
     search.topics(query)
     search.table(query)
     image = query.state.image
-    references = [weakref.ref(one) for one in (query.state, image.configs, image.topics.by_name("orders"))]
+    references = [weakref.ref(one) for one in (query.state, image.configs, image.topics.table.pages[0])]
     del query, image
 
     log.delete("orders")

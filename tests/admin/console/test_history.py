@@ -1,7 +1,9 @@
 import contextlib
+import copyreg
 import gc
 import pickle
 import random
+import struct
 import tracemalloc
 
 import pytest
@@ -166,7 +168,8 @@ def test_elections_are_explained_by_the_records_around_them(log):
         assert words in election["reason"]
 
 
-def test_no_secret_is_kept_and_a_new_password_is_still_a_change(log):
+def test_no_secret_is_kept_and_a_new_password_is_still_a_change(log, monkeypatch):
+    monkeypatch.setitem(copyreg.dispatch_table, struct.Struct, lambda one: (struct.Struct, (one.format,)))
     times = {"issue_timestamp": 0, "max_timestamp": 1, "expiration_timestamp": 2**63 - 1}
     for secret in ("hunter2-a", "hunter2-b"):
         log.user("shop", secret.encode())

@@ -13,7 +13,7 @@ from quorate.admin.offline.formats import (
     Replica,
     Target,
 )
-from quorate.metadata.image.rows import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.zookeeper.kafka_znodes.issues import Issue, Severity
 from quorate.metadata.zookeeper.znodes import Znode
 from tests.metadata.zookeeper.kafka_znodes.trees import Content, made

@@ -218,7 +218,7 @@ def test_changes_to_many_partitions_of_a_broker_are_spread_over_turns(node: Step
         written.append(sum(batch.record_count for batch in effects.append))
 
     assert node.responses[token].error_code is ErrorCode.none
-    assert written == [101, 99, 100, 51, 0, 0]
+    assert written == [101, 100, 100, 50, 0, 0]
     topic = node.controller.committed_image.topics.by_name("a")
     assert topic is not None
     assert {partition.leader for _, partition in topic.partitions()} == {-1}

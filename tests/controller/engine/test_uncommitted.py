@@ -13,10 +13,9 @@ from quorate.metadata.errors import ErrorCode, InvariantViolated, RequestRejecte
 from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.kafka_rows import RecentBatches
+from quorate.metadata.image.kafka_runs import RecentBatches
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.rows import IsrChange, new_row
-from quorate.metadata.image.topics import PartitionRows
+from quorate.metadata.image.runs import CHANGE, PARTITION, Run
 from quorate.metadata.records import AnyDataRecord, ConfigRecord, NoOpRecord, RemoveTopicRecord, TopicRecord
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, MAX_BATCH_RECORDS, RecordBatch
 from quorate.metadata.records.kafka_format import decoded, encode_batch
@@ -183,11 +182,18 @@ def test_every_split_into_batches_gives_the_same_image(operations: list[tuple[in
     assert not made.is_pending
 
 
+def new_partitions(topic: TopicRecord, count: int, replicas: tuple[int, ...]) -> Run:
+    state = (replicas, (1, 2), (), (), 1, 0, 0, 0, (bytes(16),) * len(replicas), (), ())
+    return Run([(PARTITION, 2, index, topic.topic_id.bytes, *state) for index in range(count)])
+
+
 @pytest.mark.parametrize("atomic", [False, True])
 def test_runs_give_the_log_and_the_image_of_their_records(atomic: bool) -> None:
     topic = TopicRecord(name="t", topic_id=uuid.UUID(int=1000))
-    created = PartitionRows(topic.topic_id, dict.fromkeys(range(2_500), new_row((1, 2), (1, 2), [bytes(32)])))
-    changed = PartitionRows(topic.topic_id, dict.fromkeys(range(0, 2_500, 2), IsrChange((2,), 2)))
+    created = new_partitions(topic, 2_500, (1, 2))
+    changed = Run(
+        [(CHANGE, 2, index, topic.topic_id.bytes, (2,), 2, *[None] * 7) for index in range(0, 2_500, 2)]
+    )
     records = Records([topic, created, setting(1), changed])
     packed, plain = uncommitted_state(), uncommitted_state()
 
@@ -207,8 +213,7 @@ def test_recent_batches_are_converted_without_decoding_and_are_bounded(
     made = UncommittedState(MetadataImage.EMPTY, Epoch(3), BASE, recent=recent)
     for number in range(1, 9):
         topic = TopicRecord(name=f"t{number}", topic_id=uuid.UUID(int=1000 + number))
-        rows = dict.fromkeys(range(6_000), new_row((1, 2, 3), (1, 2), [bytes(48)]))
-        made.add(Records([topic, PartitionRows(topic.topic_id, rows)]), atomic=True, wall_ms=5)
+        made.add(Records([topic, new_partitions(topic, 6_000, (1, 2, 3))]), atomic=True, wall_ms=5)
         made.add([setting(number)], atomic=True, wall_ms=5)
     first, *_, last = sealed(made)
     expected = encode_batch(decoded(last))

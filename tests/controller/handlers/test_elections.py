@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from quorate.controller.handlers import elections, isr
+from quorate.controller.handlers import elections
 from quorate.controller.handlers.elections import (
     PREFERRED,
     UNCLEAN,
@@ -163,14 +163,14 @@ def test_imbalanced_partitions_are_found_and_balanced(cluster: ClusterState) -> 
     found = [*find_not_preferred(cluster.image, 100)]
     cluster.run(elect_preferred, [partition for part in found for partition in part])
 
-    assert found == [[(moved.id, [0])]]
+    assert found == [[moved.row(0)]]
     assert cluster.partition("moved").leader == 1
 
 
 def test_periodic_elections_check_candidates_again_on_the_latest_image(cluster: ClusterState) -> None:
     topic = cluster.add_topic("t", (1, 2), leader=2)
     gone = cluster.add_topic("gone", (1, 2))
-    found = [(topic.id, [0, 5]), (gone.id, [0])]
+    found = [*topic.rows, 5, *gone.rows]
     cluster.set_broker(1, fenced=True)
     before = cluster.next_offset
 
@@ -211,7 +211,7 @@ def test_unclean_elections_can_be_enabled_at_each_config_level(where: str) -> No
     if type_:
         cluster.replay([ConfigRecord(resource_type=type_, resource_name=name, name=key, value=" TRUE ")])
 
-    (candidates,) = isr.slices_of(cluster.image.topics.by_name("t"), 100)
+    candidates = cluster.topic("t").rows
     cluster.run(elect_leaderless, candidates)
 
     assert cluster.partition("t").leader == 2
@@ -225,4 +225,4 @@ def test_imbalanced_partitions_are_returned_in_slices(cluster: ClusterState) -> 
 
     slices = [*find_not_preferred(cluster.image, 3)]
 
-    assert [[indexes for _, indexes in part] for part in slices] == [[[0, 1, 2]], [[3]]]
+    assert [*slices] == [[4, 5, 6], [7]]

@@ -196,7 +196,7 @@ def test_while_the_isr_has_members_an_eligible_replica_does_not_lead() -> None:
     cluster = cluster_with(2, (2, 1))
     fence(cluster, 2)
     cluster.set_broker(2, fenced=False)
-    rows = [(cluster.topic("t"), [(0, cluster.topic("t").row(0))])]
+    rows = cluster.topic("t").rows
 
     assert state(cluster) == (1, (1,), (2,), ())
     assert not Decisions(Electorate(cluster.context()), election=Election.PREFERRED).for_all(rows)

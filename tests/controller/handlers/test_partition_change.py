@@ -8,8 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.controller.handlers.partition_change import Election, Target, change_partition, without
-from quorate.metadata.image.rows import PartitionRegistration
-from quorate.metadata.image.topics import merge
+from quorate.metadata.image.partition import PartitionRegistration, merge
 from quorate.metadata.records import NO_LEADER, RECOVERED, RECOVERING, UNCHANGED, PartitionChangeRecord
 from tests.controller.cluster_state import directory
 

@@ -111,6 +111,18 @@ def test_racks_of_equal_size_get_distinct_replicas_in_even_numbers(
     assert max(counts) - min(counts) <= 2
 
 
+def test_small_topics_that_share_a_round_each_rotate_their_leaders_over_the_racks() -> None:
+    placer, rng = (
+        Placer(Candidate(id=i, rack=str(min(i // 7, 2)), fenced=False) for i in range(30)),
+        random.Random(1),
+    )
+
+    leaders = [[replicas[0] for replicas in placer.place(3, 3, rng)] for _ in range(30)]
+
+    assert all({min(one // 7, 2) for one in topic} == {0, 1, 2} for topic in leaders)
+    assert len({one for topic in leaders[:7] for one in topic}) == 21
+
+
 def test_same_seed_gives_the_same_placement() -> None:
     brokers = [Candidate(id=i, rack=str(i % 3), fenced=False) for i in range(7)]
 

@@ -8,7 +8,11 @@ import contextlib
 import random
 from collections import Counter
 from collections.abc import Callable
+from unittest.mock import patch
 
+from quorate.controller.handlers import decisions, scans
+from quorate.metadata.image import table
+from quorate.metadata.image import topics as image_topics
 from quorate.metadata.protocol import brokers, configs, features, topics
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
 from tests.controller.model.cluster import ALL_TOPICS, MIN_ISR, UNCLEAN, Partition
@@ -21,9 +25,21 @@ _CONFIGS = [*[(MIN_ISR, one) for one in "123"], (UNCLEAN, "true"), (UNCLEAN, "fa
 _UPGRADE, _DOWNGRADE = 1, 2
 
 
+@contextlib.contextmanager
+def small_pages(seed: int):
+    """Most histories get pages of a few rows, so that their few partitions cross pages, and searches pause."""
+    with contextlib.ExitStack() as patches:
+        for module in (table, image_topics, decisions, scans) if seed % 4 else ():
+            patches.enter_context(patch.object(module, "PAGE_ROWS", 1 + seed % 4))
+        if seed % 8 == 3:
+            patches.enter_context(patch.object(scans, "WORK_PER_SLICE", 1))
+        yield
+
+
 def run(seed: int, marks: Counter | None = None, say: Callable = lambda *_: None) -> None:
     """Raises: AssertionError: a law is broken, or the controllers differ."""
-    History(seed, Counter() if marks is None else marks, say).run()
+    with small_pages(seed):
+        History(seed, Counter() if marks is None else marks, say).run()
 
 
 class History:
@@ -227,7 +243,7 @@ class History:
         return tuple(self.rng.sample([*self.deployment.hosts], count))
 
     def create_topic(self) -> None:
-        """Now and then one has more partitions than a chunk of the image."""
+        """Now and then one has partitions for many pages and slices."""
         rng = self.rng
         if len(self.deployment.cluster.topics) >= 3:
             return

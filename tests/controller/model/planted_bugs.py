@@ -14,8 +14,9 @@ from quorate.controller.handlers import (
     isr,
     partition_change,
     registration,
+    scans,
 )
-from quorate.metadata.image import rows
+from quorate.metadata.image import table
 
 
 @attrs.frozen
@@ -39,30 +40,35 @@ class Bug:
 
 
 BUGS = {
-    "the index drops a key that a changed row keeps": Bug(
-        rows.with_isrs,
-        "not has_key(changed, key)",
-        "key not in index_keys_of(row for slot, row in enumerate(split_chunk(chunk)) if slot not in changes)",
-        53,
+    "the counts keep a trait that a row has lost": Bug(
+        table.TableEdit.change, "+= sign", "+= max(sign, 0)", 0
     ),
-    "the index gains no keys from a run": Bug(rows.with_isrs, "gained.update(keys[0])", "pass", 0),
-    "the search for a broker skips the next row": Bug(
-        rows._slots_naming,
-        "at = find(wanted, end + HEAD_BYTES)",
-        "at = find(wanted, end + 3 * HEAD_BYTES)",
-        0,
+    "the counts miss a reassigned row": Bug(
+        table.TableEdit.replace, "self._count(new.patterns, new.brokers, 1)", "pass", 0
+    ),
+    "the search for a broker skips the next row's first replica": Bug(
+        table.Page.replicas_on, "4 * starts[slot + 1]", "4 * starts[slot + 1] + 4", 0
     ),
     "topics with different min.insync.replicas share decisions": Bug(
-        decisions.Decisions._mode, "overrides.get(MIN_ISR), ", "", 19
+        decisions.Decisions._mode,
+        "own.get(MIN_ISR), own.get(UNCLEAN_ELECTION)) if own else factor",
+        "own.get(UNCLEAN_ELECTION))",
+        19,
     ),
-    "a pattern ignores the order of the ISR": Bug(
-        decisions.Decisions._by_pattern, "*map(position, members)", "*sorted(map(position, members))", 60
+    "decisions ignore the order of the ISR": Bug(
+        decisions.Decisions.decide,
+        "= (pattern, ",
+        "= (pattern.positions._replace(isr=frozenset(pattern.isr)), ",
+        63,
     ),
-    "a pattern ignores the roles of the replicas": Bug(decisions.Decisions._by_pattern, "*roles, ", "", 0),
-    "a slice skips the partition after it": Bug(isr._limited, "at + size,", "at + size + 1,", 6),
-    "the first slice overlooks one more partition": Bug(isr._first, "room < 0", "room < -1", 2),
-    "a chunk with a leader skips its followers": Bug(
-        isr.find_partitions, "if follows:", "if follows and not leads:", 0
+    "decisions ignore the roles of the replicas": Bug(decisions.Decisions.decide, ", *roles)", ")", 0),
+    "a slice skips the partition after it": Bug(scans._limited, "rows[size:]", "rows[size + 1 :]", 10),
+    "the first slice overlooks one more partition": Bug(isr._first, "< count", "< count - 1", 2),
+    "only one follower leaves the ISRs": Bug(
+        isr.find_partitions,
+        "and position in pattern.isr:",
+        "and position in pattern.isr and not followed:",
+        0,
     ),
     "a new controller does not finish the slices": Bug(
         isr.brokers_with_pending_changes, "*stopping, *pending", "*stopping", 61
@@ -77,7 +83,7 @@ BUGS = {
         registration._former_process_removed, "may_be_eligible and", "context.keeps_eligible_leaders and", 19
     ),
     "eligible replicas outlast min.insync.replicas while the feature is disabled": Bug(
-        eligible_leaders.clear_records, "context.image.topics.has_key(HAS_ELR)", "False", 127
+        eligible_leaders.clear_records, "context.image.topics.table.count(Trait.HAS_ELR)", "False", 127
     ),
     "a broker is unfenced before its directory is known to have failed": Bug(
         heartbeats.assess, "not isr.newly_offline(broker, request.offline_log_dirs)", "True", 10

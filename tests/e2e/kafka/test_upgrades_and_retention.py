@@ -75,9 +75,9 @@ async def brokers_load_snapshots(cluster: KafkaCluster) -> None:
         said = one.files.log.read_text(errors="replace")
         assert "handleLoadSnapshot" in said or "Loading snapshot" in said or "handleSnapshot" in said
     await cluster.in_sync("while-away-0")
-    for node in cluster.quorum.controllers:  # the brokers' snapshots were converted from format 2
+    for node in cluster.quorum.controllers:  # the brokers' snapshots were converted from format 3
         formats = re.findall(r"writes snapshots in format (\d)", node.files.log.read_text())
-        assert formats[-1] == "2"
+        assert formats[-1] == "3"
 
 
 async def levels_rise(cluster: KafkaCluster) -> None:

@@ -1,24 +1,30 @@
-"""The blocks of a snapshot in format 2. What the loader accepts must be readable, and convert to equal records."""
+"""The blocks of snapshots in formats 2 and 3. What loads must be readable, and convert to equal records."""
 
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
 from quorate.metadata.errors import InvariantViolated
-from quorate.metadata.image.packed import FORMAT_BLOCK, is_index_exact, topic_blocks
+from quorate.metadata.image.packed import format_block, topic_blocks
 from quorate.metadata.image.writer import digest, packed_snapshot_records
 from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.server.snapshot_formats import in_format_1
 from tests.fuzz.target import SEPARATOR, Parser, Target
+from tests.metadata.image.format_2 import blocks_of_format_2
 from tests.metadata.image.test_packed import LEVEL, in_kafkas_form, loaded, snapshot, topic
 from tests.metadata.records.building import image_of
 
 
 def blocks(data: bytes, _: Path) -> None:
-    batches = snapshot([FORMAT_BLOCK, LEVEL, *(OpaqueRecord(data=one) for one in data.split(SEPARATOR))])
+    batches = snapshot(
+        [
+            format_block(3 if data[:1] in b"PE" else 2),
+            LEVEL,
+            *(OpaqueRecord(data=one) for one in data.split(SEPARATOR)),
+        ]
+    )
     image = loaded(batches).image()
     try:
-        is_index_exact(image.topics)
         plain = [*in_format_1(batches)]
         converted = loaded(plain).image()
         assert (converted.topics, digest(converted)) == (image.topics, digest(image))
@@ -34,11 +40,11 @@ def _seeds() -> Iterator[bytes]:
         ([{}, {0: 1}], 1_000),
         ([{0: 3, 1: 2}, {2: 0, 130: 1}], 1_000),
         ([{0: 3, 1: 3, 64: 1}], 150),
+        ([{0: 255}], 100_000),
     ):
         image = image_of([LEVEL, *(one for number, rows in enumerate(topics) for one in topic(number, rows))])
         yield SEPARATOR.join(block.data for block in topic_blocks(image.topics, block_bytes))
-    wide = [*topic_blocks(image_of([LEVEL, *topic(1, {0: 255})]).topics)]
-    yield SEPARATOR.join(block.data for block in wide if block.data[:1] != b"I")
+        yield SEPARATOR.join(one for one in blocks_of_format_2(image.topics, block_bytes) if one[:1] != b"I")
 
 
 TARGET: Final = Target(

@@ -1,37 +1,32 @@
-"""Snapshots in format 2: they restore their image, convert to format 1, and are checked when they are loaded."""
+"""Snapshots in formats 2 and 3 restore their image, convert to format 1, and are checked when they are loaded."""
 
 import hashlib
 import struct
 import uuid
+from itertools import accumulate
 
 import attrs
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from immutables import Map
 
+from quorate.lab.sim.images import equals_rebuild
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.loading import SnapshotLoad
-from quorate.metadata.image.packed import (
-    BLOCK_BYTES,
-    EXACT_INDEX_BLOCK,
-    FORMAT_BLOCK,
-    is_index_exact,
-    topic_blocks,
-)
-from quorate.metadata.image.rows import IN_SYNC
+from quorate.metadata.image.packed import BLOCK_BYTES, format_block, topic_blocks
 from quorate.metadata.image.writer import digest, image_records, packed_snapshot_records, snapshot_records
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records import FeatureLevelRecord, OpaqueRecord, RemoveTopicRecord, TopicRecord
 from quorate.metadata.records.batching import SNAPSHOT_BATCH
 from quorate.metadata.records.kafka_format import decode_batches
 from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
-from quorate.metadata.server.snapshot_formats import in_format_1, is_packed
+from quorate.metadata.server.snapshot_formats import in_format_1, stored_format
+from tests.metadata.image.format_2 import blocks_of_format_2, in_format_2
 from tests.metadata.image.test_loading import ID
-from tests.metadata.image.test_row_codec import varied
+from tests.metadata.image.test_runs import varied
 from tests.metadata.image.test_writer import everything
-from tests.metadata.records.building import image_of
+from tests.metadata.records.building import image_of, partitions_on
 
 LEVEL = FeatureLevelRecord(name="metadata.version", feature_level=25)
 
@@ -64,29 +59,23 @@ def in_kafkas_form(batches):
     ]
 
 
-def as_of_0_2_0(records):
-    return [one for one in records if one != EXACT_INDEX_BLOCK]
-
-
 def check_round_trip(image, block_bytes):
-    packed, plain = snapshot(packed_snapshot_records(image, block_bytes)), snapshot(snapshot_records(image))
-    load = loaded(packed)
-    assert digest(load.image()) == digest(image)
-    assert [*image_records(load.image())] == [*image_records(image)]
-    assert load.image().topics == image.topics
-    assert attrs.astuple(load.image().topics.index) == attrs.astuple(image.topics.index)
-    assert is_index_exact(load.image().topics)
-    assert load.record_count == loaded(plain).record_count
-    rebuilt = loaded(snapshot(as_of_0_2_0(packed_snapshot_records(image, block_bytes))))
-    assert attrs.astuple(rebuilt.image().topics.index) == attrs.astuple(image.topics.index)
-    assert not rebuilt.has_mended_index
-    assert (is_packed(packed), is_packed(plain)) == (True, False)
-    assert [*in_format_1(packed)] == plain == [*in_format_1(plain)]
-    assert in_kafkas_form(packed) == in_kafkas_form(plain)
+    plain = snapshot(snapshot_records(image))
+    for number, write in (2, in_format_2), (3, packed_snapshot_records):
+        packed = snapshot(write(image, block_bytes))
+        load = loaded(packed)
+        assert digest(load.image()) == digest(image)
+        assert [*image_records(load.image())] == [*image_records(image)]
+        assert load.image().topics == image.topics
+        assert equals_rebuild(load.image().topics)
+        assert load.record_count == loaded(plain).record_count
+        assert (stored_format(packed), stored_format(plain)) == (number, 1)
+        assert [*in_format_1(packed)] == plain == [*in_format_1(plain)]
+        assert in_kafkas_form(packed) == in_kafkas_form(plain)
 
 
 @pytest.mark.parametrize("block_bytes", [1, 100, BLOCK_BYTES])
-def test_every_kind_of_record_survives_format_2(block_bytes):
+def test_every_kind_of_record_survives_both_formats(block_bytes):
     check_round_trip(image_of(everything()), block_bytes)
 
 
@@ -98,15 +87,15 @@ def test_every_kind_of_record_survives_format_2(block_bytes):
     ),
     st.sampled_from([61, 1_000, BLOCK_BYTES]),
 )
-def test_any_topics_survive_format_2(topics, block_bytes):
+def test_any_topics_survive_both_formats(topics, block_bytes):
     records = [one for number, partitions in enumerate(topics) for one in topic(number, partitions)]
     check_round_trip(image_of([LEVEL, *records]), block_bytes)
 
 
 def test_blocks_are_bounded_for_wide_rows_and_the_last_partition_number():
-    image = image_of([LEVEL, *topic(1, {0: 4_000, 1: 4_000, 999_999: 1})])
-    assert len(image.topics.by_name("t1").chunks[0]) > BLOCK_BYTES
-    assert max(len(block.data) for block in topic_blocks(image.topics)) == 1 + BLOCK_BYTES
+    image = image_of([LEVEL, *topic(1, dict.fromkeys(range(8), 4_000) | {999_999: 1})])
+    sizes = [len(block.data) for block in topic_blocks(image.topics)]
+    assert max(sizes) <= BLOCK_BYTES < sum(sizes)
     assert loaded(snapshot(packed_snapshot_records(image))).image().topics == image.topics
 
 
@@ -126,25 +115,26 @@ def test_a_loaded_image_takes_further_records():
     delta.replay_all([RemoveTopicRecord(topic_id=uuid.UUID(int=1_001)), *topic(0, {0: 2})])
     topics = delta.apply(image.provenance).topics
     assert (topics.names(), topics.partition_count) == (["t0", "t2"], 3)
-    assert [(one.name, index) for one, index, _ in topics.partitions_with_replica(2)] == [
-        ("t2", 70),
-        ("t0", 0),
-    ]
-    assert is_index_exact(topics)
+    assert [(one.name, index) for one, index, _ in partitions_on(topics, 2)] == [("t0", 0), ("t2", 70)]
+    assert equals_rebuild(topics)
 
 
 SMALL = image_of([LEVEL, *topic(1, {0: 1, 1: 1}), *topic(2, {0: 1})])
-_, T, C, I, N = (block.data for block in topic_blocks(SMALL.topics))  # noqa: E741
+T, C, I, N = blocks_of_format_2(SMALL.topics)  # noqa: E741
 FIRST_ROW = 1 + 6 + 3 * 4
-SECOND_CHUNK = 1 + len(SMALL.topics.by_name("t1").chunks[0])
+SECOND_CHUNK = 1 + int.from_bytes(T[23:27])
+P, E = (block.data for block in topic_blocks(SMALL.topics))
+PARTS, PATTERNS, _, OF_ROWS, _, _, OF_REPLICAS, _ = accumulate(struct.unpack_from(">7I", P, 1), initial=29)
 
 
-def test_the_bytes_of_format_2_do_not_change():
-    """Rows, chunks and the keys of the index are stored. A change of one of them needs a new format."""
-    image = image_of([LEVEL, *topic(1, {0: 3, 1: 255, 70: 1})])
-    first, *blocks = (block.data for block in topic_blocks(image.topics))
-    assert first == b"I"
-    assert hashlib.sha256(b"".join([FORMAT_BLOCK.data, *blocks])).hexdigest()[:16] == "d7c1332f62b590e3"
+def test_the_stored_bytes_do_not_change():
+    """A change needs a new format. Release 0.2.0 wrote the bytes of the first hash, and digests hash its chunks."""
+    topics = image_of([LEVEL, *topic(1, {0: 3, 1: 255, 70: 1})]).topics
+    stored = [b"F\2", *blocks_of_format_2(topics)], [block.data for block in topic_blocks(topics)]
+    assert [hashlib.sha256(b"".join(one)).hexdigest()[:16] for one in stored] == [
+        "d7c1332f62b590e3",
+        "7c6c31ae382155bd",
+    ]
 
 
 def put(block, at, data):
@@ -158,7 +148,6 @@ def put(block, at, data):
         ([T, I, N], "out of order"),
         ([C, N], "out of order"),
         ([T, C, I, N, N], "out of order"),
-        ([I, T, C, N], "out of order"),
         ([b"X", N], "unknown"),
         ([T[:-1], C, I, N], "cannot be read"),
         ([T.replace(b"t1", b"\xff1"), C, I, N], "cannot be read"),
@@ -170,48 +159,55 @@ def put(block, at, data):
         ([T, C + b"\0", I, N], "after the last chunk"),
         ([T, put(C, 5, b"\1"), I, N], "impossible offsets"),
         ([T, put(C, 6, b"\1"), I, N], "impossible offsets"),
-        ([T, put(C, 14, b"\x13"), I, N], "impossible row"),
-        ([T, put(C, 14, b"\x01"), I, N], "impossible row"),
+        ([T, put(C, 14, b"\x13"), I, N], "cannot be read"),
+        ([T, put(C, 14, b"\x01"), I, N], "impossible offsets"),
         ([T, put(C, FIRST_ROW + 1, b"\2"), I, N], "impossible row"),
         ([T, put(C, FIRST_ROW + 6, b"\2"), I, N], "impossible row"),
         ([T, put(C, (FIRST_ROW + SECOND_CHUNK) // 2 + 6, b"\2"), I, N], "impossible row"),
         ([T, put(C, FIRST_ROW, b"\xff"), I, N], "impossible row"),
-        ([T, put(C, SECOND_CHUNK, C[1:5]), I, N], "two chunks have the number"),
-        ([T, C, I, I, N], "repeated or out of order"),
-        ([T, C, I[:-1] + b"\0", N], "is empty"),
-        ([T, C, I[:-1] + b"\7", N], "chunk that does not exist"),
-        ([T, C, I, N[:-1] + b"\1"], "in use"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_loading_rejects_malformed_blocks(blocks, why):
+def test_loading_rejects_malformed_blocks_of_format_2(blocks, why):
     with pytest.raises(InvariantViolated, match=why):
-        loaded(snapshot([FORMAT_BLOCK, LEVEL, *(OpaqueRecord(data=one) for one in blocks)]))
+        loaded(snapshot([format_block(2), LEVEL, *(OpaqueRecord(data=one) for one in blocks)]))
 
 
-def test_loading_rejects_topic_records_in_format_2():
+def test_loading_rejects_topic_records_beside_blocks():
     with pytest.raises(InvariantViolated, match="has no TopicRecord"):
         loaded(snapshot([*packed_snapshot_records(SMALL), *topic(3, {})]))
 
 
 def test_loading_rejects_a_later_format():
     with pytest.raises(InvariantViolated, match="A newer release wrote it"):
-        loaded(snapshot([OpaqueRecord(data=b"F\3"), LEVEL]))
+        loaded(snapshot([OpaqueRecord(data=b"F\4"), LEVEL]))
 
 
-def with_wrong_index(image):
-    """The index lacks one of broker 1's chunks."""
-    index = image.topics.index
-    wrong = attrs.evolve(index, pages=index.pages.set(IN_SYNC + 1, Map({0: 1})))
-    return attrs.evolve(image, topics=attrs.evolve(image.topics, index=wrong))
-
-
-def test_the_full_check_finds_an_index_that_lacks_a_chunk():
-    topics = loaded(snapshot(packed_snapshot_records(with_wrong_index(SMALL)))).image().topics
-    assert not is_index_exact(topics)
-
-
-def test_loading_rebuilds_the_index_of_release_0_2_0():
-    load = loaded(snapshot(as_of_0_2_0(packed_snapshot_records(with_wrong_index(SMALL)))))
-    assert attrs.astuple(load.image().topics.index) == attrs.astuple(SMALL.topics.index)
-    assert load.has_mended_index
+@pytest.mark.parametrize(
+    ("blocks", "why"),
+    [
+        ([P], "last block of the topics is missing"),
+        ([P, E, E], "out of order"),
+        ([T, E], "unknown"),
+        ([P, P, E], "repeated or out of order"),
+        ([P[:20], E], "cannot be read"),
+        ([P + b"\0", E], "same rows"),
+        ([P[:-2], E], "same rows"),
+        ([P.replace(b"t1", b"\xff1"), E], "cannot be read"),
+        ([P.replace(b"t2", b"t1"), E], "repeated or out of order"),
+        ([P.replace(b"t1", b"t3"), E], "repeated or out of order"),
+        ([put(P.replace(b"t2", b"t1"), PARTS + 28, (1_001).to_bytes(16)), E], "repeated or out of order"),
+        ([put(P, PARTS + 28, (1_001).to_bytes(16)), E], "id of another topic"),
+        ([put(P, PARTS + 16, (999_999).to_bytes(4)), E], "impossible name or partition number"),
+        ([put(P, PARTS + 23, b"\3"), E], "same rows"),
+        ([put(P, PATTERNS + 3, b"\2"), E], "same rows"),
+        *[([put(P, PATTERNS + at, b"\7"), E], "impossible pattern") for at in (0, 7, 11, 12, 36, 43)],
+        *[([put(P, PATTERNS + at, b"\xff" * 4), E], "impossible pattern") for at in (0, 4, 20, 40)],
+        ([put(P, OF_ROWS + 1, b"\7"), E], "cannot be read"),
+        ([put(P, OF_REPLICAS + 1, b"\7"), E], "cannot be read"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_loading_rejects_malformed_blocks_of_format_3(blocks, why):
+    with pytest.raises(InvariantViolated, match=why):
+        loaded(snapshot([format_block(3), LEVEL, *(OpaqueRecord(data=one) for one in blocks)]))

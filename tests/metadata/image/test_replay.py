@@ -58,6 +58,7 @@ from tests.metadata.records.building import (
     level,
     migration_order,
     partition,
+    partitions_on,
     recovery,
     topic,
 )
@@ -223,7 +224,7 @@ def test_removing_a_topic_removes_its_partitions_and_configs() -> None:
     after = image_of([RemoveTopicRecord(topic_id=A)], image)
     assert after.topics == MetadataImage.EMPTY.topics
     assert after.topics.by_name("a") is None
-    assert not after.topics.has_replicas(1)
+    assert 1 not in after.topics.brokers_with_replicas()
     assert dict(after.configs.of(2, "a")) == {}
     assert dict(after.configs.of(4, "a")) == {"x": "2"}
 
@@ -239,8 +240,8 @@ def test_a_topic_can_be_removed_and_recreated_in_one_batch() -> None:
     assert found.id == B
     assert after.topics.by_id(A) is None
     assert dict(after.configs.of(2, "a")) == {"y": "2"}
-    assert [t.id for t, _, _ in after.topics.partitions_with_replica(2)] == [B]
-    assert not after.topics.has_replicas(1)
+    assert [t.id for t, _, _ in partitions_on(after.topics, 2)] == [B]
+    assert 1 not in after.topics.brokers_with_replicas()
 
 
 def test_clear_elr_applies_to_one_topic_or_to_all() -> None:
@@ -441,8 +442,9 @@ def test_apply_shares_unchanged_parts_with_the_previous_image() -> None:
     after = image_of([change(70, isr=(1,))], image)
     for name in ("features", "cluster", "configs", "quotas", "acls", "credentials", "tokens"):
         assert getattr(after, name) is getattr(image, name)
-    before_chunks, after_chunks = image.topics.by_id(A).chunks, after.topics.by_id(A).chunks  # type: ignore[union-attr]
-    assert [a is b for a, b in zip(before_chunks, after_chunks, strict=True)] == [True, False, True, True]
+    old, new = image.topics.table.pages, after.topics.table.pages
+    assert [a is b for a, b in zip(old, new, strict=True)] == [False, True]
+    assert old[0].brokers is new[0].brokers
     nothing = image_of([NoOpRecord()], image)
     assert all(getattr(nothing, n) is getattr(image, n) for n in ("topics", "cluster", "configs", "features"))
     assert nothing.provenance == HERE

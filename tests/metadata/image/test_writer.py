@@ -4,10 +4,9 @@ import uuid
 
 import pytest
 
-from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.writer import DigestWork, digest, image_records
+from quorate.metadata.image.writer import digest, image_records
 from quorate.metadata.records import (
     AccessControlEntryRecord,
     AnyRecord,
@@ -159,24 +158,6 @@ def test_encoding_rejects_a_field_that_the_record_version_lacks() -> None:
 
 def test_a_digest_works_for_fields_that_the_metadata_version_lacks() -> None:
     assert digest(image_of([level(16), topic(), partition(), broker()])) != digest(image_of([level(16)]))
-
-
-def test_reading_a_digest_before_its_last_step_raises() -> None:
-    work = DigestWork(image_of(everything()))
-    steps = iter(work)
-    next(steps)
-    with pytest.raises(InvariantViolated, match="before its last step"):
-        _ = work.value
-    for _ in steps:
-        pass
-    assert work.value == digest(image_of(everything()))
-
-
-def test_a_digest_takes_a_step_per_topic_and_record() -> None:
-    image = image_of(everything())
-    assert len(list(DigestWork(image))) == sum(
-        not isinstance(r, PartitionRecord) for r in image_records(image)
-    )
 
 
 @pytest.mark.parametrize("number", range(len(everything())))

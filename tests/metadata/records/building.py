@@ -7,6 +7,7 @@ from typing import Any
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
+from quorate.metadata.image.runs import Run
 from quorate.metadata.records import (
     AnyRecord,
     BrokerEndpoint,
@@ -18,6 +19,7 @@ from quorate.metadata.records import (
     RegisterBrokerRecord,
     TopicRecord,
 )
+from quorate.metadata.records.cbor_rows import FORMS
 
 HERE = Provenance(offset=10, epoch=2, append_time_ms=1_700_000_000_000)
 A, B = uuid.UUID(int=0xA000), uuid.UUID(int=0xB000)
@@ -95,3 +97,16 @@ def delta_of(records: Iterable[AnyRecord], start: MetadataImage = MetadataImage.
 
 def image_of(records: Iterable[AnyRecord], start: MetadataImage = MetadataImage.EMPTY) -> MetadataImage:
     return delta_of(records, start).apply(HERE)
+
+
+def run_of(records) -> Run:
+    return Run([tuple(FORMS[one.type_number, one.version].pack(one)) for one in records])
+
+
+def partitions_on(topics, broker_id):
+    """(topic, number, partition) of each partition with a replica on the broker, in the order of the table."""
+    return [
+        (topics.by_name(topics.by_key[page.topic_ids[slot]].name), page.indexes[slot], page.partition(slot))
+        for page in topics.table.pages
+        for slot, _, _ in page.replicas_on(broker_id)
+    ]

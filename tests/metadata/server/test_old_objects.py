@@ -14,7 +14,7 @@ from quorate.metadata.server import old_objects
 
 
 def topics(count: int) -> TopicsImage:
-    return attrs.evolve(TopicsImage.EMPTY, topics=Map(dict.fromkeys(range(count))))
+    return attrs.evolve(TopicsImage.EMPTY, by_key=Map(dict.fromkeys(range(count))))
 
 
 async def test_objects_are_frozen_only_after_many_records_that_change_topics(

@@ -9,7 +9,7 @@ import trio
 
 from quorate.broker.state_machine import BrokerMachine
 from quorate.metadata.image.image import Provenance
-from quorate.metadata.image.packed import FORMAT_BLOCK
+from quorate.metadata.image.packed import format_block
 from quorate.metadata.image.writer import packed_snapshot_records, snapshot_records
 from quorate.metadata.raft.core.messages import FetchSnapshotRequest
 from quorate.metadata.raft.disk.free_space import FreeSpace
@@ -19,6 +19,7 @@ from quorate.metadata.records import FeatureRange, RegisterBrokerRecord, Registe
 from quorate.metadata.records.features import LIGHTWEIGHT, UNREGISTERED
 from quorate.metadata.server.converted_snapshots import OlderReaderService
 from quorate.metadata.server.image_machine import SNAPSHOT_FORMATS, nodes_without_packed_format
+from tests.metadata.image.format_2 import in_format_2
 from tests.metadata.image.test_loading import ID
 from tests.metadata.image.test_packed import LEVEL, SMALL, snapshot
 from tests.metadata.records.building import image_of
@@ -84,11 +85,11 @@ def test_a_node_switches_the_format_in_both_directions_and_logs_it_once():
         machine.load_image(
             ID, attrs.evolve(image, provenance=Provenance(offset=499, epoch=7, append_time_ms=0))
         )
-        packed.append(next(machine.snapshot_source().records) == FORMAT_BLOCK)
+        packed.append(next(machine.snapshot_source().records) == format_block(3))
 
     assert packed == [False, False, True, True, False]
-    old = "writes snapshots in format 1: controller 1 did not register as reading format 2"
-    assert notes == [old, "writes snapshots in format 2: all voters and registered nodes read it", old]
+    old = "writes snapshots in format 1: controller 1 did not register as reading format 3"
+    assert notes == [old, "writes snapshots in format 3: all voters and registered nodes read it", old]
 
 
 def service_with(records, directory):
@@ -111,12 +112,17 @@ def asking(**changes):
     ("records_of", "changes", "converted"),
     [
         (packed_snapshot_records, {}, True),
-        (packed_snapshot_records, {"snapshot_format": 2}, False),
+        (packed_snapshot_records, {"snapshot_format": 2}, True),
+        (packed_snapshot_records, {"snapshot_format": 3}, False),
+        (in_format_2, {}, True),
+        (in_format_2, {"snapshot_format": 2}, False),
         (packed_snapshot_records, {"snapshot_id": attrs.evolve(ID, offset=1)}, False),
         (snapshot_records, {}, False),
     ],
 )
-def test_only_format_2_is_converted_and_only_for_older_readers(tmp_path, records_of, changes, converted):
+def test_a_snapshot_is_converted_only_for_readers_of_an_earlier_format(
+    tmp_path, records_of, changes, converted
+):
     _, service = service_with(records_of(SMALL), tmp_path)
     assert service.handles(asking(**changes).call.request) == converted
 

@@ -1,4 +1,4 @@
-"""The tools read snapshots in format 2 like those in format 1, and `storage downgrade` converts them."""
+"""The tools read snapshots in formats 2 and 3 like those in format 1, and `storage downgrade` converts them."""
 
 import json
 
@@ -11,7 +11,8 @@ from quorate.metadata.image.writer import digest, packed_snapshot_records, snaps
 from quorate.metadata.raft.log.layout import snapshot_name
 from quorate.metadata.records import FeatureLevelRecord
 from tests.admin.disks import Disk
-from tests.metadata.image.test_packed import LEVEL, topic, with_wrong_index
+from tests.metadata.image.format_2 import in_format_2
+from tests.metadata.image.test_packed import LEVEL, topic
 
 
 def node_with(path, records_of):
@@ -28,9 +29,9 @@ def plain(tmp_path):
     return node_with(tmp_path / "plain", snapshot_records)
 
 
-@pytest.fixture
-def packed(tmp_path):
-    return node_with(tmp_path / "packed", packed_snapshot_records)
+@pytest.fixture(params=[in_format_2, packed_snapshot_records])
+def packed(tmp_path, request):
+    return node_with(tmp_path / "packed", request.param)
 
 
 @pytest.mark.parametrize("words", ["log dump FILE", "log export DIRECTORY", "log verify DIRECTORY"])
@@ -57,14 +58,12 @@ def test_the_console_loads_a_snapshot_in_format_2(packed):
     assert history.window().steps[-1].state.image.topics.partition_count == 3
 
 
-def test_log_verify_finds_a_wrong_index_and_downgrade_removes_it(run, tmp_path):
-    directory = str(
-        node_with(tmp_path / "n", lambda image: packed_snapshot_records(with_wrong_index(image))).parent
-    )
-    ran = run("log", "verify", directory)
-    assert ran.code == 1
-    assert "differs from its partitions" in ran.out + ran.err
-    assert run("storage", "downgrade", directory).code == run("log", "verify", directory).code == 0
+def test_log_verify_names_only_a_wrong_index_and_downgrade_removes_it(run, tmp_path):
+    right = str(node_with(tmp_path / "right", in_format_2).parent)
+    wrong = str(node_with(tmp_path / "wrong", lambda image: in_format_2(image, lost_keys=1)).parent)
+    assert ["wrong index" in run("log", "verify", one).out for one in (right, wrong)] == [False, True]
+    assert run("log", "verify", wrong).code == run("storage", "downgrade", wrong).code == 0
+    assert "wrong index" not in run("log", "verify", wrong).out
 
 
 def test_downgrade_writes_the_bytes_of_format_1_once(run, plain, packed):

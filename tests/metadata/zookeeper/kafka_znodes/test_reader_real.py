@@ -97,7 +97,8 @@ def test_topics_match_kafkas_admin_client(name: str) -> None:
     moving = {
         f"{topic.name}-{index}": (list(p.replicas), list(p.adding_replicas), list(p.removing_replicas))
         for topic in image.topics
-        for index, p in topic.reassigning()
+        for index, p in topic.partitions()
+        if p.is_reassigning
     }
     assert moving == {
         k: (v["replicas"], v["adding"], v["removing"]) for k, v in seen["reassignments"].items()

@@ -1,4 +1,4 @@
-"""The row codec agrees with the general codec, also on corrupt bytes."""
+"""Runs agree with the general codec, also on corrupt bytes."""
 
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -9,15 +9,13 @@ from hypothesis import given, settings
 from quorate.controller.handlers.result import Records
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import UNASSIGNED_DIRECTORY, Epoch, Offset
-from quorate.metadata.image import row_codec
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.kafka_rows import encode_in_steps
+from quorate.metadata.image.kafka_runs import encode_in_steps
+from quorate.metadata.image.partition import merge
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.row_codec import encode_run, packed_records
-from quorate.metadata.image.rows import IsrChange, new_row, pack_row, unpack_row
+from quorate.metadata.image.runs import Run, encode_run, flat_partition, in_version, records_and_runs
 from quorate.metadata.image.steps import at_once
-from quorate.metadata.image.topics import PartitionRows, merge
 from quorate.metadata.image.writer import image_records, snapshot_records
 from quorate.metadata.records import (
     UNCHANGED,
@@ -38,7 +36,7 @@ from quorate.metadata.records.codec import (
     join_payload,
 )
 from quorate.metadata.records.kafka_format import decoded, encode_batch
-from tests.metadata.records.building import image_of, partition
+from tests.metadata.records.building import image_of, partition, run_of
 from tests.properties.strategies import histories
 from tests.sizes import size
 
@@ -95,13 +93,13 @@ def check_both_ways(history: Sequence[AnyDataRecord]) -> None:
     assert b"".join(pieces) == encode_records(records)
     for written in (records, history):
         batch = sealed(encode_payload(written), len(written))
-        assert outcome(packed_records, batch) == outcome(RecordBatch.records, batch)
-        check_runs(packed_records(batch), written)
+        assert outcome(records_and_runs, batch) == outcome(RecordBatch.records, batch)
+        check_runs(records_and_runs(batch), written)
 
 
 def check_runs(parts: Sequence[Any], records: Sequence[AnyDataRecord]) -> None:
     """The parts stand for these records: as objects, in our form and in Kafka's."""
-    runs = [one for one in parts if isinstance(one, PartitionRows)]
+    runs = [one for one in parts if isinstance(one, Run)]
     assert [*Records(parts)] == [*records]
     assert [encode_run(one).data for one in runs] == [encode_records([*one.records()]) for one in runs]
     batch = sealed(encode_payload(records), len(records))
@@ -112,26 +110,38 @@ def check_runs(parts: Sequence[Any], records: Sequence[AnyDataRecord]) -> None:
 @pytest.mark.parametrize("count", [0, 1, 3, 23, 24, 31, 32, 127, 300])
 def test_a_run_of_a_handler_has_the_bytes_of_its_records(version: int, count: int) -> None:
     brokers = tuple(range(70_000, 70_000 + count))
-    directory = UNASSIGNED_DIRECTORY.bytes if version else bytes(16)
-    rows = {0: IsrChange(brokers, None), 30: IsrChange(None, -1), 999_999: IsrChange(brokers, 7)}
-    if count:
-        rows |= {
-            1: new_row(brokers, brokers[-1:], [directory] * count),
-            300: new_row(brokers, brokers, [directory] * count),
-        }
-    run = PartitionRows(TOPIC.topic_id, rows, version)
+    changes = [change(0, brokers, version), change(30, UNCHANGED, version, leader=-1)]
+    changes += [change(999_999, brokers, version, leader=7), change(1, (), version, leader_recovery_state=0)]
+    if version == 2:
+        changes += [
+            change(2, (1,), eligible_leader_replicas=brokers),
+            change(3, (), leader=-1, last_known_elr=brokers),
+        ]
+    same = {
+        "version": version,
+        "topic_id": TOPIC.topic_id,
+        "replicas": brokers,
+        "leader": 70_000,
+        "leader_epoch": 0,
+    }
+    same["directories"] = (UNASSIGNED_DIRECTORY,) * count if version else ()
+    created = [
+        PartitionRecord(partition_id=index, isr=isr, partition_epoch=epoch, **same)
+        for index, isr, epoch in [(1, brokers[-1:], 0), (300, brokers, 0), (301, brokers, 30)]
+    ]
+    runs = in_version([flat_partition(one.topic_id.bytes, one.partition_id, one) for one in created], version)
 
-    check_runs([TOPIC, run], [TOPIC, *run.records()])
+    check_runs([TOPIC, run_of(changes), *runs], [TOPIC, *changes, *created])
 
 
 @settings(max_examples=size(15, full=40))
 @given(histories())
-def test_the_row_codec_agrees_with_the_codec_on_any_history(history: list[AnyDataRecord]) -> None:
+def test_runs_agree_with_the_codec_on_any_history(history: list[AnyDataRecord]) -> None:
     check_both_ways(history)
 
 
 @pytest.mark.parametrize("replicas", [1, 3, 5, 6, 300])
-def test_the_row_codec_agrees_with_the_codec_on_wide_rows_and_gaps(replicas: int) -> None:
+def test_runs_agree_with_the_codec_on_wide_rows_and_gaps(replicas: int) -> None:
     partitions = [varied(index, tuple(range(replicas))) for index in (0, 5, 200)]
     check_both_ways(
         [
@@ -145,28 +155,26 @@ def test_the_row_codec_agrees_with_the_codec_on_wide_rows_and_gaps(replicas: int
     )
 
 
-def test_partitions_become_runs_with_one_row_for_each_offset() -> None:
+def test_partitions_become_runs_of_one_type_and_version() -> None:
     records = [TOPIC, varied(0), varied(1, (1,)), varied(1), change(0, (1,)), change(0, (), 1, leader=-1)]
-    first, *runs = packed_records(sealed(encode_payload(records), len(records)))
+    first, *runs = records_and_runs(sealed(encode_payload(records), len(records)))
     assert first == TOPIC
-    assert [[*run.rows] for run in runs if isinstance(run, PartitionRows)] == [[0, 1], [1, 0], [0]]
+    assert [[flat[2] for flat in run.flats] for run in runs if isinstance(run, Run)] == [[0, 1, 1], [0], [0]]
 
 
 @pytest.mark.parametrize("leader", [UNCHANGED, -1, 300])
 @pytest.mark.parametrize("isr", [UNCHANGED, (), (70_000, 1)])
 @pytest.mark.parametrize("more", [{}, {"last_known_elr": ()}, {"leader_recovery_state": 0}])
-def test_changing_a_packed_row_equals_changing_the_partition(
-    isr: Any, leader: Any, more: dict[str, Any]
-) -> None:
+def test_changing_a_row_equals_changing_the_partition(isr: Any, leader: Any, more: dict[str, Any]) -> None:
     changed = change(0, isr, leader=leader, **more)
     records = [TOPIC, varied(0), varied(1), changed]
     batch = sealed(encode_payload(records), len(records))
-    assert isinstance(packed_records(batch)[-1], PartitionRows) == (not more)
-    for read in (packed_records, RecordBatch.records):
+    assert isinstance(records_and_runs(batch)[-1], Run) == ("leader_recovery_state" not in more)
+    for read in (records_and_runs, RecordBatch.records):
         image = outcome(read, batch)
         assert isinstance(image, MetadataImage)
         (topic,) = image.topics
-        assert topic.partition(0) == merge(unpack_row(pack_row(varied(0))), changed)
+        assert topic.partition(0) == merge(topic.partition(1), changed)
 
 
 @pytest.mark.parametrize("cut", [0, 1, 30])
@@ -182,7 +190,7 @@ def test_record_bytes_inside_another_record_are_not_decoded_as_a_record(cut: int
     )
     records = [TOPIC, varied(0), credential, varied(1)]
     batch = sealed(encode_payload(records), len(records))
-    image = outcome(packed_records, batch)
+    image = outcome(records_and_runs, batch)
     assert isinstance(image, MetadataImage)
     assert image == outcome(RecordBatch.records, batch)
 
@@ -190,12 +198,7 @@ def test_record_bytes_inside_another_record_are_not_decoded_as_a_record(cut: int
 @pytest.mark.parametrize("count", [4, 6])
 def test_a_payload_with_a_wrong_record_count_is_rejected(count: int) -> None:
     payload = join_payload(count, [encode_records([TOPIC, *map(varied, range(4))])])
-    assert outcome(packed_records, sealed(payload, count)) is MalformedRecord
-
-
-def test_splitting_rejects_a_truncated_cbor_item() -> None:
-    with pytest.raises(ValueError, match="a part of a record"):
-        row_codec._split(b"\x45four", 0)
+    assert outcome(records_and_runs, sealed(payload, count)) is MalformedRecord
 
 
 def test_both_codecs_give_the_same_outcome_for_every_flipped_bit() -> None:
@@ -217,4 +220,4 @@ def test_both_codecs_give_the_same_outcome_for_every_flipped_bit() -> None:
     ]
     for data in damaged:
         batch = sealed(data, len(records))
-        assert outcome(packed_records, batch) == outcome(RecordBatch.records, batch), data.hex()
+        assert outcome(records_and_runs, batch) == outcome(RecordBatch.records, batch), data.hex()

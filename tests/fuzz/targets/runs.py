@@ -1,4 +1,4 @@
-"""The direct way between packed rows and CBOR, against the general codec."""
+"""Runs of partition records, against the general codec."""
 
 import random
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.row_codec import read_in_steps
+from quorate.metadata.image.runs import read_in_steps
 from quorate.metadata.image.steps import at_once
 from quorate.metadata.image.writer import image_records, snapshot_records
 from quorate.metadata.records import ConfigRecord, FeatureLevelRecord
@@ -19,7 +19,7 @@ from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import EncodedRecords, MalformedRecord, encode_payload, encode_records
 from tests.fuzz.target import Parser, Target, outcome
 from tests.fuzz.targets.cbor_mutation import mutated_rows
-from tests.metadata.image.test_row_codec import TOPIC, change, varied
+from tests.metadata.image.test_runs import TOPIC, change, varied
 
 _ERRORS: Final = (MalformedRecord, ReplayError)
 

@@ -1,0 +1,121 @@
+"""One partition as an object, and what its records mean (pure). The image stores partitions in a `table`."""
+
+import uuid
+from typing import Any, Final
+
+from quorate.metadata.ids import MIGRATING_DIRECTORY
+from quorate.metadata.image.replay import ReplayError
+from quorate.metadata.records import RECOVERED, RECOVERING, UNCHANGED, PartitionChangeRecord, PartitionRecord
+from quorate.metadata.values import value_class
+
+LAST_EPOCH: Final = 2**31 - 1
+
+
+@value_class
+class PartitionRegistration:
+    """The state of one partition.
+
+    Invariants: one directory per replica; `leader` is -1 or a broker.
+    """
+
+    replicas: tuple[int, ...]
+    directories: tuple[uuid.UUID, ...]
+    isr: tuple[int, ...]
+    removing_replicas: tuple[int, ...]
+    adding_replicas: tuple[int, ...]
+    eligible_leader_replicas: tuple[int, ...]
+    last_known_elr: tuple[int, ...]
+    leader: int
+    leader_recovery_state: int
+    leader_epoch: int
+    partition_epoch: int
+
+    @property
+    def preferred_replica(self) -> int:
+        """The preferred leader; -1 if there are no replicas."""
+        return self.replicas[0] if self.replicas else -1
+
+    @property
+    def is_reassigning(self) -> bool:
+        return bool(self.removing_replicas or self.adding_replicas)
+
+    def directory(self, broker_id: int) -> uuid.UUID | None:
+        """The log directory of a broker's replica, or None if it holds none."""
+        return self.directories[self.replicas.index(broker_id)] if broker_id in self.replicas else None
+
+
+def directories_for(directories: tuple[uuid.UUID, ...], replicas: int) -> tuple[uuid.UUID, ...]:
+    """As in Kafka, a record without directories means MIGRATING_DIRECTORY for every replica."""
+    return directories or (MIGRATING_DIRECTORY,) * replicas
+
+
+def partition_record(
+    topic_id: uuid.UUID, index: int, partition: PartitionRegistration, version: int
+) -> PartitionRecord:
+    """A partition as its record."""
+    # Version 0 has no directories, which means MIGRATING_DIRECTORY for every replica.
+    has_directories = version > 0 or any(d.int for d in partition.directories)
+    return PartitionRecord(
+        version=version,
+        partition_id=index,
+        topic_id=topic_id,
+        replicas=partition.replicas,
+        isr=partition.isr,
+        removing_replicas=partition.removing_replicas,
+        adding_replicas=partition.adding_replicas,
+        leader=partition.leader,
+        leader_recovery_state=partition.leader_recovery_state,
+        leader_epoch=partition.leader_epoch,
+        partition_epoch=partition.partition_epoch,
+        directories=partition.directories if has_directories else (),
+        eligible_leader_replicas=partition.eligible_leader_replicas,
+        last_known_elr=partition.last_known_elr,
+    )
+
+
+def merge(before: PartitionRegistration, change: PartitionChangeRecord) -> PartitionRegistration:
+    """The partition after a change record. Every change raises the partition epoch. A record with a leader also raises
+    the leader epoch, even if the leader is the same.
+
+    Raises:
+        ReplayError: not one directory per replica, an unknown recovery state, or an epoch that overflows.
+    """
+    if before.partition_epoch == LAST_EPOCH or (
+        before.leader_epoch == LAST_EPOCH and change.leader is not UNCHANGED
+    ):
+        raise ReplayError(f"{change} raises an epoch above {LAST_EPOCH}")
+    replicas = before.replicas if change.replicas is UNCHANGED else change.replicas
+    directories = directories_for(_named_directories(before, change), len(replicas))
+    if len(directories) != len(replicas):
+        raise ReplayError(f"{change} does not leave one directory per replica")
+    if change.leader_recovery_state is not UNCHANGED:
+        check_recovery_state(change.leader_recovery_state, change)
+    return PartitionRegistration(
+        replicas=replicas,
+        directories=directories,
+        isr=_new(change.isr, before.isr),
+        removing_replicas=_new(change.removing_replicas, before.removing_replicas),
+        adding_replicas=_new(change.adding_replicas, before.adding_replicas),
+        eligible_leader_replicas=_new(change.eligible_leader_replicas, before.eligible_leader_replicas),
+        last_known_elr=_new(change.last_known_elr, before.last_known_elr),
+        leader=_new(change.leader, before.leader),
+        leader_recovery_state=_new(change.leader_recovery_state, before.leader_recovery_state),
+        leader_epoch=before.leader_epoch + (change.leader is not UNCHANGED),
+        partition_epoch=before.partition_epoch + 1,
+    )
+
+
+def _named_directories(before: PartitionRegistration, change: PartitionChangeRecord) -> tuple[uuid.UUID, ...]:
+    if change.directories is not UNCHANGED:
+        return change.directories
+    # Below metadata.version 17 records have none, and the number of replicas changes without them.
+    return before.directories if any(d != MIGRATING_DIRECTORY for d in before.directories) else ()
+
+
+def _new(given: Any, before: Any) -> Any:
+    return before if given is UNCHANGED else given
+
+
+def check_recovery_state(state: int, record: PartitionRecord | PartitionChangeRecord) -> None:
+    if state not in (RECOVERED, RECOVERING):
+        raise ReplayError(f"{record} has an unknown leader recovery state")

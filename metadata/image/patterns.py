@@ -1,0 +1,143 @@
+"""Patterns: the state of a partition, with positions in place of brokers (pure).
+
+Replicas [7, 4, 9] with ISR [4, 9] and leader 4 have the pattern "ISR (1, 2), leader 1". So have replicas [2, 5, 3] with
+ISR [5, 3] and leader 5. A million partitions share some dozens of patterns. What follows from a pattern is therefore
+worked out once, and not for each partition.
+
+Rows point to their patterns, and there is no register of them. A pattern is freed with its last row, and any thread may
+read it. A bounded cache makes equal patterns one object; nothing but speed and memory depends on that.
+"""
+
+import enum
+from collections.abc import Callable
+from operator import itemgetter
+from struct import Struct
+from typing import Final, NamedTuple, TypeAlias
+
+from quorate.metadata.image.runs import NO_ELR, Flat
+from quorate.metadata.memo import ENTRY_BYTES, Memo
+from quorate.metadata.records import NO_LEADER, RECOVERED
+
+Numbers: TypeAlias = tuple[int, ...]
+
+MAX_LIST: Final = 2**16 - 1
+"""The most brokers in one list of a partition. Snapshots and digests count them in 16 bits."""
+NOBODY: Final = (NO_LEADER,)
+
+
+class Trait(enum.IntEnum):
+    """What the table counts. The first three are traits of a replica, the others of a partition."""
+
+    REPLICA = enum.auto()
+    OUT_OF_SYNC = enum.auto()
+    ELIGIBLE = enum.auto()
+    LEADERLESS = enum.auto()
+    NOT_PREFERRED = enum.auto()
+    """It has a leader other than its first replica."""
+    PREFERRED_WAITS = enum.auto()
+    """The same, although the first replica is in the ISR."""
+    HAS_ELR = enum.auto()
+    """It has eligible leader replicas, or last known ones."""
+    REASSIGNING = enum.auto()
+
+
+class Positions(NamedTuple):
+    """The value of a pattern. A position counts among the partition's *members*: its replicas, then `others`."""
+
+    size: int
+    """The number of replicas."""
+    leader: int
+    recovery: int
+    others: Numbers
+    """The ids of brokers that are named but hold no replica, such as a removed last leader; then NO_LEADER."""
+    isr: Numbers
+    removing: Numbers = ()
+    adding: Numbers = ()
+    eligible: Numbers = ()
+    last_known: Numbers = ()
+
+
+class Pattern:
+    """`Positions`, and what follows from them. It is immutable, and hashed by identity."""
+
+    __slots__ = ("isr", "leader", "others", "pickers", "positions", "read", "size", "traits", "weight")
+
+    def __init__(self, positions: Positions) -> None:
+        self.positions: Final = positions
+        self.size: Final = positions.size
+        self.leader: Final = positions.leader
+        self.others: Final = positions.others
+        self.isr: Final = positions.isr
+        self.read: Final[Callable[[bytearray, int], Numbers]] = Struct(f">{self.size}i").unpack_from
+        """Reads the replicas of a row from a page's brokers."""
+        self.pickers: Final = tuple(map(picker, positions[4:]))
+        """They take the members, and return the ISR and the four lists after it."""
+        self.traits: Final = _traits(positions)
+        """(trait, position) of all but REPLICA. A trait of the partition has the last position, -1."""
+        self.weight: Final = 48 + 22 * self.size + 4 * sum(map(len, positions[3:]))
+        """The most bytes that a row with this pattern adds to a snapshot."""
+
+
+def picker(positions: Numbers) -> Callable[[Numbers], Numbers]:
+    """A function from the members to those at these positions."""
+    if len(positions) > 1:
+        return itemgetter(*positions)
+    return itemgetter(slice(positions[0], positions[0] + 1) if positions else slice(0))
+
+
+def _traits(of: Positions) -> frozenset[tuple[Trait, int]]:
+    is_leaderless = of.leader >= of.size and of.others[of.leader - of.size] < 0
+    of_partition = {
+        Trait.LEADERLESS: is_leaderless,
+        Trait.NOT_PREFERRED: not is_leaderless and (of.leader or not of.size),
+        Trait.PREFERRED_WAITS: not is_leaderless and of.leader and of.size and 0 in of.isr,
+        Trait.HAS_ELR: of.eligible or of.last_known,
+        Trait.REASSIGNING: of.removing or of.adding,
+    }
+    return frozenset([
+        *[(Trait.OUT_OF_SYNC, position) for position in set(range(of.size)).difference(of.isr)],
+        *[(Trait.ELIGIBLE, position) for position in of.eligible if position < of.size],
+        *[(trait, -1) for trait, applies in of_partition.items() if applies],
+    ])  # fmt: skip
+
+
+def _bytes_of(_key: object, pattern: Pattern) -> int:
+    return 4 * ENTRY_BYTES + 12 * pattern.weight
+
+
+PATTERNS: Final = Memo[Positions, Pattern](Pattern, _bytes_of)
+FREE: Final = Pattern(Positions(0, 0, RECOVERED, NOBODY, ()))
+"""Marks a row without a partition."""
+_HEALTHY: Final = Memo[int, Pattern](
+    lambda size: PATTERNS[Positions(size, 0, RECOVERED, NOBODY, tuple(range(size)))], _bytes_of
+)
+
+
+def pattern_of(flat: Flat) -> Pattern:
+    """The pattern of a Partition record."""
+    replicas = flat[4]
+    size = len(replicas)
+    if size and flat[5:10] == (replicas, (), (), replicas[0], RECOVERED) and flat[13:] in NO_ELR:
+        return _HEALTHY[size]
+    lists, leader = (*flat[5:8], *flat[13:]), flat[8]
+    others = (*sorted({leader}.union(*lists).difference(replicas, NOBODY)), NO_LEADER)
+    members = replicas + others
+    position = dict(zip(members[::-1], range(len(members))[::-1], strict=True)).__getitem__  # the first wins
+    placed = [brokers and tuple(map(position, brokers)) for brokers in lists]
+    return PATTERNS[Positions(size, position(leader), flat[9], others, *placed)]
+
+
+_Change: TypeAlias = tuple[Pattern, Numbers | None, int | None, Numbers | None, Numbers | None]
+_Successor: TypeAlias = tuple[Pattern, list[tuple[Trait, int, int]]]
+
+
+def _successor(change: _Change) -> _Successor:
+    before, *given = change
+    fields = zip(("isr", "leader", "eligible", "last_known"), given, strict=True)
+    after = PATTERNS[before.positions._replace(**{name: new for name, new in fields if new is not None})]  # type: ignore[arg-type]
+    return after, [(*trait, 1 if trait in after.traits else -1) for trait in before.traits ^ after.traits]
+
+
+SUCCESSORS: Final = Memo(_successor, lambda key, value: _bytes_of(key, key[0]) + _bytes_of(key, value[0]))
+"""From a pattern and the new positions of ISR, leader, eligible and last known replicas (None: unchanged), to the next
+pattern and the traits that it gains (1) or loses (-1)."""

@@ -1,0 +1,60 @@
+"""Searches of the table end each slice in time, and their rows are checked again when they are used."""
+
+import pytest
+
+from quorate.controller.handlers import isr, scans
+from quorate.metadata.image.patterns import Trait
+from quorate.metadata.image.table import PAGE_ROWS
+from quorate.metadata.records import PartitionChangeRecord, RemoveTopicRecord
+from tests.controller.cluster_state import ClusterState
+
+
+@pytest.fixture
+def cluster(monkeypatch):
+    """Broker 3 has one partition, after six pages. A slice searches two."""
+    monkeypatch.setattr(scans, "WORK_PER_SLICE", 16)
+    cluster = ClusterState()
+    for broker_id in (1, 2, 3):
+        cluster.add_broker(broker_id, lightweight=True)
+    cluster.add_topic("large", *[[1, 2]] * (6 * PAGE_ROWS))
+    cluster.add_topic("last", [3, 1])
+    return cluster
+
+
+def change(cluster, name, **fields):
+    cluster.replay([PartitionChangeRecord(topic_id=cluster.topic(name).id, partition_id=0, **fields)])
+
+
+def test_a_search_that_finds_nothing_still_ends_its_slice(cluster):
+    change(cluster, "last", leader=-1)
+    expected = [[], [], [], [6 * PAGE_ROWS]]
+
+    assert [*isr.find_replicas(lambda: cluster.image, 3, 100)] == expected
+    assert [*scans.partitions_with(Trait.LEADERLESS, cluster.image, 100)] == expected
+
+
+def test_a_partition_beyond_the_first_search_is_left_to_the_slices(cluster):
+    context = cluster.context()
+    assert isr.leads_something(context, 3)
+
+    fenced = isr.fence(context, context.broker(3))
+    cluster.replay(fenced.records)
+    assert (fenced.more_partitions_of, cluster.partition("last").leader) == (3, 3)
+
+    for stage in isr.find_partitions(lambda: cluster.image, 3, 100):
+        for rows in stage:
+            cluster.replay(isr.continue_change(cluster.context(), 3, rows).records)
+    assert (cluster.partition("last").leader, cluster.partition("last").isr) == (1, (1,))
+
+
+@pytest.mark.parametrize("fenced", [False, True])
+@pytest.mark.parametrize("is_used_again", [False, True])
+def test_a_slice_leaves_a_row_alone_whose_topic_was_deleted(cluster, is_used_again, fenced):
+    rows = cluster.topic("last").rows
+    cluster.set_broker(3, fenced=fenced)
+    cluster.replay([RemoveTopicRecord(topic_id=cluster.topic("last").id)])
+    if is_used_again:
+        assert cluster.add_topic("other", [1, 2]).rows == rows
+        change(cluster, "other", isr=(2, 1))
+
+    assert not isr.continue_change(cluster.context(), 3, rows).records

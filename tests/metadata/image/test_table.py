@@ -1,0 +1,261 @@
+"""The table against a plain model: a dict of partitions, changed by `merge`."""
+
+import copy
+import gc
+import random
+from itertools import groupby
+from uuid import UUID
+
+import attrs
+import pytest
+
+from quorate.lab.sim.images import equals_rebuild
+from quorate.metadata import memo
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.packed import topic_blocks
+from quorate.metadata.image.partition import LAST_EPOCH, PartitionRegistration, merge, partition_record
+from quorate.metadata.image.patterns import MAX_LIST, Pattern, Trait
+from quorate.metadata.image.replay import ReplayError
+from quorate.metadata.image.table import PAGE_ROWS
+from quorate.metadata.image.writer import image_records, packed_snapshot_records
+from quorate.metadata.records import (
+    ClearElrRecord,
+    PartitionChangeRecord,
+    PartitionRecord,
+    RemoveTopicRecord,
+    TopicRecord,
+)
+from tests.metadata.image.test_packed import LEVEL, loaded, snapshot
+from tests.metadata.records.building import image_of, run_of
+from tests.sizes import size
+
+BROKERS = [0, 1, 2, 256, 65_536, 2**24, 2**31 - 1]
+"""Several of these have the bytes of another, shifted."""
+
+
+class Model:
+    """Draws records, and applies them to `topics`: id -> number -> partition."""
+
+    def __init__(self, seed):
+        self.rng, self.topics = random.Random(seed), {}
+
+    def some(self, replicas, chance=1.0):
+        among = BROKERS if self.rng.random() < 0.05 else replicas
+        return (
+            tuple(self.rng.sample(among, self.rng.randint(0, len(among))))
+            if self.rng.random() < chance
+            else ()
+        )
+
+    def partition(self):
+        rng = self.rng
+        replicas = tuple(rng.sample(BROKERS, rng.choice([0, 1, 2, 3, 3, 3, 7])))
+        isr = replicas if rng.random() < 0.6 else self.some(replicas)
+        directories = tuple(UUID(int=100 + rng.randrange(4)) for _ in replicas)
+        lists = [self.some(replicas, 0.08) for _ in range(4)]
+        leader = (*isr, -1)[0] if rng.random() < 0.8 else rng.choice([*BROKERS, -1])
+        return PartitionRegistration(
+            replicas, directories, isr, *lists, leader, int(rng.random() < 0.1), rng.randrange(9), 9
+        )
+
+    def records(self):
+        rng = self.rng
+        topic_id, step = (
+            UUID(int=1_000 + rng.randrange(8)),
+            rng.choice(["write", "change", "change", "clear", "remove"]),
+        )
+        if topic_id not in self.topics:
+            self.topics[topic_id], step = {}, "write"
+            yield TopicRecord(name=topic_id.hex, topic_id=topic_id)
+        own = self.topics[topic_id]
+        if step == "write":
+            first = max(0, max(own, default=-1) + rng.choice([1, 1, 1, 3, -5]))
+            for index in range(first, first + rng.choice([0, 1, 5, 40, PAGE_ROWS + 9])):
+                own[index] = self.partition()
+                has_elr = own[index].eligible_leader_replicas or own[index].last_known_elr
+                yield partition_record(topic_id, index, own[index], 2 if has_elr or index % 9 else 1)
+        elif step == "change":
+            for index in rng.choices([*own], k=20) if own else ():
+                record = PartitionChangeRecord(
+                    version=2, topic_id=topic_id, partition_id=index, **self.fields(own[index])
+                )
+                own[index] = merge(own[index], record)
+                yield record
+        elif step == "clear":
+            yield self.clear(rng.choice([topic_id, None]))
+        else:
+            del self.topics[topic_id]
+            yield RemoveTopicRecord(topic_id=topic_id)
+
+    def fields(self, before):
+        other = self.partition()
+        chances = [
+            (0.7, {"isr": self.some(before.replicas)}),
+            (0.5, {"leader": (*self.some(before.replicas), -1)[0]}),
+            (0.3, {"eligible_leader_replicas": self.some(before.replicas)}),
+            (0.2, {"last_known_elr": self.some(before.replicas)}),
+            (0.05, {"leader_recovery_state": other.leader_recovery_state}),
+            (0.05, {"adding_replicas": self.some(before.replicas)}),
+            (0.1, {"replicas": other.replicas, "directories": other.directories}),
+        ]
+        return {
+            name: new for chance, one in chances if self.rng.random() < chance for name, new in one.items()
+        }
+
+    def clear(self, topic_id):
+        for own in [self.topics[topic_id]] if topic_id else self.topics.values():
+            for index, one in own.items():
+                if one.eligible_leader_replicas or one.last_known_elr:
+                    own[index] = attrs.evolve(
+                        one,
+                        eligible_leader_replicas=(),
+                        last_known_elr=(),
+                        partition_epoch=one.partition_epoch + 1,
+                    )
+        return ClearElrRecord(topic_name=topic_id.hex if topic_id else "")
+
+
+def in_runs(records):
+    for (kind, _), same in groupby(records, lambda one: (type(one), one.version)):
+        group = [*same]
+        yield from [run_of(group)] if kind in (PartitionRecord, PartitionChangeRecord) else group
+
+
+def content(image):
+    return {topic.id: dict(topic.partitions()) for topic in image.topics}
+
+
+def check_searches(image, expected):
+    every = {(topic.bytes, index): one for topic, own in expected.items() for index, one in own.items()}
+    pages = image.topics.table.pages
+    for broker in BROKERS:
+        found = [
+            (p.topic_ids[slot], p.indexes[slot], at) for p in pages for slot, _, at in p.replicas_on(broker)
+        ]
+        assert sorted(found) == sorted(
+            (*key, one.replicas.index(broker)) for key, one in every.items() if broker in one.replicas
+        )
+    leaderless = {key for key, one in every.items() if one.leader < 0}
+    assert {
+        (p.topic_ids[at], p.indexes[at]) for p in pages for at in p.slots_with(Trait.LEADERLESS)
+    } == leaderless
+    assert {
+        (one.key, index) for one in image.topics for index in one.indexes_with(Trait.LEADERLESS)
+    } == leaderless
+
+
+def check_differences(delta, image, before, after):
+    written = delta.changed_topics
+    for topic in image.topics:
+        old, new = before.get(topic.id, {}), after[topic.id]
+        differing = sorted(index for index in old | new if old.get(index) != new.get(index))
+        assert (
+            {(at, new[at]) for at in differing if at in new}
+            <= written.get(topic.id, {}).items()
+            <= new.items()
+        )
+        if earlier := delta.image.topics.by_id(topic.id):
+            assert ([*topic.differences(earlier)], topic == earlier) == (differing, not differing)
+
+
+@pytest.mark.parametrize("seed", range(size(8, full=200)))
+def test_the_table_has_the_partitions_of_the_model_and_earlier_images_stay(seed, monkeypatch):
+    if seed % 4 == 3:  # equal patterns are then seldom one object
+        monkeypatch.setattr(memo, "MAX_BYTES", 20_000)
+    model, image = Model(seed), image_of([LEVEL])
+    kept = [(image, {})]
+    for _ in range(12):
+        delta = MetadataDelta(image)
+        for _ in range(model.rng.randint(1, 6)):
+            delta.replay_all(model.rng.choice([list, in_runs])(model.records()))
+            if model.rng.random() < 0.1:  # a delta may go on after `apply`
+                kept.insert(
+                    0,
+                    (delta.apply(image.provenance), {id: copy.copy(own) for id, own in model.topics.items()}),
+                )
+        image = delta.apply(image.provenance)
+        assert content(image) == model.topics
+        assert equals_rebuild(image.topics)
+        check_searches(image, model.topics)
+        check_differences(delta, image, kept[-1][1], model.topics)
+        kept.append((image, {id: copy.copy(own) for id, own in model.topics.items()}))
+
+    assert all(content(earlier) == expected for earlier, expected in kept)
+    for other in (
+        loaded(snapshot(packed_snapshot_records(image, 5_000))).image(),
+        image_of(image_records(image)),
+    ):
+        assert (content(other), other.topics) == (model.topics, image.topics)
+        assert equals_rebuild(other.topics)
+
+
+def created(number, count, replicas=(1, 2, 3), **more):
+    topic = TopicRecord(name=f"t{number:06}", topic_id=UUID(int=1_000 + number))
+    same = {
+        "replicas": replicas,
+        "isr": replicas,
+        "leader": 1,
+        "leader_epoch": 0,
+        "partition_epoch": 0,
+    } | more
+    return [
+        topic,
+        *(PartitionRecord(topic_id=topic.topic_id, partition_id=index, **same) for index in range(count)),
+    ]
+
+
+def test_rows_of_deleted_topics_are_used_again_and_snapshots_do_not_grow():
+    rng, sizes, counts = random.Random(1), set(), [1 + number % 12 for number in range(100)]
+    image = image_of([one for number in range(200) for one in created(number, counts[number // 2])])
+    passing = range(0, 200, 2)
+    for first in range(1_000, 11_000, 1_000):
+        image = image_of([RemoveTopicRecord(topic_id=UUID(int=1_000 + one)) for one in passing], image)
+        passing = rng.sample(range(first, first + 100), 100)
+        image = image_of(
+            [one for number in passing for one in created(number, counts[number - first])], image
+        )
+        rows = sum(len(page.patterns) for page in image.topics.table.pages)
+        sizes.add((rows, sum(len(block.data) for block in topic_blocks(image.topics, 10**6))))
+
+    ((rows, _),) = sizes
+    assert rows == image.topics.partition_count
+    assert not image_of(
+        [RemoveTopicRecord(topic_id=one.id) for one in image.topics], image
+    ).topics.table.pages
+
+
+def test_a_wide_row_does_not_widen_its_page():
+    (page,) = image_of(
+        [*created(1, 50), *created(2, 1, tuple(range(4_000))), *created(3, 50)]
+    ).topics.table.pages
+
+    assert len(page.directories) == 4_300
+
+
+def test_patterns_without_a_row_are_freed(monkeypatch):
+    monkeypatch.setattr(memo, "MAX_BYTES", 100_000)
+    rng, replicas = random.Random(1), tuple(range(19))
+    image = image_of(created(1, 1, replicas))
+    for _ in range(500):
+        isr = tuple(rng.sample(replicas, 9))
+        image = image_of([PartitionChangeRecord(topic_id=UUID(int=1_001), partition_id=0, isr=isr)], image)
+
+    assert 0 < sum(type(one) is Pattern and one.size == 19 for one in gc.get_objects()) < 50
+
+
+@pytest.mark.parametrize("form", [list, in_runs])
+@pytest.mark.parametrize("epoch", ["leader_epoch", "partition_epoch"])
+def test_replay_rejects_a_change_after_the_last_epoch(epoch, form):
+    image = image_of(created(1, 1, **{epoch: LAST_EPOCH}))
+
+    with pytest.raises(ReplayError, match="raises an epoch above"):
+        image_of(
+            form([PartitionChangeRecord(version=2, topic_id=UUID(int=1_001), partition_id=0, leader=2)]),
+            image,
+        )
+
+
+def test_replay_rejects_a_list_that_no_snapshot_could_store():
+    with pytest.raises(ReplayError, match="lists more than 65535 brokers"):
+        image_of(created(1, 1, isr=(1,) * (MAX_LIST + 1)), MetadataImage.EMPTY)
