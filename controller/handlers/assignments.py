@@ -17,12 +17,8 @@ from quorate.metadata.image.runs import PARTITION, Flat, Run, in_version
 from quorate.metadata.records import RECOVERED, PartitionRecord
 
 
-def check_manual_assignment(
-    context: Context, replicas: Sequence[int], expected_replicas: int | None, current: Sequence[int] = ()
-) -> None:
+def check_manual_assignment(context: Context, replicas: Sequence[int], expected_replicas: int | None) -> None:
     """Validates the replicas that the caller chose for one partition.
-
-    `current`: its replicas so far. They may stay on cordoned brokers, so that those can be drained one at a time.
 
     Raises:
         RequestRejected: INVALID_REPLICA_ASSIGNMENT.
@@ -38,7 +34,7 @@ def check_manual_assignment(
                 f"The manual partition assignment includes broker {broker_id}, but no such broker is registered "
                 f"(registered: {known})."
             )
-        elif broker.is_fully_cordoned and broker_id not in current:
+        elif broker.is_fully_cordoned:
             _reject(
                 f"The manual partition assignment includes broker {broker_id}, but all its log directories are "
                 "cordoned. Choose another broker, or remove a directory from its cordoned.log.dirs."

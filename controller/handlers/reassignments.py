@@ -106,7 +106,7 @@ def _alter(
     if wanted.replicas is None:
         target = _cancelled(context, name, wanted.partition_index, partition)
     else:
-        check_manual_assignment(context, wanted.replicas, _ANY_NUMBER, partition.replicas)
+        check_manual_assignment(context, wanted.replicas, _ANY_NUMBER)
         if not may_resize:
             _require_same_size(partition, wanted.replicas)
         target = _reassigned(context, partition, wanted.replicas)

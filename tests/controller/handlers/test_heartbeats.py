@@ -371,7 +371,7 @@ def test_restrictions_are_written_before_the_unfencing(
     assert set(unfenced.log_dirs).isdisjoint(failed)
 
 
-def test_reassignment_keeps_replicas_on_a_cordoned_broker_but_adds_none(newest: ClusterState) -> None:
+def test_reassignment_cannot_name_a_fully_cordoned_broker(newest: ClusterState) -> None:
     newest.add_topic("t", [1], [2])
     send(newest, cordoned_log_dirs=(directory(1, 0), directory(1, 1)))
     partitions = tuple(topics.ReassignablePartition(partition_index=i, replicas=(2, 1)) for i in (0, 1))
@@ -381,7 +381,7 @@ def test_reassignment_keeps_replicas_on_a_cordoned_broker_but_adds_none(newest: 
 
     kept, added = newest.run(alter_partition_reassignments, request).responses[0].partitions
 
-    assert (kept.error_code, added.error_code) == (ErrorCode.none, ErrorCode.invalid_replica_assignment)
+    assert kept.error_code is added.error_code is ErrorCode.invalid_replica_assignment
     assert "broker 1, but all its log directories are cordoned" in added.error_message
 
 

@@ -2,6 +2,7 @@
 
 import sys
 import threading
+from unittest import mock
 
 import pytest
 import trio
@@ -100,10 +101,12 @@ async def test_a_failure_in_a_later_batch_denies_the_whole_request(rig):
 
 async def test_a_slow_request_delays_only_the_later_ones_of_its_client(rig):
     await rig.hang()
-    rig.send("later")
-    for _ in range(3):
-        rig.send("other", principal="User:bob")
-        assert await rig.handled.receive() == ("other", True)
+    with mock.patch("trio.to_thread.run_sync", wraps=trio.to_thread.run_sync) as in_thread:
+        rig.send("later")
+        await trio.testing.wait_all_tasks_blocked()
+    in_thread.assert_not_called()
+    rig.send("other", principal="User:bob")
+    assert await rig.handled.receive() == ("other", True)
 
     rig.release.set()
 
