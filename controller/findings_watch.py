@@ -11,11 +11,15 @@ import trio
 from quorate.controller import findings
 from quorate.controller.config import ControllerConfig
 from quorate.controller.findings import Finding, FindingsLog
+from quorate.controller.findings_values import InvalidValues
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.image.cluster import ClusterImage
+from quorate.metadata.slices import in_slices
 
 _REST: Final = 19
 """The ratio of pause to work: the task uses a twentieth of the event loop at most."""
+_SCAN_EVERY_S: Final = 2.0
+"""Stored values are polled, so that a stream of config changes does not start a scan each."""
 
 _log = structlog.get_logger("controller")
 
@@ -30,6 +34,7 @@ class FindingsWatch:
         self._changed = trio.Event()
         self._judged: tuple[object, object, object] = (None, None, None)
         self._addresses: tuple[ClusterImage, tuple[Finding, ...]] = (ClusterImage.EMPTY, ())
+        self._values = InvalidValues()
         machine.follow(self._on_change)
 
     def findings(self) -> list[Finding]:
@@ -44,10 +49,30 @@ class FindingsWatch:
             found += findings.all_fenced(image.cluster, sessions, config)
             found += findings.rare_heartbeats(sessions, config, self._machine.node.now_ms())
             found += self._addresses[1]
+            found += self._values.findings
         return found
 
     async def run(self) -> None:
         """Until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._scan_values)
+            await self._log_news()
+
+    async def _scan_values(self) -> None:
+        configs: object = None
+        quotas: object = None
+        while True:
+            image = self._machine.caught_up_image
+            if image is None or self._machine.active.sessions is None:
+                self._values, configs, quotas = InvalidValues(), None, None
+            elif image.configs is not configs or image.quotas is not quotas:
+                configs, quotas, before = image.configs, image.quotas, self._values.findings
+                await in_slices(self._values.scan(image.configs, image.quotas), _REST)
+                if self._values.findings != before:
+                    self._changed.set()
+            await trio.sleep(_SCAN_EVERY_S)
+
+    async def _log_news(self) -> None:
         while True:
             self._changed, began, machine = trio.Event(), trio.current_time(), self._machine
             if (image := machine.caught_up_image) is not None:

@@ -25,7 +25,7 @@ from quorate.admin.offline.host_blockers import Blocked, Blocker
 from quorate.admin.offline.journal import REVERTED, Journal, read_journal
 from quorate.admin.offline.segments import EPOCHS_FILE, Unreadable, read_small
 from quorate.metadata import system
-from quorate.metadata.configs.keys import BLANKS
+from quorate.metadata.configs.java_values import BLANKS
 from quorate.metadata.ids import METADATA_TOPIC, is_uuid_text
 from quorate.metadata.server.config import files as config_files
 from quorate.metadata.server.config.settings import InvalidSettings

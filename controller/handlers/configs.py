@@ -15,13 +15,17 @@ from quorate.controller.handlers import eligible_leaders
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult, TooLarge, reject
 from quorate.controller.policies import ConfigsToAlter
+from quorate.controller.wording import listed, one_line
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
 from quorate.metadata.configs.effective import effective_topic_value
+from quorate.metadata.configs.java_values import BLANKS
 from quorate.metadata.configs.keys import TOPIC_KEYS
 from quorate.metadata.configs.lists import append_to_list, subtract_from_list
 from quorate.metadata.configs.validation import (
+    MAX_VALUE_LENGTH,
     broker_id_of,
+    unchecked_part,
     validate_broker_configs,
     validate_client_metrics_configs,
     validate_group_configs,
@@ -74,7 +78,7 @@ def incremental_alter_configs(
             results.append(_done(resource))
     records = () if request.validate_only else alteration.records
     response = IncrementalAlterConfigsResponse(responses=tuple(results))
-    return ControllerResult(records, response, warning=_without_effect(context, records))
+    return ControllerResult(records, response, warning=_warning(context, records))
 
 
 def alter_configs(context: Context, request: AlterConfigsRequest) -> ControllerResult[AlterConfigsResponse]:
@@ -95,7 +99,24 @@ def alter_configs(context: Context, request: AlterConfigsRequest) -> ControllerR
             results.append(_done(resource))
     records = () if request.validate_only else alteration.records
     response = AlterConfigsResponse(responses=tuple(results))
-    return ControllerResult(records, response, warning=_without_effect(context, records))
+    return ControllerResult(records, response, warning=_warning(context, records))
+
+
+def _warning(context: Context, records: Sequence[AnyDataRecord]) -> str | None:
+    return " ".join(filter(None, (_without_effect(context, records), _unchecked(context, records)))) or None
+
+
+def _unchecked(context: Context, records: Sequence[AnyDataRecord]) -> str | None:
+    parts = [
+        f"{one_line(one.name)} of '{one_line(one.resource_name) or '<default>'}' ({one_line(part)})"
+        for one in records
+        if isinstance(one, ConfigRecord)
+        and one.value is not None
+        and (part := unchecked_part(one.resource_type, one.name, one.value, static=context.config.static))
+    ]
+    if not parts:
+        return None
+    return f"Only a broker can check {listed(parts)}. The change is accepted; look for errors in the brokers' logs."
 
 
 def _without_effect(context: Context, records: Sequence[AnyDataRecord]) -> str | None:
@@ -191,6 +212,7 @@ class _Alteration:
     context: Context
     repeated: frozenset[tuple[int, str]]
     records: list[AnyDataRecord] = attrs.Factory(list)
+    pattern_length: int = 0
 
     @classmethod
     def of(cls, context: Context, resources: Sequence[_Resource]) -> "_Alteration":
@@ -218,6 +240,14 @@ class _Alteration:
         """Validates the resulting configs and adds records for the changes. `named`: the changes for the policy."""
         type_, name = resource.resource_type, resource.resource_name
         eligible_leaders.check_config(self.context, type_, name, changes)
+        if type_ == ResourceType.CLIENT_METRICS and (patterns := changes.get("match")):
+            self.pattern_length += min(len(patterns), MAX_VALUE_LENGTH)
+            if self.pattern_length > _MAX_PATTERN_LENGTH:
+                reject(
+                    ErrorCode.policy_violation,
+                    f"The values of match in this request exceed {_MAX_PATTERN_LENGTH} characters in all. "
+                    "Change this subscription in another request.",
+                )
         _validate(self.context, type_, name, current, changes)
         always = type_ == ResourceType.BROKER
         if self.context.policies.alter_config is not None:
@@ -232,6 +262,8 @@ class _Alteration:
                 self.records += [record, *eligible_leaders.clear_records(self.context, record)]
 
 
+_MAX_PATTERN_LENGTH: Final = 65_536
+"""In one request: patterns are read character by character, while heartbeats wait."""
 _TYPES: Final = frozenset(ResourceType)
 _CORDONED: Final = "cordoned.log.dirs"
 _DEAD_LETTERS: Final = "errors.deadletterqueue.topic.name"
@@ -319,7 +351,7 @@ def _check_cordoned(context: Context, value: str, current: str | None) -> None:
 
 
 def _directories(text: str | None) -> set[str]:
-    return {part.strip() for part in (text or "").split(",")} - {""}
+    return {part.strip(BLANKS) for part in (text or "").split(",")} - {""}
 
 
 def _validate_topic(

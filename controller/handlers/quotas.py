@@ -3,7 +3,6 @@
 A value that is NaN, infinite, negative, zero or too large is INVALID_REQUEST for its entity alone.
 """
 
-import ipaddress
 import math
 from collections import Counter
 from collections.abc import Mapping
@@ -11,6 +10,7 @@ from typing import Final
 
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult, reject
+from quorate.metadata.configs.java_values import is_address
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.settings import QuotaKey
 from quorate.metadata.protocol.quotas import (
@@ -86,6 +86,10 @@ def _changes(context: Context, entry: AlteredEntry) -> list[AnyDataRecord]:
     current = context.image.quotas.of(
         tuple(sorted((part.entity_type, part.entity_name) for part in entry.entity))
     )
+    address = entry.entity[0].entity_name if allowed is _OF_ADDRESSES else None
+    # A stored quota can be removed whatever its address is: an earlier release or Kafka accepted it.
+    if address is not None and not (current and all(op.remove for op in entry.ops)):
+        _check_address(address)
     seen: set[str] = set()
     records: list[AnyDataRecord] = []
     for op in entry.ops:
@@ -122,17 +126,16 @@ def _check_entity(entity: tuple[EntityData, ...]) -> Mapping[str, bool]:
                 ErrorCode.invalid_request,
                 f"Empty {part.entity_type}: omit the name to set the default quota.",
             )
-        if part.entity_type == IP and part.entity_name is not None:
-            _check_address(part.entity_name)
     return _OF_ADDRESSES if types == [IP] else _OF_CLIENTS
 
 
 def _check_address(text: str) -> None:
     """Accepts IP addresses only. Kafka's controller also resolves host names, which pure code cannot."""
-    try:
-        ipaddress.ip_address(text)
-    except ValueError:
-        reject(ErrorCode.invalid_request, f"{text!r} is not a valid IP address. Host names are not resolved.")
+    if not is_address(text):
+        advice = (
+            "Omit the zone after %: a broker may lack it." if "%" in text else "Host names are not resolved."
+        )
+        reject(ErrorCode.invalid_request, f"{text!r} is not a valid IP address. {advice}")
 
 
 def _check_value(op: OpData, allowed: Mapping[str, bool], entity: tuple[EntityData, ...]) -> None:

@@ -8,6 +8,7 @@ import decimal
 import functools
 import importlib.resources
 import json
+import math
 import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
@@ -15,14 +16,11 @@ from typing import Any
 import attrs
 
 from quorate.metadata.configs.codes import ConfigType, ResourceType, Scope
+from quorate.metadata.configs.java_values import BLANKS, whole_number
 from quorate.metadata.configs.spelling import closest
 from quorate.metadata.configs.validators import ConfigValue, ListOf, Validator, validator_from
 
-BLANKS = "".join(map(chr, range(0x21)))
-"""The characters that Java's trim() removes."""
-
 _AROUND_COMMAS = " \t\n\r\f\v"
-_INTEGER = re.compile(r"[+-]?[0-9]{1,20}")
 _DOUBLE = re.compile(r"[+-]?([0-9]++\.?[0-9]*+|\.[0-9]+)([eE][+-]?[0-9]{1,4})?[dDfF]?")
 _CLASS = re.compile(r"([A-Za-z_$][A-Za-z0-9_$]*\.)*[A-Za-z_$][A-Za-z0-9_$]*")
 
@@ -227,14 +225,13 @@ def _parse_boolean(text: str) -> bool:
 
 
 def _integer_parser(kind: str, bits: int) -> Callable[[str], int]:
-    lowest, highest = -(1 << bits - 1), (1 << bits - 1) - 1
+    highest = (1 << bits - 1) - 1
 
     def parse(text: str) -> int:
-        if _INTEGER.fullmatch(text):
-            value = int(text)
-            if lowest <= value <= highest:
-                return value
-        raise ValueError(f"Not a number of type {kind}")
+        value = whole_number(text, highest)
+        if value is None:
+            raise ValueError(f"Not a number of type {kind}")
+        return value
 
     return parse
 
@@ -285,6 +282,8 @@ _TYPE_NAMES = {
 
 def java_double(value: float) -> str:
     """As Double.toString writes it: plain between 0.001 and ten million, scientific beyond."""
+    if math.isinf(value):
+        return "Infinity" if value > 0 else "-Infinity"
     if value == 0 or 1e-3 <= abs(value) < 1e7:
         return repr(value)
     sign, digits, exponent = decimal.Decimal(repr(value)).normalize().as_tuple()

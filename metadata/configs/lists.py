@@ -1,7 +1,8 @@
 """APPEND and SUBTRACT of IncrementalAlterConfigs (KIP-339): a list is a comma-separated string."""
 
 from quorate.metadata.configs.codes import ConfigType
-from quorate.metadata.configs.keys import BLANKS, key_for
+from quorate.metadata.configs.java_values import BLANKS
+from quorate.metadata.configs.keys import key_for
 from quorate.metadata.errors import ErrorCode, RequestRejected
 
 

@@ -4,7 +4,8 @@ The rules are those of Kafka's controller (ControllerConfigurationValidator, Log
 ClientMetricsConfigs) and, for brokers, those that Kafka checks at the broker before it forwards
 (DynamicBrokerConfig): here the controller checks them too, because clients can send requests to it directly.
 
-Each function raises RequestRejected with Kafka's code; accepted configs can be stored.
+Each function raises RequestRejected with Kafka's code; accepted configs can be stored. A broker can parse whatever is
+accepted, except for what `unchecked_part` names.
 
 A stored value that breaks a newer rule does not block changes of other keys (`_ChangeFilter`).
 """
@@ -14,7 +15,10 @@ from collections.abc import Container, Iterable, Mapping
 from enum import Enum
 from typing import NoReturn
 
-from quorate.metadata.configs.codes import Scope
+from quorate.metadata.configs import broker_values
+from quorate.metadata.configs.codes import ResourceType, Scope
+from quorate.metadata.configs.java_syntax import check_pattern
+from quorate.metadata.configs.java_values import BLANKS
 from quorate.metadata.configs.keys import (
     BROKER_KEYS,
     CLIENT_METRICS_KEYS,
@@ -24,6 +28,7 @@ from quorate.metadata.configs.keys import (
     InvalidConfigValue,
     KeyTable,
     base_name,
+    key_for,
     suggest_key,
 )
 from quorate.metadata.configs.validators import ConfigValue
@@ -94,6 +99,8 @@ def validate_broker_configs(configs: Mapping[str, str], *, per_broker: bool) -> 
         key = BROKER_KEYS.by_name.get(base_name(name))
         if key is not None and not _has_placeholder(text):
             values[name] = _value(key, text, ErrorCode.invalid_request)
+            if reason := broker_values.error_for(name, text, values[name]):
+                raise RequestRejected(ErrorCode.invalid_request, str(InvalidConfigValue(name, text, reason)))
     if restricted and not per_broker:
         _reject_restricted(restricted, _Restriction.PER_BROKER)
     lag, longest = (
@@ -149,13 +156,21 @@ def validate_group_configs(
         changes.reject_if_changed(f"{_DEAD_LETTERS}: DLQ topic name must not start with '__'", _DEAD_LETTERS)
 
 
-def _check_assignor(name: ConfigValue, static: Mapping[str, str], changes: "_ChangeFilter") -> None:
+def _assignors(static: Mapping[str, str]) -> tuple[str, ...]:
     key = BROKER_KEYS.by_name["group.streams.assignors"]
     known = key.parse(static.get(key.name, key.default))
-    if name is not None and isinstance(known, tuple) and name not in known:
+    return known if isinstance(known, tuple) else ()
+
+
+def _check_assignor(name: ConfigValue, static: Mapping[str, str], changes: "_ChangeFilter") -> None:
+    known = _assignors(static)
+    if name and any("." in one for one in known):  # a Java class, which reports its name only to a broker
+        return
+    if name is not None and name not in known:
         changes.reject_if_changed(
             f"streams.assignor.name '{name}' is not a registered task assignor. "
-            f"Registered assignors are: [{', '.join(known)}].",
+            f"Registered assignors are: [{', '.join(known)}]. If the brokers have it, add its name to "
+            "group.streams.assignors in the controllers' files.",
             "streams.assignor.name",
         )
 
@@ -184,14 +199,41 @@ def validate_client_metrics_configs(
             "interval.ms",
             code=ErrorCode.invalid_request,
         )
-    patterns = values.get("match")
-    for pattern in patterns if isinstance(patterns, tuple) else ():
-        if not _is_match_pattern(pattern):
-            changes.reject_if_changed(
-                f"Illegal client matching pattern: {pattern}; it must be one of "
-                f"{', '.join(_MATCH_PARAMETERS)}, then = and a regular expression",
-                "match",
-            )
+    if changes.any_changed("match"):
+        _check_match(values.get("match"))
+
+
+def unchecked_part(resource_type: int, name: str, text: str, *, static: Mapping[str, str]) -> str | None:
+    """What only a broker can check of an accepted value, for a warning."""
+    key = key_for(resource_type, name)
+    if key is None:
+        return None
+    if resource_type == ResourceType.BROKER:
+        if _has_placeholder(text):
+            return None if key.sensitive else "what its config provider returns"
+        return broker_values.unchecked_part(key, key.parse(text))
+    if name == "match":
+        return _check_match(key.parse(text))
+    if name == "streams.assignor.name" and ("." in text or key.parse(text) not in _assignors(static)):
+        return "that a class in group.streams.assignors has this name"
+    return None
+
+
+def is_invalid_alone(resource_type: int, resource_name: str, name: str, text: str) -> bool:
+    """Judges a stored value, whatever the other keys are. Keys of other releases and of plugins are valid."""
+    key = key_for(resource_type, name)
+    if key is None:
+        return False
+    try:
+        if resource_type == ResourceType.CLIENT_METRICS:
+            validate_client_metrics_configs({name: text})
+        elif resource_type != ResourceType.BROKER:
+            key.parse(text)
+        elif key.scope is not Scope.READ_ONLY:
+            validate_broker_configs({name: text}, per_broker=bool(resource_name))
+    except (InvalidConfigValue, RequestRejected):
+        return True
+    return False
 
 
 def broker_id_of(resource_name: str) -> NodeId | None:
@@ -331,7 +373,7 @@ def _check_compaction_lag(values: _TopicValues, changes: _ChangeFilter) -> None:
 
 
 def _check_still_local(existing: Mapping[str, str]) -> None:
-    if existing.get(_REMOTE, "false").strip().lower() == "true":
+    if existing.get(_REMOTE, "false").strip(BLANKS).lower() == "true":
         _invalid(
             "It is invalid to disable remote storage without deleting remote data. "
             "If you want to keep the remote data and turn to read only, please set "
@@ -408,6 +450,7 @@ def _has_placeholder(text: str) -> bool:
     return "${" in text and any(":" in closed.partition("${")[2][1:] for closed in text.split("}")[:-1])
 
 
+_LISTENER_LIMITS = ("max.connections", "max.connection.creation.rate", "num.network.threads")
 _SECURITY_KEYS = frozenset({
     "ssl.key.password",
     "ssl.keystore.certificate.chain",
@@ -440,8 +483,7 @@ def _restriction(name: str) -> _Restriction | None:
         return _Restriction.PER_LISTENER
     if base != name:
         # A listener belongs to a broker; only its limits make sense for all brokers at once.
-        limit = BROKER_KEYS.by_name.get(base)
-        return None if limit is not None and limit.scope is Scope.CLUSTER_WIDE else _Restriction.PER_BROKER
+        return None if base in _LISTENER_LIMITS else _Restriction.PER_BROKER
     return _Restriction.PER_BROKER if key is not None and key.scope is Scope.PER_BROKER else None
 
 
@@ -461,9 +503,6 @@ _MATCH_PARAMETERS = (
     "client_source_address",
     "client_source_port",
 )
-_CACHED_PATTERN_LENGTH = 256
-_JAVA_ONLY = re.compile(r"\\[pP]\{\w+\}")
-"""Java's character classes, which our regular expressions lack; they are replaced with a dot."""
 
 
 def _group_bounds(name: str) -> Iterable[tuple[str, str]]:
@@ -485,14 +524,18 @@ def _number(key: ConfigKey, static: Mapping[str, str]) -> int:
     return value if isinstance(value, int) else 0
 
 
-def _is_match_pattern(text: str) -> bool:
-    parameter, equals, pattern = text.partition("=")
-    if not equals or "=" in pattern or not pattern or parameter.strip() not in _MATCH_PARAMETERS:
-        return False
-    try:
-        re.compile(_JAVA_ONLY.sub(".", pattern.strip()))
-    except (re.error, OverflowError, RecursionError):
-        return False
-    if len(pattern) > _CACHED_PATTERN_LENGTH:
-        re.purge()  # the cache of `re` is bounded by count only
-    return True
+def _check_match(entries: ConfigValue) -> str | None:
+    """Returns what only a broker can check."""
+    doubt = None
+    for entry in entries if isinstance(entries, tuple) else ():
+        parameter, _, pattern = entry.partition("=")
+        if not pattern or "=" in pattern or parameter.strip(BLANKS) not in _MATCH_PARAMETERS:
+            _invalid(
+                f"Illegal client matching pattern: {entry}; it must be one of "
+                f"{', '.join(_MATCH_PARAMETERS)}, then = and a regular expression"
+            )
+        try:
+            doubt = check_pattern(pattern.strip(BLANKS)) or doubt
+        except ValueError as error:
+            _invalid(f"Illegal client matching pattern: {entry}; as a regular expression of Java, {error}")
+    return doubt

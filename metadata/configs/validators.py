@@ -10,12 +10,12 @@ from typing import Any, Protocol
 
 import attrs
 
+from quorate.metadata.configs.java_values import is_duration, whole_number
+
 ConfigValue = bool | int | float | str | tuple[str, ...] | None
 
-_REPLICA = re.compile(r"([0-9]+:[0-9]+)?")
-_DURATION = re.compile(
-    r"P(?=.)([0-9]+D)?(T(?=[0-9.])([0-9]+H)?([0-9]+M)?([0-9]+([.,][0-9]{0,9})?S)?)?", re.IGNORECASE
-)
+_REPLICAS = re.compile(r"(?:[0-9]++:[0-9]++(?:,|\Z))*+,*+")
+_LONG_NUMBER = re.compile(r"[0-9]{10,}")
 
 
 class Validator(Protocol):
@@ -134,8 +134,11 @@ class ThrottledReplicas:
     allowed: str = attrs.field(default="* or partition:broker,partition:broker,...", init=False)
 
     def error_for(self, value: ConfigValue) -> str | None:
-        replicas = value if isinstance(value, tuple) else ()
-        if replicas == ("*",) or all(_REPLICA.fullmatch(replica) for replica in replicas):
+        # Kafka's controller also accepts gaps and numbers beyond an int, on which its brokers fail.
+        text = ",".join(value) if isinstance(value, tuple) else ""
+        if text == "*" or (
+            _REPLICAS.fullmatch(text) and None not in map(whole_number, _LONG_NUMBER.findall(text))
+        ):
             return None
         return (
             "Value must be the literal '*' or a list of replicas in the following format: "
@@ -152,9 +155,9 @@ class ShareOffsetReset:
     def error_for(self, value: ConfigValue) -> str | None:
         text = value if isinstance(value, str) else ""
         name, colon, duration = text.partition(":")
-        if not colon and name.lower() in ("earliest", "latest"):
+        if not colon and name in ("earliest", "latest"):
             return None
-        if colon and name.lower() == "by_duration" and _DURATION.fullmatch(duration):
+        if colon and name == "by_duration" and is_duration(duration):
             return None
         return "The value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'"
 

@@ -1,7 +1,5 @@
 """Caches are bounded by the bytes that they keep alive."""
 
-import re
-
 import pytest
 
 from quorate.metadata import memo
@@ -15,15 +13,6 @@ def test_memo_computes_a_value_once_and_starts_again_when_it_is_full():
 
     assert [cache[key] for key in (1, 2, 1, 2, 3, 4, 3, 1)] == [-1, -2, -1, -2, -3, -4, -3, -1]
     assert calls == [1, 2, 3, 4, 1]
-
-
-def test_a_long_client_metrics_pattern_does_not_stay_in_the_cache_of_re():
-    pattern = "a" * 1_000
-    cached = re.compile(pattern)
-
-    validate_client_metrics_configs({"match": f"client_id={pattern}"})
-
-    assert re.compile(pattern) is not cached
 
 
 @pytest.mark.parametrize("pattern", ["a{99999999999}", "(" * 5_000 + ")" * 5_000], ids=["count", "depth"])

@@ -17,7 +17,8 @@ from typing import Any, Final
 import attrs
 
 from quorate.metadata.configs.codes import ConfigType
-from quorate.metadata.configs.keys import BLANKS, BROKER_KEYS, ConfigKey, InvalidConfigValue
+from quorate.metadata.configs.java_values import BLANKS
+from quorate.metadata.configs.keys import BROKER_KEYS, ConfigKey, InvalidConfigValue
 from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.configs.spelling import closest
 from quorate.metadata.configs.validators import ConfigValue, InRange, Validator

@@ -200,7 +200,7 @@ def test_parse_validates_broker_values(name: str, text: str, ok: bool) -> None:
     ("text", "ok"),
     [
         ("earliest", True),
-        ("LATEST", True),
+        ("LATEST", False),
         ("by_duration:P1DT2H3M4.5S", True),
         ("by_duration:PT0.000000001S", True),
         ("by_duration:P", False),

@@ -1,0 +1,77 @@
+"""Finds stored configs and quotas that brokers cannot parse (pure).
+
+They come from earlier releases, imports and migrations. Replay never validates, so that such a log still opens.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from quorate.controller.findings import Finding
+from quorate.controller.wording import MAX_LISTED, one_line
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.configs.java_values import is_address
+from quorate.metadata.configs.validation import is_invalid_alone
+from quorate.metadata.image.configs import ConfigsImage, Resource
+from quorate.metadata.image.settings import QuotasImage
+
+_HARM: Final = "Kafka's brokers may fail to apply it, and other settings with it."
+
+
+class InvalidValues:
+    """`findings` are those of the last complete scan."""
+
+    def __init__(self) -> None:
+        self.findings: list[Finding] = []
+        self._configs = ConfigsImage.EMPTY
+        self._invalid: set[Resource] = set()
+
+    def scan(self, configs: ConfigsImage, quotas: QuotasImage) -> Iterator[None]:
+        """Each step reads one value at most. Configs that were valid in the last scan are not parsed again."""
+        first: list[Finding] = []
+        count = 0
+        for steps in (self._in_configs(configs), _in_quotas(quotas)):
+            for found in steps:
+                if found is not None:
+                    count += 1
+                    first = sorted([*first, found], key=lambda one: one.text)[:MAX_LISTED]
+                yield
+        if count > MAX_LISTED:
+            first.append(Finding("values", f"{count - MAX_LISTED} more stored values are invalid."))
+        self.findings = first
+
+    def _in_configs(self, configs: ConfigsImage) -> Iterator[Finding | None]:
+        invalid = set()
+        for resource, values in configs.unordered():
+            yield None
+            if values is self._configs.of(*resource) and resource not in self._invalid:
+                continue
+            for key, text in values.items():
+                if is_invalid_alone(*resource, key, text):
+                    invalid.add(resource)
+                    yield _of_config(resource, key)
+                else:
+                    yield None
+        self._configs, self._invalid = configs, invalid
+
+
+def _of_config(resource: Resource, key: str) -> Finding:
+    """Without the error, which quotes the value: whoever may see the status need not be allowed to read configs."""
+    kind = ResourceType(resource[0]).name.lower().replace("_", " ")
+    subject = f"{one_line(key)} of {kind} '{one_line(resource[1]) or '<default>'}'"
+    return Finding(
+        subject,
+        f"The stored {subject} is invalid. {_HARM} "
+        "Correct or delete it; an attempt to set the same value shows why.",
+    )
+
+
+def _in_quotas(quotas: QuotasImage) -> Iterator[Finding | None]:
+    for entity in quotas.unordered():
+        address = dict(entity).get("ip") or ""
+        if "%" in address and not is_address(address):  # a host name from Kafka's controller may be right
+            subject = f"quota of ip '{one_line(address)}'"
+            yield Finding(
+                subject, f"The stored {subject} has a zone. {_HARM} Delete it, and set it without the zone."
+            )
+        else:
+            yield None

@@ -1,0 +1,76 @@
+"""What a broker demands of a dynamic config beyond the key's definition (KafkaConfig, LogConfig).
+
+These rules are not in the table of keys, because that also judges the files of Quorate's nodes, which stay valid.
+"""
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from quorate.metadata.configs.codes import ConfigType
+from quorate.metadata.configs.java_values import BLANKS, whole_number
+from quorate.metadata.configs.keys import BROKER_KEYS, ConfigKey
+from quorate.metadata.configs.validators import ConfigValue
+
+_LOWEST: Final = {
+    "log.cleaner.dedupe.buffer.size": 1 << 20,
+    "log.cleaner.threads": 1,
+    "log.flush.interval.ms": 0,
+    "log.roll.jitter.ms": 0,
+    "log.roll.ms": 1,
+}
+_PROTOCOL_MAP: Final = "listener.security.protocol.map"
+_PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
+_HOST: Final = re.compile(r"[0-9a-zA-Z%._:-]*")
+_CLEANERS_IN_DEFAULT_BUFFER: Final = 128
+
+
+def error_for(name: str, text: str, value: ConfigValue) -> str | None:
+    """Why every broker rejects a text that its key has parsed to `value`."""
+    if isinstance(value, int) and value < _LOWEST.get(name, value):
+        return f"Value must be at least {_LOWEST[name]}"
+    if name == "log.retention.ms" and value == 0:
+        return "Value must be at least 1, or -1 for no limit"
+    if name != "config.providers" and isinstance(value, tuple) and 0 < len(value) <= text.count(","):
+        return "Values must not be duplicated"
+    if name == "listeners" and isinstance(value, tuple) and not all(map(_is_listener, value)):
+        return "Each listener must be NAME://host:port"
+    if name == _PROTOCOL_MAP and not all(protocol.upper() in _PROTOCOLS for _, protocol in _pairs(text)):
+        return f"Each entry must be a listener's name, a colon and one of {', '.join(_PROTOCOLS)}"
+    if name == "max.connections.per.ip.overrides" and not all(
+        _HOST.fullmatch(host) and whole_number(count) is not None for host, count in _pairs(text)
+    ):
+        return "Each entry must be host:count, with an IPv6 address not in brackets"
+    return None
+
+
+def unchecked_part(key: ConfigKey, value: ConfigValue) -> str | None:
+    """What depends on the broker's class path or on its file."""
+    name = key.name
+    if value and (key.type is ConfigType.CLASS or name == "metric.reporters"):
+        return "that the class exists"
+    if name in ("listeners", _PROTOCOL_MAP):
+        return "that it fits the other settings of listeners"
+    if name == "max.connections.per.ip" and value == 0:
+        return "that max.connections.per.ip.overrides is set"
+    if name == "log.cleaner.threads" and isinstance(value, int) and value > _CLEANERS_IN_DEFAULT_BUFFER:
+        return "that log.cleaner.dedupe.buffer.size has 1 MiB for each thread"
+    bound = BROKER_KEYS.get(name.replace(".assignment.interval", ".max.assignment.interval"), key)
+    if bound is not key and isinstance(value, int) and value > int(bound.default or 0):
+        return f"that {bound.name} allows it"
+    return None
+
+
+def _pairs(text: str) -> Iterator[tuple[str, str]]:
+    """Of `a:1,b:2`. Java's split() drops empty entries at the end."""
+    entries = text.strip(BLANKS).rstrip(", ")
+    for entry in entries.split(",") if entries else ():
+        left, colon, right = entry.rpartition(":")
+        yield left.strip(BLANKS), right.strip(BLANKS) if colon else ""
+
+
+def _is_listener(text: str) -> bool:
+    _, slashes, address = text.rpartition("://")
+    host, colon, port = address.rpartition(":")
+    is_host = _HOST.fullmatch(host.removeprefix("[").removesuffix("]"))
+    return bool(slashes and colon and is_host) and "+" not in port and whole_number(port) is not None

@@ -1,0 +1,227 @@
+"""Checks whether Java compiles a regular expression (java.util.regex.Pattern), in one pass.
+
+Only brokers match with these patterns. `java_patterns.py` translates those that a node matches with; it lacks some of
+Java's syntax, and compiling a translation may take seconds, which no request may cost.
+"""
+
+import re
+from typing import Final
+
+from quorate.metadata.configs.java_values import MAX_INT, whole_number
+
+_MAX_DEPTH: Final = 50
+_SURE_LENGTH: Final = 1_000
+_QUOTED: Final = re.compile(r"\\Q(.*?)(?:\\E|\Z)|\\.", re.DOTALL)
+_COMMENTS: Final = re.compile(r"(?:[ \t-\r]|#[^\0\n\r\x85\u2028\u2029]*+)*+")
+_UNIX_COMMENTS: Final = re.compile(r"(?:[ \t-\r]|#[^\0\n]*+)*+")
+_LITERALS: Final = re.compile(r"[^\\()\[{|*+?#\s]++")
+_COUNT: Final = re.compile(r"\{([0-9]++)(?:,([0-9]*+))?\}")
+_OPENING: Final = re.compile(r"<([a-zA-Z][a-zA-Z0-9]*+)>|<?[=!]|>|([idmsuxUc]*+)(?:-([idmsuxUc]*+))?[:)]")
+_OUTSIDE_CLASSES: Final = re.compile(r"\\(?:k<([a-zA-Z0-9]++)>|b\{g\}|[1-9AbBGRXzZ])")
+_PROPERTY: Final = re.compile(r"[pP](?:\{([^}]*+)\}|([A-Z]))")
+_CHARACTER: Final = re.compile(
+    r"u(?P<high>[dD][89abAB]H{2})\\u(?P<low>[dD][c-fC-F]H{2})|(?P<hex>xH{2}|x\{H++\}|uH{4})".replace(
+        "H", "[0-9a-fA-F]"
+    )
+    + r"|0(?P<octal>[0-3][0-7]{2}|[0-7]{1,2})|(?P<plain>[^a-zA-Z0-9]|[tnrfae])"
+)
+_NAMED_CHARACTER: Final = re.compile(r"N\{[a-zA-Z0-9 ()-]++\}")
+_CONTROLS: Final = dict(zip("tnrfae", "\t\n\r\f\a\x1b", strict=True))
+_POSIX: Final = "Lower|Upper|Alpha|Digit|Alnum|Punct|Graph|Print|Blank|Cntrl|XDigit|Space"
+_KNOWN_PROPERTY: Final = re.compile(
+    rf"(?:Is|gc=|general_category=)?(?:{_POSIX}|ASCII|all|L[ultmoCD1]?|M[nce]?|N[dlo]?|P[cdseifo]?|S[mcko]?|Z[slp]?"
+    r"|C[cfson]?|java(?:(?:Lower|Upper|Title)Case|Alphabetic|Ideographic|Digit|Defined|Letter|LetterOrDigit|SpaceChar"
+    r"|(?:Java|Unicode)Identifier(?:Start|Part)|IdentifierIgnorable|Whitespace|ISOControl|Mirrored))"
+)
+_UNICODE_PROPERTY: Final = re.compile(r"(?:I[sn]|(?i:sc|script|blk|block)=)[\w .-]+", re.ASCII)
+
+
+def check_pattern(pattern: str) -> str | None:
+    """Returns the part that only a broker's JVM can judge, if there is one.
+
+    Raises:
+        ValueError: why Java rejects the pattern.
+    """
+    reader = _Reader(_QUOTED.sub(_unquoted, pattern))
+    reader.sequence(0)
+    if reader.peek():
+        raise ValueError("a ) has no (")
+    return "that so long a pattern fits Java's stack" if len(pattern) > _SURE_LENGTH else reader.doubt
+
+
+def _unquoted(found: re.Match[str]) -> str:
+    """Java removes quotes before it parses, so a quoted letter can complete the escape before it."""
+    if found[1] is None:
+        return found[0]
+    text = "".join(char if char.isalnum() or not char.isascii() else "\\" + char for char in found[1])
+    return "\\x3" + text if "0" <= text[:1] <= "9" else text
+
+
+class _Reader:
+    def __init__(self, text: str) -> None:
+        self._text = text
+        self._at = 0
+        self._flags: frozenset[str] = frozenset()
+        self._names: set[str] = set()
+        self._looks_behind = False
+        self.doubt: str | None = None
+
+    def peek(self) -> str:
+        if "x" in self._flags:
+            self._take(_UNIX_COMMENTS if "d" in self._flags else _COMMENTS)
+        return self._text[self._at : self._at + 1]
+
+    def _take(self, syntax: re.Pattern[str]) -> re.Match[str] | None:
+        if found := syntax.match(self._text, self._at):
+            self._at = found.end()
+        return found
+
+    def _skip(self, chars: str) -> bool:
+        char = self.peek()
+        is_there = char != "" and char in chars
+        self._at += is_there
+        return is_there
+
+    def sequence(self, depth: int) -> None:
+        while (char := self.peek()) not in ("", ")"):
+            if char in "*+?":
+                raise ValueError(f"a {char} has nothing to repeat")
+            self._at += char in "|(["
+            if char == "|" or (char == "(" and not self._group(depth + 1)):
+                continue
+            if char == "[":
+                self._class(depth + 1)
+            elif char not in "({":  # Java lets a count repeat the empty text
+                self._atom()
+            self._quantifier()
+
+    def _atom(self) -> None:
+        if found := self._take(_OUTSIDE_CLASSES):
+            if found[1] and found[1] not in self._names:
+                raise ValueError(f"no group before {found[0]} has that name")
+            if self._looks_behind and found[0][1] in "k123456789":
+                raise ValueError("a lookbehind cannot refer to a group")
+            if found[0][1] == "X":
+                self._varies_in_length()
+        elif not self._take(_LITERALS):
+            self._member()
+
+    def _quantifier(self) -> None:
+        if self.peek() == "{":
+            found = self._take(_COUNT)
+            if found is None:
+                raise ValueError(r"a { begins no count; write \{ for the character")
+            least, most = whole_number(found[1]), whole_number(found[2]) if found[2] else MAX_INT
+            if least is None or most is None or least > most:
+                raise ValueError(f"the count {found[0]} is out of range")
+        elif not self._skip("*+?"):
+            return
+        self._skip("+?")
+        self._varies_in_length()
+
+    def _varies_in_length(self) -> None:
+        if self._looks_behind:
+            self.doubt = "the length of a lookbehind"
+
+    def _group(self, depth: int) -> bool:
+        """After `(`. False: it only sets flags."""
+        _check_depth(depth)
+        outer = self._flags, self._looks_behind
+        if self._skip("?"):
+            found = self._take(_OPENING)
+            if found is None:
+                raise ValueError("(? begins no group that Java has; a named one is (?<name>...)")
+            if found[1] in self._names:
+                raise ValueError(f"two groups are named {found[1]}")
+            if found[1]:
+                self._names.add(found[1])
+            self._flags = self._flags.union(found[2] or "").difference(found[3] or "")
+            if found[0].endswith(("=", "!")):
+                self._looks_behind = found[0].startswith("<")
+            if found[0].endswith(")"):
+                return False
+        self.sequence(depth)
+        if not self._skip(")"):
+            raise ValueError("a ( has no )")
+        self._flags, self._looks_behind = outer
+        return True
+
+    def _class(self, depth: int) -> None:
+        """After `[`. A `]` in the first place is a member."""
+        _check_depth(depth)
+        self._at += self._text.startswith("^", self._at)
+        is_empty = True
+        while is_empty or not self._skip("]"):
+            if not self.peek():
+                raise ValueError("a [ has no ]")
+            if self._skip("["):
+                self._class(depth + 1)
+            elif self._text.startswith("&&", self._at):
+                self._at += 2
+                if self.peek() in ("]", "&"):
+                    if is_empty:
+                        raise ValueError("&& has nothing to intersect")
+                    self.doubt = "&& without a right side"
+            else:
+                self._range()
+            is_empty = False
+
+    def _range(self) -> None:
+        if "x" in self._flags and self.peek() == "&":
+            self.doubt = "a single & in a class under (?x)"
+        first = self._member(in_range=self._text.startswith(r"\v-", self._at))
+        if first is not None and self.peek() == "-" and self._text[self._at + 1 : self._at + 2] not in "[]":
+            self._at += 1
+            self.peek()
+            if self._text.startswith(r"\N", self._at):
+                self._member()
+            elif (last := self._member(in_range=True)) is None or last < first:
+                raise ValueError("a range of characters must go from a lower to a higher one")
+
+    def _member(self, *, in_range: bool = False) -> int | None:
+        """A character's code point, or None for a class such as `\\d`."""
+        if not self._skip("\\"):
+            return self._next()
+        if found := self._take(_CHARACTER):
+            return _code_point(found)
+        if found := self._take(_NAMED_CHARACTER):
+            self.doubt = f"the name in \\{found[0]}"
+            return 0
+        if found := self._take(_PROPERTY):
+            self._property(found[1] or found[2] or "")
+            return None
+        letter = chr(self._next())
+        if letter == "c":
+            return self._next() ^ 64
+        if letter not in "dDhHsSvVwW":
+            raise ValueError(f"the escape \\{letter} is unknown, incomplete or not allowed there")
+        return ord("\v") if in_range and letter == "v" else None
+
+    def _next(self) -> int:
+        if not (char := self.peek()):
+            raise ValueError("it ends within an escape or a range")
+        self._at += 1
+        return ord(char)
+
+    def _property(self, name: str) -> None:
+        if _KNOWN_PROPERTY.fullmatch(name) or ("U" in self._flags and re.fullmatch(f"(?ai:{_POSIX})", name)):
+            return
+        if not _UNICODE_PROPERTY.fullmatch(name):
+            raise ValueError(f"Java has no class \\p{{{name}}}")
+        self.doubt = f"the name in \\p{{{name}}}"  # scripts and blocks come with releases of Java
+
+
+def _check_depth(depth: int) -> None:
+    if depth > _MAX_DEPTH:
+        raise ValueError(f"it is nested more than {_MAX_DEPTH} levels deep")
+
+
+def _code_point(found: re.Match[str]) -> int:
+    if found["plain"]:
+        return ord(_CONTROLS.get(found["plain"], found["plain"]))
+    if found["high"]:
+        return ord(bytes.fromhex(found["high"] + found["low"]).decode("utf-16-be"))
+    code = int(found["octal"], 8) if found["octal"] else int(found["hex"].strip("xu{}"), 16)
+    if code > 0x10FFFF:
+        raise ValueError(f"\\{found[0]} is beyond Unicode")
+    return code

@@ -1,0 +1,57 @@
+"""Reads the parts of a value so that a broker's Java reads whatever is accepted here.
+
+Python's `strip()`, `int()`, `re.IGNORECASE` and `ipaddress` each accept texts that Java does not, and a broker only
+logs a value that it cannot parse. So validators use these functions, and `tests/kafka_says` compares their
+verdicts with Kafka's.
+"""
+
+import ipaddress
+import re
+from typing import Final
+
+BLANKS: Final = "".join(map(chr, range(0x21)))
+"""The characters that Java's trim() removes."""
+MAX_INT: Final = 2**31 - 1
+MAX_LONG: Final = 2**63 - 1
+
+_INTEGER: Final = re.compile(r"[+-]?[0-9]{1,20}")
+_DURATION: Final = re.compile(
+    r"P(?=.)(?:([0-9]++)D)?(?:T(?=.)(?:([0-9]++)H)?(?:([0-9]++)M)?(?:([0-9]++)(?:[.,][0-9]{0,9})?S)?)?",
+    re.IGNORECASE | re.ASCII,
+)
+
+
+def whole_number(text: str, highest: int = MAX_INT) -> int | None:
+    """As `Integer.parseInt`, or its like for the type that ends at `highest`. None: it is no such number."""
+    if _INTEGER.fullmatch(text) and -highest - 1 <= (value := int(text)) <= highest:
+        return value
+    return None
+
+
+def is_duration(text: str) -> bool:
+    """As `Duration.parse`, without signs: the seconds must fit a long."""
+    found = _DURATION.fullmatch(text)
+    if found is None:
+        return False
+    seconds = 0
+    for digits, unit in zip(found.groups(""), (86_400, 3_600, 60, 1), strict=True):
+        count = whole_number(digits.lstrip("0") or "0", MAX_LONG)
+        if count is None:
+            return False
+        seconds += count * unit
+    return seconds <= MAX_LONG
+
+
+def is_address(text: str) -> bool:
+    """Whether `InetAddress.getByName` reads it on every host: a zone may have a number, but no interface's name."""
+    try:
+        address = ipaddress.ip_address(text)
+    except ValueError:
+        return False
+    if isinstance(address, ipaddress.IPv4Address) or address.scope_id is None:
+        return True
+    return (
+        address.ipv4_mapped is None
+        and address.scope_id.isdigit()
+        and whole_number(address.scope_id) is not None
+    )

@@ -1,0 +1,125 @@
+"""Values that brokers cannot parse: new ones are rejected or warned of, and stored ones are named."""
+
+import pytest
+import trio
+import trio.testing
+from structlog.testing import capture_logs
+
+from quorate.controller.findings_values import InvalidValues
+from quorate.controller.findings_watch import FindingsWatch
+from quorate.controller.handlers.configs import config_record, incremental_alter_configs
+from quorate.metadata.configs.keys import BROKER_KEYS
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.configs import IncrementalAlterConfigsRequest
+from quorate.metadata.records import ClientQuotaRecord, QuotaEntity
+from tests.controller.cluster_state import ClusterState, config
+from tests.controller.handlers import test_quotas as quotas
+from tests.controller.handlers.test_alter_configs import (
+    BROKER,
+    CLIENT_METRICS,
+    DELETE,
+    GROUP,
+    SET,
+    TOPIC,
+    alter,
+    resource,
+)
+from tests.controller.hosted_controller import HostedController
+from tests.controller.stepped_controller import data_batch
+
+RESET = "share.auto.offset.reset"
+
+
+def scanned(values: InvalidValues, cluster: ClusterState) -> list[str]:
+    list(values.scan(cluster.image.configs, cluster.image.quotas))
+    return [one.text for one in values.findings]
+
+
+@pytest.mark.parametrize("mend", [SET, DELETE])
+@pytest.mark.parametrize(
+    ("kind", "key", "bad", "good"),
+    [
+        (GROUP, RESET, "EARLIEST", "earliest"),
+        (GROUP, RESET, "by_duration:P106751991167301D", "by_duration:P106751991167300D"),
+        (CLIENT_METRICS, "match", "client_id=app-{id}", r"client_id=\Qa.b\E(?<n>a)\h"),
+        (TOPIC, "leader.replication.throttled.replicas", "0:1,,1:1", "0:1,1:1,"),
+        (BROKER, "log.roll.ms", "0", "1"),
+        (BROKER, "max.connections.per.ip.overrides", "[::1]:5", "::1:5"),
+    ],
+)
+def test_a_stored_invalid_config_is_named_until_it_is_mended(
+    kind: int, key: str, bad: str, good: str, mend: int
+) -> None:
+    cluster, values = ClusterState(), InvalidValues()
+    cluster.add_broker(1)
+    cluster.add_topic("1", (1,))
+    cluster.replay([config_record(kind, "1", key, bad), config_record(kind, "1", "former.key", "x")])
+    (text,) = scanned(values, cluster)
+    assert text.startswith(f"The stored {key} of ")
+    assert bad not in text
+    assert alter(cluster, resource(kind, "1", (SET, key, bad))) != [ErrorCode.none]
+    assert scanned(values, cluster) == [text]
+    assert alter(cluster, resource(kind, "1", (DELETE, "former.key", None))) == [ErrorCode.none]
+
+    assert alter(cluster, resource(kind, "1", (mend, key, good))) == [ErrorCode.none]
+    assert scanned(values, cluster) == []
+
+
+@pytest.mark.parametrize(("address", "findings"), [("::1%nosuch", 1), ("host.example", 0)])
+def test_a_stored_quota_without_a_valid_address_can_only_be_removed(address: str, findings: int) -> None:
+    cluster, who = ClusterState(), quotas.entity(ip=address)
+    entity = (QuotaEntity(entity_type="ip", entity_name=address),)
+    cluster.replay(
+        [ClientQuotaRecord(entity=entity, key="connection_creation_rate", value=1.0, remove=False)]
+    )
+    assert len(scanned(InvalidValues(), cluster)) == findings
+    assert quotas.alter(cluster, quotas.entry(who, connection_creation_rate=2)) == [ErrorCode.invalid_request]
+    assert quotas.alter(cluster, quotas.entry(who, connection_creation_rate=None)) == [ErrorCode.none]
+    assert len(cluster.image.quotas) == 0
+
+
+async def test_the_log_names_the_first_invalid_values_once(
+    nursery: trio.Nursery, autojump_clock: trio.testing.MockClock
+) -> None:
+    former, node = HostedController(), HostedController()
+    former.lead()
+    node.log = [*former.log]
+    node.log.append(
+        data_batch(node.log_end, 1, [config_record(GROUP, f"g{n}", RESET, "LATEST") for n in range(12)])
+    )
+    node.commit()
+    node.lead(2)
+    watch = FindingsWatch(node.config, node.machine)
+    with capture_logs() as logs:
+        nursery.start_soon(watch.run)
+        await trio.sleep(60)
+        lines = [one["event"] for one in logs]
+    assert lines[0].startswith(f"The stored {RESET} of group 'g0' is invalid.")
+    assert lines[10:] == ["2 more stored values are invalid."]
+
+    node.call(IncrementalAlterConfigsRequest(resources=(resource(GROUP, "g0", (DELETE, RESET, None)),)))
+    await trio.sleep(60)
+    assert "'g1'" in watch.findings()[0].text
+
+
+@pytest.mark.parametrize(
+    ("assignors", "is_accepted", "is_warned"),
+    [("sticky", False, False), ("sticky,custom", True, False), ("sticky,com.example.Custom", True, True)],
+)
+def test_a_custom_assignor_needs_its_name_or_a_class(
+    assignors: str, is_accepted: bool, is_warned: bool
+) -> None:
+    context = ClusterState().context(config=config(static={"group.streams.assignors": assignors}))
+    change = resource(GROUP, "g", (SET, "streams.assignor.name", "custom"))
+    result = incremental_alter_configs(context, IncrementalAlterConfigsRequest(resources=(change,)))
+    assert bool(result.records) == is_accepted
+    assert ("Only a broker can check streams.assignor.name of 'g'" in (result.warning or "")) == is_warned
+
+
+def test_the_patterns_of_one_request_are_limited() -> None:
+    changes = [resource(CLIENT_METRICS, name, (SET, "match", "client_id=" + "a" * 32_000)) for name in "abc"]
+    assert alter(ClusterState(), *changes) == [ErrorCode.none, ErrorCode.none, ErrorCode.policy_violation]
+
+
+def test_a_double_that_overflows_is_described_as_infinity() -> None:
+    assert BROKER_KEYS["log.cleaner.io.max.bytes.per.second"].canonical("1e999") == "Infinity"
