@@ -14,8 +14,8 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 import attrs
 
 from quorate.metadata.configs.codes import ConfigSource, ConfigType, ResourceType, Scope
+from quorate.metadata.configs.java_values import BLANKS
 from quorate.metadata.configs.keys import (
-    BLANKS,
     BROKER_KEYS,
     CLIENT_METRICS_KEYS,
     GROUP_KEYS,
