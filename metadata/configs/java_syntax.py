@@ -12,8 +12,8 @@ from quorate.metadata.configs.java_values import MAX_INT, whole_number
 _MAX_DEPTH: Final = 50
 _SURE_LENGTH: Final = 1_000
 _QUOTED: Final = re.compile(r"\\Q(.*?)(?:\\E|\Z)|\\.", re.DOTALL)
-_COMMENTS: Final = re.compile(r"(?:[ \t-\r]|#[^\0\n\r\x85\u2028\u2029]*+)*+")
-_UNIX_COMMENTS: Final = re.compile(r"(?:[ \t-\r]|#[^\0\n]*+)*+")
+_COMMENTS: Final = re.compile(r"(?:[ \t-\r]|#[^\0\n\r\x85\u2028\u2029]*+)*")
+_UNIX_COMMENTS: Final = re.compile(r"(?:[ \t-\r]|#[^\0\n]*+)*")
 _LITERALS: Final = re.compile(r"[^\\()\[{|*+?#\s]++")
 _COUNT: Final = re.compile(r"\{([0-9]++)(?:,([0-9]*+))?\}")
 _OPENING: Final = re.compile(r"<([a-zA-Z][a-zA-Z0-9]*+)>|<?[=!]|>|([idmsuxUc]*+)(?:-([idmsuxUc]*+))?[:)]")

@@ -14,7 +14,7 @@ from quorate.metadata.configs.java_values import is_duration, whole_number
 
 ConfigValue = bool | int | float | str | tuple[str, ...] | None
 
-_REPLICAS = re.compile(r"(?:[0-9]++:[0-9]++(?:,|\Z))*+,*+")
+_REPLICAS = re.compile(r"(?:[0-9]++:[0-9]++(?:,|\Z))*,*+")
 _LONG_NUMBER = re.compile(r"[0-9]{10,}")
 
 
