@@ -29,7 +29,7 @@ _TIMEOUT_MS: Final = 60_000
 _ALICE: Final = f"User:{USER}"
 _EVERYTHING: Final = cluster.MetadataRequest(topics=None, allow_auto_topic_creation=False)
 _GROW: Final = topics.CreatePartitionsRequest(
-    topics=(topics.CreatePartitionsTopic(name="orders", count=2),), timeout_ms=5000
+    topics=(topics.CreatePartitionsTopic(name="orders", count=2),), timeout_ms=_TIMEOUT_MS
 )
 _MAY_ALTER: Final = acls.CreateAclsRequest(
     creations=(
@@ -56,9 +56,10 @@ _NO_MORE: Final = acls.DeleteAclsRequest(
 )
 _FORBIDDEN: Final = (
     topics.CreateTopicsRequest(
-        topics=(topics.CreatableTopic(name="a", num_partitions=1, replication_factor=1),), timeout_ms=5000
+        topics=(topics.CreatableTopic(name="a", num_partitions=1, replication_factor=1),),
+        timeout_ms=_TIMEOUT_MS,
     ),
-    topics.DeleteTopicsRequest(topics=(topics.DeleteTopicState(name="orders"),), timeout_ms=1000),
+    topics.DeleteTopicsRequest(topics=(topics.DeleteTopicState(name="orders"),), timeout_ms=_TIMEOUT_MS),
     _GROW,
     configs.IncrementalAlterConfigsRequest(
         resources=(configs.IncrementalAlterConfigsResource(resource_type=2, resource_name="orders"),)
@@ -180,7 +181,7 @@ def _describing(host: str, permission: Permission) -> acls.CreateAclsRequest:
 
 def _create(name: str) -> Any:
     topic = topics.CreatableTopic(name=name, num_partitions=1, replication_factor=1)
-    return topics.CreateTopicsRequest(topics=(topic,), timeout_ms=5000)
+    return topics.CreateTopicsRequest(topics=(topic,), timeout_ms=_TIMEOUT_MS)
 
 
 @pytest.mark.slow
