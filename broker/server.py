@@ -21,6 +21,7 @@ from quorate.metadata.protocol import cluster, coordinators, groups, log_dirs
 from quorate.metadata.protocol.raft import DescribeQuorumRequest
 from quorate.metadata.protocol.table import APIS
 from quorate.metadata.raft.status.quorum import QuorumStatus
+from quorate.metadata.server.access.actions import image_to_read
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
 from quorate.metadata.server.authorizer_loading import load_hook
 from quorate.metadata.server.queries.api_versions import api_versions_response, rebootstrap_response
@@ -120,7 +121,8 @@ class BrokerServer:
         elif type(call.request) not in self._reads.kinds:
             self._forward(call)
         elif self._authorizer.authorize(call, self.handle):
-            self._reads.serve(call, self._image(), lambda name: self._topic_creator.create(name, call))
+            image = image_to_read(call.verdicts, self._image())
+            self._reads.serve(call, image, lambda name: self._topic_creator.create(name, call))
 
     def _forward(self, call: Call) -> None:
         """Forwards without authorization: the controller does that."""

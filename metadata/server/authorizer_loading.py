@@ -24,8 +24,10 @@ def load_hook(config: NodeConfig) -> AuthorizerHook | None:
         if not callable(method) or inspect.iscoroutinefunction(method):
             raise TypeError("it needs a method authorize(context, actions) that is not async")
         if hasattr(authorizer, "configure"):
+            if inspect.iscoroutinefunction(authorizer.configure):  # it would decide without its rules
+                raise TypeError("its method configure must not be async")
             authorizer.configure({**config.static, **config.authorizer_configs})
-    except Exception as error:  # it is the operator's code
+    except (Exception, SystemExit) as error:  # it is the operator's code
         problem = Problem(
             origin="the configuration",
             key="authorizer.class.name",

@@ -208,3 +208,32 @@ async def test_a_large_read_that_a_python_authorizer_decided_is_not_cached(
     for principal, is_cached in ((ALICE, False), ("User:node", True)):
         broker.ask(request, principal)
         assert (await sources.receive() is not None) == is_cached
+
+
+@pytest.mark.parametrize("is_created", [True, False], ids=["created", "deleted"])
+async def test_a_topic_that_changes_while_a_python_authorizer_decides_is_not_denied(
+    monkeypatch: pytest.MonkeyPatch, mock_clock: object, is_created: bool
+) -> None:
+    broker = AuthorizingBroker(
+        authorizer_class=f"{authorizers.__name__}:NoSecrets", auto_create_topics_enable=True
+    )
+    (topic,) = broker.image.topics
+    wanted, later = cluster.MetadataRequestTopic(name=SECRET), attrs.evolve(CLUSTER, topics={}).image()
+    if is_created:
+        wanted = cluster.MetadataRequestTopic(name=None, topic_id=topic.id)
+        broker.image, later = later, broker.image
+
+    def allow_all(_self: object, _context: object, actions: Any) -> list[bool]:
+        broker.image = later
+        return [True] * len(actions)
+
+    delivered, responses = trio.open_memory_channel[Any](1)
+    monkeypatch.setattr(authorizers.NoSecrets, "authorize", allow_all)
+    monkeypatch.setattr(Sent, "deliver", lambda _self, _call, response, _: delivered.send_nowait(response))
+    # The second topic makes sure that the authorizer is asked.
+    both = (wanted, cluster.MetadataRequestTopic(name=SECRET + "?")) if is_created else (wanted,)
+
+    broker.ask(cluster.MetadataRequest(topics=both))
+
+    expected = ErrorCode.unknown_topic_id if is_created else ErrorCode.none
+    assert (await responses.receive()).topics[0].error_code is expected

@@ -5,13 +5,19 @@ is denied: a handler that checks a new one needs it here too.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from itertools import compress, islice
+from itertools import chain, compress, islice
 from typing import Any, Final
 
 import attrs
 
 from quorate.metadata.acls.authorizers import Action
-from quorate.metadata.acls.permissions import CLUSTER_NAME, SUPPORTED_OPERATIONS, Operation, Resource
+from quorate.metadata.acls.permissions import (
+    CLUSTER_NAME,
+    SUPPORTED_OPERATIONS,
+    WILDCARD,
+    Operation,
+    Resource,
+)
 from quorate.metadata.acls.verdicts import Verdicts
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.image.image import MetadataImage
@@ -27,13 +33,29 @@ _COORDINATED: Final = {
 }
 
 
+class _VerdictsOnImage(Verdicts):
+    def __init__(self, image: MetadataImage) -> None:
+        super().__init__()
+        self.image = image
+
+
+def image_to_read(verdicts: Verdicts | None, latest: MetadataImage) -> MetadataImage:
+    """The image that the authorizer was asked about, if any.
+
+    A topic that was created or deleted since then needs other verdicts, and clients do not retry after a denial.
+    """
+    if isinstance(verdicts, _VerdictsOnImage) and verdicts.image is not MetadataImage.EMPTY:
+        return verdicts.image
+    return latest
+
+
 @attrs.frozen
 class Inquiry:
     """Collects the verdicts for one request."""
 
     decide: Callable[[Sequence[Action]], Sequence[bool]]
     image: MetadataImage
-    verdicts: Verdicts = attrs.Factory(Verdicts)
+    verdicts: Verdicts = attrs.Factory(lambda self: _VerdictsOnImage(self.image), takes_self=True)
 
     def ask(self, operations: Sequence[Operation], resource: Resource, names: Iterable[str]) -> None:
         actions = (Action(operation, resource, name) for name in names for operation in operations)
@@ -147,8 +169,12 @@ def _init_producer_id(inquiry: Inquiry, _request: coordinators.InitProducerIdReq
     """WRITE on any topic suffices (KIP-679). The handler would look for that topic in the ACLs."""
     if inquiry.on_cluster(Operation.IDEMPOTENT_WRITE):
         return
-    if inquiry.on_topics(Operation.WRITE, [topic.name for topic in inquiry.image.topics]):
-        inquiry.verdicts.allow(Operation.IDEMPOTENT_WRITE, Resource.CLUSTER, CLUSTER_NAME)
+    # The wildcard stands for a topic that the producer is about to create.
+    names = chain([WILDCARD], (topic.name for topic in inquiry.image.topics))
+    while batch := tuple(islice(names, MAX_ACTIONS)):
+        if inquiry.on_topics(Operation.WRITE, batch):
+            inquiry.verdicts.allow(Operation.IDEMPOTENT_WRITE, Resource.CLUSTER, CLUSTER_NAME)
+            return
 
 
 def _create_token(inquiry: Inquiry, request: tokens.CreateDelegationTokenRequest) -> None:

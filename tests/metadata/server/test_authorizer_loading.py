@@ -15,6 +15,8 @@ from tests.metadata.server.access import authorizers
         ("no_such_module:Rules", "No module named 'no_such_module'"),
         ("builtins:object", "needs a method authorize"),
         (f"{authorizers.__name__}:Asynchronous", "not async"),
+        (f"{authorizers.__name__}:ConfiguredAsynchronously", "configure must not be async"),
+        (f"{authorizers.__name__}:Exiting", "SystemExit"),
     ],
 )
 def test_an_unusable_authorizer_prevents_the_start(name, why):

@@ -1,5 +1,6 @@
 """Authorizers that nodes of the tests load by name."""
 
+import sys
 import threading
 
 from quorate.metadata.acls.authorizers import Resource
@@ -32,3 +33,13 @@ class Broken:
 class Asynchronous:
     async def authorize(self, context, actions):
         return [True] * len(actions)
+
+
+class ConfiguredAsynchronously(NoSecrets):
+    async def configure(self, configs):
+        pass
+
+
+class Exiting(NoSecrets):
+    def configure(self, configs):
+        sys.exit(0)

@@ -10,6 +10,7 @@ from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
 from quorate.metadata.protocol import cluster, configs, coordinators, tokens, topics
 from quorate.metadata.protocol.table import APIS, Access
 from quorate.metadata.records import DelegationTokenRecord
+from quorate.metadata.server.access import actions
 from quorate.metadata.server.access.actions import INQUIRIES, Inquiry
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
 from quorate.metadata.server.log_levels import LOG_LEVELS
@@ -74,8 +75,8 @@ REQUESTS = [
 ]
 
 
-def verdicts_for(request, rule):
-    inquiry = Inquiry(lambda actions: [rule(*one) for one in actions], STATE.image)
+def verdicts_for(request, rule, image=STATE.image):
+    inquiry = Inquiry(lambda batch: [rule(*one) for one in batch], image)
     INQUIRIES[type(request)](inquiry, request)
     return inquiry.verdicts
 
@@ -118,3 +119,21 @@ def test_write_on_one_topic_allows_a_producer_id():
     )
 
     assert verdicts.allows(Operation.IDEMPOTENT_WRITE, Resource.CLUSTER, CLUSTER_NAME)
+
+
+def test_write_on_all_topics_allows_a_producer_id_before_the_first_topic_exists():
+    verdicts = verdicts_for(
+        coordinators.InitProducerIdRequest(), lambda *one: one[0] is Operation.WRITE, ClusterState().image
+    )
+
+    assert verdicts.allows(Operation.IDEMPOTENT_WRITE, Resource.CLUSTER, CLUSTER_NAME)
+
+
+def test_the_search_for_a_writable_topic_ends_at_the_first_one(monkeypatch):
+    monkeypatch.setattr(actions, "MAX_ACTIONS", 1)
+    names = {topic.name for topic in STATE.image.topics}
+    rule = mock.Mock(side_effect=lambda *one: one[2] in names)
+
+    verdicts_for(coordinators.InitProducerIdRequest(), rule)
+
+    assert sum(one.args[2] in names for one in rule.call_args_list) == 1
