@@ -49,6 +49,8 @@ def run(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.
         ("bad", {"bad": Expectation("differs", says="epoch")}, 1, "1 unexpected"),
         ("good", {"good": Expectation("differs")}, 1, "(expected: differs): passed"),
         ("good", {"good": Expectation("wording")}, 1, "(expected: wording): passed"),
+        ("good", {"good": Expectation("not-applicable")}, 1, "(expected: not-applicable): passed"),
+        ("bad", {"bad": Expectation("not-applicable", says="leader")}, 0, "1 not applicable"),
         ("traceback", {}, 1, "a controller logged a traceback"),
         ("exits|good", {}, 1, "2 methods: 1 passed"),
         ("misspelt", {}, 2, "no method matches misspelt"),

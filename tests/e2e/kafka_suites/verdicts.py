@@ -50,7 +50,9 @@ class Expectation:
 
     def is_met(self, result: Result) -> bool:
         as_said = all(re.search(self.says, detail) for detail in result.details)
-        return result.outcome == KINDS[self.kind][0] and as_said
+        # The shim does not notice every look inside the controller, such as one at its files or JMX metrics.
+        is_unnoticed = (self.kind, result.outcome) == ("not-applicable", "failed")
+        return as_said and (is_unnoticed or result.outcome == KINDS[self.kind][0])
 
 
 PASSES: Final = Expectation()

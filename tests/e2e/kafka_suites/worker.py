@@ -72,7 +72,7 @@ def java_command(*, control: bool, kill_ms: int, loose_classes: Iterable[str]) -
     return [
         *(*isolated, "java", *artifacts.QUICK_START, "-Xms512m", "-Xmx2g", "-Xss4m", "-ea"),
         *(f"--add-opens={package}=ALL-UNNAMED" for package in _OPENED),
-        *("-XX:ReservedCodeCacheSize=160m", "-Djdk.net.hosts.file=hosts"),
+        *("-XX:ReservedCodeCacheSize=160m", "-XX:+UseTransparentHugePages", "-Djdk.net.hosts.file=hosts"),
         *(f"-Dshim.python={sys.executable}", f"-Dshim.root={_SHIM.parents[3]}"),
         *(f"-Dshim.control={control}", f"-Dshim.kill.ms={kill_ms}"),
         *("-cp", os.pathsep.join(["patched", str(_compiled(jars)), str(_SHIM), jars])),
@@ -126,7 +126,7 @@ class Worker:
                 stderr=log,
                 text=True,
                 errors="replace",
-                process_group=0,
+                start_new_session=True,
             )
 
     def kill(self) -> None:

@@ -9,12 +9,14 @@ final class Forks {
     private static PrintWriter to;
     private static BufferedReader from;
 
-    static void start() throws IOException {
+    static void start() throws Exception {
         Process p = new ProcessBuilder(System.getProperty("shim.python"), "-m", "tests.e2e.kafka_suites.forks")
             .directory(new File(System.getProperty("shim.root")))
             .redirectError(ProcessBuilder.Redirect.INHERIT).start();
         to = new PrintWriter(p.getOutputStream(), true);
         from = p.inputReader();
+        // The first command waits for the imports, which must not count towards the timeout of a test.
+        await(run(Path.of("jvm.log").toAbsolutePath(), List.of("storage", "random-uuid")));
     }
 
     private static synchronized String ask(String line) throws IOException {

@@ -92,8 +92,13 @@ public final class Main implements TestExecutionListener, ExecutionCondition {
 
     /** The reason is kept, because harnesses wrap or swallow the exception. */
     static RuntimeException notApplicable(String why) {
-        if (whyNotApplicable == null) whyNotApplicable = why;
+        explainFailure(why);
         return new TestAbortedException(why);
+    }
+
+    /** If the running test fails, it counts as not applicable, for this reason. */
+    static void explainFailure(String why) {
+        if (whyNotApplicable == null) whyNotApplicable = why;
     }
 
     @Override
@@ -114,9 +119,10 @@ public final class Main implements TestExecutionListener, ExecutionCondition {
             if (test.isTest()) report("passed", "");
             return;
         }
+        String text = String.join(" <- ", Stream.iterate(error, Objects::nonNull, Throwable::getCause).limit(5).map(Throwable::toString).toList());
         if (whyNotApplicable != null) report("not applicable", whyNotApplicable);
-        else if (!CONTROL && error.toString().matches(ABSENT_OBJECT)) report("not applicable", "looks inside the controller: " + error);
-        else report(error instanceof TestAbortedException ? "not applicable" : "failed", error.toString());
+        else if (!CONTROL && text.matches(ABSENT_OBJECT)) report("not applicable", "looks inside the controller: " + text);
+        else report(error instanceof TestAbortedException ? "not applicable" : "failed", text);
         try (var trace = new PrintWriter(new FileWriter(logs.resolve("failure.txt").toFile(), true))) {
             trace.println(test.getDisplayName());
             error.printStackTrace(trace);

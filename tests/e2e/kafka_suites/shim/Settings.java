@@ -70,7 +70,8 @@ public final class Settings {
                 throw Main.notApplicable("Kafka's format writes a " + record.message().getClass().getSimpleName());
         }
         levels.remove("kraft.version");
-        if (levels.get("metadata.version") < LOWEST) throw Main.notApplicable("metadata.version " + levels.get("metadata.version"));
+        // Many tests name the oldest level that has their feature, and pass on a later one too.
+        if (levels.get("metadata.version") < LOWEST) Main.explainFailure("metadata.version " + levels.put("metadata.version", LOWEST));
         levels.merge("metadata.version", HIGHEST, Math::min); // the tests default to the next, unreleased level
         List<String> words = new ArrayList<>();
         levels.forEach((name, level) -> words.add("--feature=" + name + "=" + level));
