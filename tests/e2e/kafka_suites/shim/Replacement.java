@@ -37,6 +37,7 @@ public final class Replacement {
     }
 
     public static void startup(ControllerServer server) throws Exception {
+        server.logger(); // the tests of a broker's log levels use this logger, which shares their JVM
         ALL.computeIfAbsent(server, Replacement::new).start();
     }
 
