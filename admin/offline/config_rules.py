@@ -5,7 +5,9 @@ from typing import Final
 
 from quorate.admin.offline.effective import HOLD, LISTENER_KEYS, is_true
 from quorate.admin.offline.formats import Target
-from quorate.metadata.configs.keys import TOPIC_KEYS
+from quorate.metadata.configs.codes import ConfigType, ResourceType
+from quorate.metadata.configs.java_values import BLANKS
+from quorate.metadata.configs.keys import TOPIC_KEYS, key_for
 from quorate.metadata.configs.validation import validate_broker_configs, validate_topic_configs
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.image.configs import TOPIC
@@ -95,7 +97,7 @@ def _is_dropped(kind: int, key: str, prefix: str, target: Target) -> bool:
 def _rejections(kind: int, name: str, settings: Mapping[str, str], target: Target) -> Iterator[str]:
     """Those of single values, or else that of their combination."""
     checked = {
-        key: value
+        key: _without_repeats(key, value) if kind != TOPIC and target is Target.KAFKA_3_9 else value
         for key, value in settings.items()
         if key not in _REMOVED_IN_4
         and key != "remote.storage.enable"
@@ -103,6 +105,14 @@ def _rejections(kind: int, name: str, settings: Mapping[str, str], target: Targe
     }
     singles = [why for key, value in checked.items() if (why := _rejection(kind, name, {key: value}))]
     yield from singles or filter(None, [_rejection(kind, name, checked)])
+
+
+def _without_repeats(name: str, value: str) -> str:
+    """Kafka 3.9 allows them in a broker's lists."""
+    key = key_for(ResourceType.BROKER, name)
+    if key is None or key.type is not ConfigType.LIST:
+        return value
+    return ",".join(dict.fromkeys(entry.strip(BLANKS) for entry in value.split(",")))
 
 
 def _is_valid_in_3(key: str, value: str, target: Target) -> bool:

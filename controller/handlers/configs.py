@@ -78,7 +78,7 @@ def incremental_alter_configs(
             results.append(_done(resource))
     records = () if request.validate_only else alteration.records
     response = IncrementalAlterConfigsResponse(responses=tuple(results))
-    return ControllerResult(records, response, warning=_warning(context, records))
+    return ControllerResult(records, response, warning=_warning(alteration, records))
 
 
 def alter_configs(context: Context, request: AlterConfigsRequest) -> ControllerResult[AlterConfigsResponse]:
@@ -99,20 +99,19 @@ def alter_configs(context: Context, request: AlterConfigsRequest) -> ControllerR
             results.append(_done(resource))
     records = () if request.validate_only else alteration.records
     response = AlterConfigsResponse(responses=tuple(results))
-    return ControllerResult(records, response, warning=_warning(context, records))
+    return ControllerResult(records, response, warning=_warning(alteration, records))
 
 
-def _warning(context: Context, records: Sequence[AnyDataRecord]) -> str | None:
-    return " ".join(filter(None, (_without_effect(context, records), _unchecked(context, records)))) or None
+def _warning(alteration: "_Alteration", records: Sequence[AnyDataRecord]) -> str | None:
+    warnings = _without_effect(alteration.context, records), _unchecked(alteration, records)
+    return " ".join(filter(None, warnings)) or None
 
 
-def _unchecked(context: Context, records: Sequence[AnyDataRecord]) -> str | None:
+def _unchecked(alteration: "_Alteration", records: Sequence[AnyDataRecord]) -> str | None:
     parts = [
         f"{one_line(one.name)} of '{one_line(one.resource_name) or '<default>'}' ({one_line(part)})"
         for one in records
-        if isinstance(one, ConfigRecord)
-        and one.value is not None
-        and (part := unchecked_part(one.resource_type, one.name, one.value, static=context.config.static))
+        if isinstance(one, ConfigRecord) and (part := alteration.unchecked(one))
     ]
     if not parts:
         return None
@@ -213,6 +212,8 @@ class _Alteration:
     repeated: frozenset[tuple[int, str]]
     records: list[AnyDataRecord] = attrs.Factory(list)
     pattern_length: int = 0
+    unchecked_patterns: dict[str, str] = attrs.Factory(dict)
+    """By subscription; kept from the validation, because patterns are slow to read."""
 
     @classmethod
     def of(cls, context: Context, resources: Sequence[_Resource]) -> "_Alteration":
@@ -248,7 +249,8 @@ class _Alteration:
                     f"The values of match in this request exceed {_MAX_PATTERN_LENGTH} characters in all. "
                     "Change this subscription in another request.",
                 )
-        _validate(self.context, type_, name, current, changes)
+        if part := _validate(self.context, type_, name, current, changes):
+            self.unchecked_patterns[name] = part
         always = type_ == ResourceType.BROKER
         if self.context.policies.alter_config is not None:
             shown = {key: value for key, value in named.items() if always or current.get(key) != value}
@@ -261,8 +263,18 @@ class _Alteration:
                 record = config_record(type_, name, key, value)
                 self.records += [record, *eligible_leaders.clear_records(self.context, record)]
 
+    def unchecked(self, record: ConfigRecord) -> str | None:
+        """What only a broker can check of one of `records`."""
+        if record.value is None:
+            return None
+        if (record.resource_type, record.name) == (ResourceType.CLIENT_METRICS, "match"):
+            return self.unchecked_patterns.get(record.resource_name)
+        return unchecked_part(
+            record.resource_type, record.name, record.value, static=self.context.config.static
+        )
 
-_MAX_PATTERN_LENGTH: Final = 65_536
+
+_MAX_PATTERN_LENGTH: Final = MAX_VALUE_LENGTH
 """In one request: patterns are read character by character, while heartbeats wait."""
 _TYPES: Final = frozenset(ResourceType)
 _CORDONED: Final = "cordoned.log.dirs"
@@ -319,20 +331,24 @@ def _is_known_node(context: Context, node_id: NodeId) -> bool:
     )
 
 
-def _validate(context: Context, type_: int, name: str, current: Mapping[str, str], changes: Changes) -> None:
+def _validate(
+    context: Context, type_: int, name: str, current: Mapping[str, str], changes: Changes
+) -> str | None:
+    """Returns what only a broker can check of a subscription's patterns."""
     if type_ == ResourceType.BROKER:
         set_now = {key: value for key, value in changes.items() if value is not None}
         validate_broker_configs(set_now, per_broker=bool(name))
         if _CORDONED in set_now:
             _check_cordoned(context, set_now[_CORDONED], current.get(_CORDONED))
-        return
+        return None
     merged = {key: value for key, value in {**current, **changes}.items() if value is not None}
     if type_ == ResourceType.TOPIC:
         _validate_topic(context, merged, current, changes)
     elif type_ == ResourceType.GROUP:
         validate_group_configs(merged, static=context.config.static, changed=changes)
     else:
-        validate_client_metrics_configs(merged, changed=changes)
+        return validate_client_metrics_configs(merged, changed=changes)
+    return None
 
 
 def _check_cordoned(context: Context, value: str, current: str | None) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from quorate.metadata.configs.codes import ConfigType
-from quorate.metadata.configs.java_values import BLANKS, whole_number
+from quorate.metadata.configs.java_values import BLANKS, CLASS_NAME, is_address, whole_number
 from quorate.metadata.configs.keys import BROKER_KEYS, ConfigKey
 from quorate.metadata.configs.validators import ConfigValue
 
@@ -22,6 +22,7 @@ _LOWEST: Final = {
 _PROTOCOL_MAP: Final = "listener.security.protocol.map"
 _PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 _HOST: Final = re.compile(r"[0-9a-zA-Z%._:-]*")
+_LINE_END: Final = re.compile(r"[\n\r\x85\u2028\u2029]")
 _CLEANERS_IN_DEFAULT_BUFFER: Final = 128
 
 
@@ -33,14 +34,28 @@ def error_for(name: str, text: str, value: ConfigValue) -> str | None:
         return "Value must be at least 1, or -1 for no limit"
     if name != "config.providers" and isinstance(value, tuple) and 0 < len(value) <= text.count(","):
         return "Values must not be duplicated"
-    if name == "listeners" and isinstance(value, tuple) and not all(map(_is_listener, value)):
-        return "Each listener must be NAME://host:port"
+    if name == "listeners" and isinstance(value, tuple):
+        return _error_for_listeners(value)
+    if name == "metric.reporters" and isinstance(value, tuple) and not all(map(CLASS_NAME.fullmatch, value)):
+        return "Each entry must be the name of a class"
+    if name == _PROTOCOL_MAP and not any(_pairs(text)):
+        return "Value must name the protocol of every listener"
     if name == _PROTOCOL_MAP and not all(protocol.upper() in _PROTOCOLS for _, protocol in _pairs(text)):
         return f"Each entry must be a listener's name, a colon and one of {', '.join(_PROTOCOLS)}"
     if name == "max.connections.per.ip.overrides" and not all(
         _HOST.fullmatch(host) and whole_number(count) is not None for host, count in _pairs(text)
     ):
         return "Each entry must be host:count, with an IPv6 address not in brackets"
+    return None
+
+
+def error_around_placeholders(key: ConfigKey, text: str) -> str | None:
+    """Why every broker rejects a text, whatever its config providers return."""
+    around = text.partition("${")[0] + text.rpartition("}")[2]
+    if key.type in (ConfigType.SHORT, ConfigType.INT, ConfigType.LONG) and around.strip(
+        BLANKS + "+-0123456789"
+    ):
+        return "A number can have only digits next to a placeholder"
     return None
 
 
@@ -63,14 +78,38 @@ def unchecked_part(key: ConfigKey, value: ConfigValue) -> str | None:
 
 def _pairs(text: str) -> Iterator[tuple[str, str]]:
     """Of `a:1,b:2`. Java's split() drops empty entries at the end."""
-    entries = text.strip(BLANKS).rstrip(", ")
+    entries = text.strip(BLANKS).rstrip(", \t\n\r\f\v")
     for entry in entries.split(",") if entries else ():
         left, colon, right = entry.rpartition(":")
         yield left.strip(BLANKS), right.strip(BLANKS) if colon else ""
 
 
-def _is_listener(text: str) -> bool:
-    _, slashes, address = text.rpartition("://")
-    host, colon, port = address.rpartition(":")
-    is_host = _HOST.fullmatch(host.removeprefix("[").removesuffix("]"))
-    return bool(slashes and colon and is_host) and "+" not in port and whole_number(port) is not None
+def _error_for_listeners(listeners: tuple[str, ...]) -> str | None:
+    names: set[str] = set()
+    hosts_by_port: dict[int, list[str]] = {}
+    for listener in listeners:
+        name, slashes, address = listener.rpartition("://")
+        host, colon, digits = address.rpartition(":")
+        host, port = host.removeprefix("[").removesuffix("]"), whole_number(digits)
+        if not (slashes and colon and _HOST.fullmatch(host)) or "+" in digits or port is None:
+            return "Each listener must be NAME://host:port"
+        if _LINE_END.search(name):
+            return "Listeners must be separated by commas, and have no line break"
+        if not 0 <= port <= 65535:
+            return "Each listener must have a port from 0 to 65535"
+        names.add(name.upper())
+        hosts_by_port.setdefault(port, []).append(host)
+    if len(names) < len(listeners):
+        return "Each listener must have a different name"
+    if not all(port == 0 or _can_share_a_port(hosts) for port, hosts in hosts_by_port.items()):
+        return (
+            "Each listener must have a different port, unless one has an IPv4 and the other an IPv6 address"
+        )
+    return None
+
+
+def _can_share_a_port(hosts: list[str]) -> bool:
+    versions = {":" in host for host in hosts}
+    return len(hosts) == 1 or (
+        len(versions) == len(hosts) and all(is_address(host.partition("%")[0]) for host in hosts)
+    )

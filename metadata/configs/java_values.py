@@ -13,6 +13,7 @@ BLANKS: Final = "".join(map(chr, range(0x21)))
 """The characters that Java's trim() removes."""
 MAX_INT: Final = 2**31 - 1
 MAX_LONG: Final = 2**63 - 1
+CLASS_NAME: Final = re.compile(r"([A-Za-z_$][A-Za-z0-9_$]*\.)*[A-Za-z_$][A-Za-z0-9_$]*")
 
 _INTEGER: Final = re.compile(r"[+-]?[0-9]{1,20}")
 _DURATION: Final = re.compile(

@@ -16,13 +16,18 @@ from typing import Any
 import attrs
 
 from quorate.metadata.configs.codes import ConfigType, ResourceType, Scope
-from quorate.metadata.configs.java_values import BLANKS, whole_number
+from quorate.metadata.configs.java_values import BLANKS, CLASS_NAME, whole_number
 from quorate.metadata.configs.spelling import closest
-from quorate.metadata.configs.validators import ConfigValue, ListOf, Validator, validator_from
+from quorate.metadata.configs.validators import (
+    ConfigValue,
+    ListOf,
+    ThrottledReplicas,
+    Validator,
+    validator_from,
+)
 
 _AROUND_COMMAS = " \t\n\r\f\v"
 _DOUBLE = re.compile(r"[+-]?([0-9]++\.?[0-9]*+|\.[0-9]+)([eE][+-]?[0-9]{1,4})?[dDfF]?")
-_CLASS = re.compile(r"([A-Za-z_$][A-Za-z0-9_$]*\.)*[A-Za-z_$][A-Za-z0-9_$]*")
 
 
 class InvalidConfigValue(ValueError):
@@ -88,7 +93,8 @@ class ConfigKey:
         except ValueError as error:
             reason = str(error)
         else:
-            reason = None if self.validator is None else self.validator.error_for(value)
+            judged = text if isinstance(self.validator, ThrottledReplicas) else value
+            reason = None if self.validator is None else self.validator.error_for(judged)
             if reason is None:
                 if isinstance(value, tuple) and isinstance(self.validator, ListOf):
                     return tuple(dict.fromkeys(value))
@@ -249,7 +255,7 @@ def _parse_list(text: str) -> tuple[str, ...]:
 
 def _parse_class(text: str) -> str:
     # Kafka loads the class; here only its name can be checked.
-    if not _CLASS.fullmatch(text):
+    if not CLASS_NAME.fullmatch(text):
         raise ValueError("Expected the name of a class")
     return text
 

@@ -5,7 +5,7 @@ ClientMetricsConfigs) and, for brokers, those that Kafka checks at the broker be
 (DynamicBrokerConfig): here the controller checks them too, because clients can send requests to it directly.
 
 Each function raises RequestRejected with Kafka's code; accepted configs can be stored. A broker can parse whatever is
-accepted, except for what `unchecked_part` names.
+accepted, except for what `unchecked_part` and `validate_client_metrics_configs` return.
 
 A stored value that breaks a newer rule does not block changes of other keys (`_ChangeFilter`).
 """
@@ -97,10 +97,15 @@ def validate_broker_configs(configs: Mapping[str, str], *, per_broker: bool) -> 
         text = configs[name]
         _check_length(name, text)
         key = BROKER_KEYS.by_name.get(base_name(name))
-        if key is not None and not _has_placeholder(text):
+        if key is None:
+            continue
+        if _has_placeholder(text):
+            reason = broker_values.error_around_placeholders(key, text)
+        else:
             values[name] = _value(key, text, ErrorCode.invalid_request)
-            if reason := broker_values.error_for(name, text, values[name]):
-                raise RequestRejected(ErrorCode.invalid_request, str(InvalidConfigValue(name, text, reason)))
+            reason = broker_values.error_for(name, text, values[name])
+        if reason:
+            raise RequestRejected(ErrorCode.invalid_request, str(InvalidConfigValue(name, text, reason)))
     if restricted and not per_broker:
         _reject_restricted(restricted, _Restriction.PER_BROKER)
     lag, longest = (
@@ -177,8 +182,8 @@ def _check_assignor(name: ConfigValue, static: Mapping[str, str], changes: "_Cha
 
 def validate_client_metrics_configs(
     configs: Mapping[str, str | None], *, changed: Container[str] | None = None
-) -> None:
-    """Checks all configs of one client metrics subscription (KIP-714).
+) -> str | None:
+    """Checks all configs of one client metrics subscription (KIP-714). Returns what only a broker can check of `match`.
 
     `changed`: the keys that are set or deleted now; None: all of them.
 
@@ -199,12 +204,11 @@ def validate_client_metrics_configs(
             "interval.ms",
             code=ErrorCode.invalid_request,
         )
-    if changes.any_changed("match"):
-        _check_match(values.get("match"))
+    return _check_match(values.get("match")) if changes.any_changed("match") else None
 
 
 def unchecked_part(resource_type: int, name: str, text: str, *, static: Mapping[str, str]) -> str | None:
-    """What only a broker can check of an accepted value, for a warning."""
+    """What only a broker can check of an accepted value of a broker or group, for a warning."""
     key = key_for(resource_type, name)
     if key is None:
         return None
@@ -212,8 +216,6 @@ def unchecked_part(resource_type: int, name: str, text: str, *, static: Mapping[
         if _has_placeholder(text):
             return None if key.sensitive else "what its config provider returns"
         return broker_values.unchecked_part(key, key.parse(text))
-    if name == "match":
-        return _check_match(key.parse(text))
     if name == "streams.assignor.name" and ("." in text or key.parse(text) not in _assignors(static)):
         return "that a class in group.streams.assignors has this name"
     return None

@@ -10,7 +10,7 @@ from typing import Any, Protocol
 
 import attrs
 
-from quorate.metadata.configs.java_values import is_duration, whole_number
+from quorate.metadata.configs.java_values import BLANKS, is_duration, whole_number
 
 ConfigValue = bool | int | float | str | tuple[str, ...] | None
 
@@ -129,13 +129,13 @@ class NonNull:
 
 @attrs.frozen
 class ThrottledReplicas:
-    """The replicas of a topic that a replication throttle is for (KIP-73)."""
+    """The replicas of a topic that a replication throttle is for (KIP-73). It judges the text, as brokers do."""
 
     allowed: str = attrs.field(default="* or partition:broker,partition:broker,...", init=False)
 
     def error_for(self, value: ConfigValue) -> str | None:
-        # Kafka's controller also accepts gaps and numbers beyond an int, on which its brokers fail.
-        text = ",".join(value) if isinstance(value, tuple) else ""
+        # Kafka's controller also accepts blanks, gaps and numbers beyond an int, on which its brokers fail.
+        text = value.strip(BLANKS) if isinstance(value, str) else ""
         if text == "*" or (
             _REPLICAS.fullmatch(text) and None not in map(whole_number, _LONG_NUMBER.findall(text))
         ):
@@ -143,7 +143,7 @@ class ThrottledReplicas:
         return (
             "Value must be the literal '*' or a list of replicas in the following format: "
             "[partitionId]:[brokerId],[partitionId]:[brokerId],..."
-        )
+        ) + (" (without blanks)" if len(text.split()) > 1 else "")
 
 
 @attrs.frozen

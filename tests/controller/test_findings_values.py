@@ -1,5 +1,7 @@
 """Values that brokers cannot parse: new ones are rejected or warned of, and stored ones are named."""
 
+from unittest import mock
+
 import pytest
 import trio
 import trio.testing
@@ -8,6 +10,8 @@ from structlog.testing import capture_logs
 from quorate.controller.findings_values import InvalidValues
 from quorate.controller.findings_watch import FindingsWatch
 from quorate.controller.handlers.configs import config_record, incremental_alter_configs
+from quorate.metadata.configs import validation
+from quorate.metadata.configs.java_syntax import check_pattern
 from quorate.metadata.configs.keys import BROKER_KEYS
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.configs import IncrementalAlterConfigsRequest
@@ -43,7 +47,15 @@ def scanned(values: InvalidValues, cluster: ClusterState) -> list[str]:
         (GROUP, RESET, "by_duration:P106751991167301D", "by_duration:P106751991167300D"),
         (CLIENT_METRICS, "match", "client_id=app-{id}", r"client_id=\Qa.b\E(?<n>a)\h"),
         (TOPIC, "leader.replication.throttled.replicas", "0:1,,1:1", "0:1,1:1,"),
+        (TOPIC, "leader.replication.throttled.replicas", "0:1, 1:1", " 0:1,1:1 "),
         (BROKER, "log.roll.ms", "0", "1"),
+        (BROKER, "log.roll.ms", "${env:ROLL}ms", "${env:ROLL}000"),
+        (BROKER, "listeners", "A://:1,a://:2", "A://:0,B://:0"),
+        (BROKER, "listeners", "A://a:1,B://b:1", "A://127.0.0.1:1,B://[::1]:1"),
+        (BROKER, "listeners", "A://:1\nB://:2", "A://:1,\nB://:2"),
+        (BROKER, "listeners", "A://:65536", "A://:65535"),
+        (BROKER, "listener.security.protocol.map", ",,", "A:SSL,"),
+        (BROKER, "metric.reporters", "a.B;a.C", "a.B, a.C$D"),
         (BROKER, "max.connections.per.ip.overrides", "[::1]:5", "::1:5"),
     ],
 )
@@ -117,8 +129,17 @@ def test_a_custom_assignor_needs_its_name_or_a_class(
 
 
 def test_the_patterns_of_one_request_are_limited() -> None:
-    changes = [resource(CLIENT_METRICS, name, (SET, "match", "client_id=" + "a" * 32_000)) for name in "abc"]
+    changes = [resource(CLIENT_METRICS, name, (SET, "match", "client_id=" + "a" * 16_000)) for name in "abc"]
     assert alter(ClusterState(), *changes) == [ErrorCode.none, ErrorCode.none, ErrorCode.policy_violation]
+
+
+def test_a_pattern_is_read_once_for_its_check_and_its_warning() -> None:
+    change = resource(CLIENT_METRICS, "a", (SET, "match", r"client_id=\p{IsLatin}"))
+    request = IncrementalAlterConfigsRequest(resources=(change,))
+    with mock.patch.object(validation, "check_pattern", wraps=check_pattern) as check:
+        result = incremental_alter_configs(ClusterState().context(), request)
+    assert "Only a broker can check match of 'a'" in (result.warning or "")
+    assert check.call_count == 1
 
 
 def test_a_double_that_overflows_is_described_as_infinity() -> None:

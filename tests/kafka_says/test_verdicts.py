@@ -11,7 +11,8 @@ from tests.kafka_says.values import Case, cases
 from tests.kafka_says.verdicts import Verdict, of_kafka, of_quorate
 
 _ONLY_A_BROKER_KNOWS = re.compile(
-    r"could not be found|[lL]istener|max\.assignment\.interval|per cleaner thread|can be set to zero only"
+    r"could not be found|max\.assignment\.interval|per cleaner thread|can be set to zero only"
+    r"|No security protocol defined|not found in listener\.security|inter\.broker\.listener\.name must be"
     r"|Look-behind|Unknown character|Stack overflow|Illegal client matching pattern: .*Nosuch"
 )
 _STRICTER = {
@@ -21,7 +22,9 @@ _STRICTER = {
     "must be a whole number": "1e-320",
     "not a valid IP address": r"^ip=[0-9]+(\.[0-9]+){0,2} |\[|[=.:]0[0-9a-fA-F]|%|[^\x00-\x7f]",
     "then = and": "=.*=",
-    "list of replicas": r"[0-9]{10}|[^ -~]",
+    "list of replicas": r"[0-9]{10}|[^ -~]|, | ,",
+    "name of a class": r"^1 .*[^a-zA-Z,]",  # a broker loads reporters later
+    "port from 0 to 65535": r":-[0-9]|[0-9]{5}",  # a broker binds it later
     "Each entry must be host:count": r"[^\x00-\x7f]",
 }
 """Spellings that only Kafka accepts, by our error."""

@@ -37,9 +37,10 @@ _DURATIONS: Final = _words("""
 """)
 _TEXTS: Final = {
     "share.auto.offset.reset": ["earliest", "by_duration", *(f"by_duration:{one}" for one in _DURATIONS)],
-    "throttled.replicas": _words(
-        "* *,* *,0:1 0:1 0:1,1:0 0:1,,1:1 2147483647:1 2147483648:1 1:2147483648 1:"
-    ),
+    "throttled.replicas": [
+        "0:1, 1:1",
+        *_words("* *,* *,0:1 0:1 0:1,1:0 0:1,,1:1 2147483647:1 2147483648:1 1:2147483648 1:"),
+    ],
     "match": _words(
         r"client_id=a client_id=a= client_id=a=b client_id=app-{id} client_id=a{1,2} client_id=a\ "
     ),
@@ -48,7 +49,7 @@ _TEXTS: Final = {
     "ip.overrides": _words("127.0.0.1:5 a:1,b:2 a:1, a:x a:-1 ::1:5 [::1]:5 :5 a!:5 a:2147483648 a:1,,b:1"),
     "listeners": _words("""
         PLAINTEXT://a:1 PLAINTEXT://:1 PLAINTEXT://[::1]:1 PLAINTEXT://a PLAINTEXT://a!:1 PLAINTEXT://a:2147483648
-        PLAINTEXT://a:1,SSL://a:2 PLAINTEXT://a:1,plaintext://a:2
+        PLAINTEXT://a:1,SSL://a:2 PLAINTEXT://a:1,plaintext://a:2 PLAINTEXT://a:1,SSL://b:1
     """),
     "protocol.map": _words("PLAINTEXT:PLAINTEXT,CONTROLLER:SSL PLAINTEXT:PLAINTEXT,CONTROLLER:TLS"),
     "log.dirs": ["*", "*,a"],
@@ -79,7 +80,8 @@ def _configs(draw: random.Random) -> Iterator[Case]:
                 Case(kind, "a", ((key.name, text),)) for text in _texts(key, draw, size(15, full=400))
             )
     for key in BROKER_KEYS.values():
-        usual = key.default or "1"
+        choices = getattr(key.validator, "choices", ())
+        usual = key.default or ("java.lang.Object" if key.type is ConfigType.CLASS else (*choices, "1")[0])
         for name, prefix in itertools.product(("", "1"), ("", "listener.name.plaintext.")):
             if size(key.scope is not Scope.READ_ONLY or not (name or prefix), full=True):
                 yield Case("BROKER", name, ((prefix + key.name, usual),))

@@ -53,7 +53,7 @@ def of_quorate(case: Case, cluster: ClusterState) -> Verdict:
             case "GROUP":
                 validation.validate_group_configs(values)
             case _:
-                validation.validate_client_metrics_configs(values)
+                return Verdict(warning=validation.validate_client_metrics_configs(values))
     except RequestRejected as rejection:
         return Verdict(rejection.message)
     return Verdict(warning=validation.unchecked_part(ResourceType[case.kind], *case.values[0], static={}))

@@ -377,6 +377,16 @@ def test_kafka_3_9_keeps_what_only_4_rejects() -> None:
     assert blockers(converting(tree({CONFIG: config({"segment.bytes": "3"})}), target=Target.KAFKA_3_9))
 
 
+def test_only_kafka_3_9_keeps_a_repeated_entry_in_a_brokers_list() -> None:
+    repeated, wrong = (
+        tree({DEFAULTS: config({"log.cleanup.policy": one})}) for one in ("delete, delete", "a,a")
+    )
+
+    assert converting(repeated, target=Target.KAFKA_3_9).manifest is not None
+    assert blockers(converting(wrong, target=Target.KAFKA_3_9))
+    assert blockers(converting(repeated))
+
+
 def test_removed_keys_are_dropped_or_renamed_and_announced() -> None:
     of_topic = {
         "message.format.version": "0.10.2",
