@@ -2,6 +2,7 @@
 
 import importlib
 import importlib.metadata
+import inspect
 from typing import Any, Final
 
 from quorate.controller.config import ControllerConfig
@@ -37,9 +38,11 @@ def _load(
         if not callable(getattr(policy, "validate", None)):
             raise TypeError("it has no method validate(request)")
         configure = getattr(policy, "configure", None)
+        if any(map(inspect.iscoroutinefunction, (policy.validate, configure))):  # it would never run
+            raise TypeError("its methods must not be async")
         if configure is not None:
             configure(dict(config.static))
-    except Exception as error:  # noqa: BLE001  it is the operator's code
+    except (Exception, SystemExit) as error:  # noqa: BLE001  it is the operator's code
         problems.append(
             Problem(
                 origin="the configuration",

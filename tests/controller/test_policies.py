@@ -233,6 +233,10 @@ class Configured:
     def validate(self, request: Any) -> None: ...
 
 
+class Asynchronous:
+    async def validate(self, request: Any) -> None: ...
+
+
 class NoPolicy:
     """It has no validate."""
 
@@ -272,7 +276,12 @@ def test_a_policy_name_is_looked_up_as_an_entry_point_first(monkeypatch: pytest.
 
 @pytest.mark.parametrize(
     "name",
-    ["ours", "no.such.module.Policy", f"{HERE}.Missing", f"{HERE}.NoPolicy", f"{HERE}.NeedsArguments"],
+    [
+        "ours",
+        "no.such.module.Policy",
+        "sys.exit",
+        *(f"{HERE}.{one}" for one in ("Missing", "NoPolicy", "NeedsArguments", "Asynchronous")),
+    ],
 )
 def test_an_unusable_policy_class_keeps_the_controller_from_starting(name: str) -> None:
     with pytest.raises(InvalidSettings) as refused:
