@@ -253,7 +253,7 @@ def cordon(context: Context, broker: BrokerRegistration, directories: Iterable[U
 
 
 def leads_something(context: Context, broker_id: int) -> bool:
-    """Whether the broker leads any partition; also True if it has more than a slice of partitions."""
+    """Whether the broker leads any partition; also True if one slice does not find all its partitions."""
     _, led, has_more = _first(context, broker_id)
     return has_more or bool(led)
 

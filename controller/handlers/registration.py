@@ -119,7 +119,7 @@ def register_broker(
 def _former_process_removed(
     context: Context, request: BrokerRegistrationRequest, known: BrokerRegistration | None
 ) -> isr.BrokerChange | None:
-    """None: the broker stopped uncleanly, and has more partitions than one operation changes."""
+    """None: the broker stopped uncleanly, and one slice does not find all its partitions."""
     topics = context.image.topics
     may_be_eligible = context.keeps_eligible_leaders or topics.table.count(Trait.ELIGIBLE, request.broker_id)
     if may_be_eligible and not _kept_its_data(request, known):

@@ -19,6 +19,8 @@ Wanted: TypeAlias = Callable[[int, Pattern, int], object]
 WORK_PER_SLICE: Final = 20_000
 """A slice ends after this much searching, even if it is empty. The unit is one replica found: about 0.5 µs."""
 _WORK_PER_PAGE: Final = 8
+_WIDE_PAGE_BYTES: Final = 2_048
+"""Searching so many bytes of brokers counts as a further page."""
 
 
 def replicas_on(newest: Newest, broker_id: int, wanted: Wanted, size: int) -> Iterator[Slice]:
@@ -28,11 +30,9 @@ def replicas_on(newest: Newest, broker_id: int, wanted: Wanted, size: int) -> It
         place = 0
         while place < len(pages := newest().topics.table.pages):
             first, found = place * PAGE_ROWS, pages[place].replicas_on(broker_id)
+            work = len(found) + len(pages[place].brokers) // _WIDE_PAGE_BYTES * _WORK_PER_PAGE
             del pages
-            yield (
-                [first + slot for slot, pattern, at in found if wanted(first + slot, pattern, at)],
-                len(found),
-            )
+            yield [first + slot for slot, pattern, at in found if wanted(first + slot, pattern, at)], work
             place += 1
 
     return _limited(by_page(), size)

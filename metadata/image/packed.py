@@ -13,8 +13,8 @@ all other records are the same. The first byte of a block is its kind, and numbe
          for each replica, its broker i32; then the number of its directory u16
     E  ends the topics
 
-A page is complete in itself, so it can be converted without an image. It has no free rows, so a node that loads a
-snapshot has a table without gaps.
+A stored page has the columns of a page in memory, but several times its rows, and no free ones. So a node that loads
+a snapshot has a table without gaps. Each is complete in itself, so it can be converted without an image.
 """
 
 import struct

@@ -1,11 +1,13 @@
 """Patterns: the state of a partition, with positions in place of brokers (pure).
 
 Replicas [7, 4, 9] with ISR [4, 9] and leader 4 have the pattern "ISR (1, 2), leader 1". So have replicas [2, 5, 3] with
-ISR [5, 3] and leader 5. A million partitions share some dozens of patterns. What follows from a pattern is therefore
-worked out once, and not for each partition.
+ISR [5, 3] and leader 5. A million partitions with three replicas share some dozens of patterns. What follows from a
+pattern is therefore worked out once, and not for each partition. The order of an ISR counts, so partitions with eight
+or more replicas may each have a pattern of their own, of about 800 bytes.
 
-Rows point to their patterns, and there is no register of them. A pattern is freed with its last row, and any thread may
-read it. A bounded cache makes equal patterns one object; nothing but speed and memory depends on that.
+Rows point to their patterns, which have no numbers that could run out. A pattern is freed when neither a row nor a
+bounded cache has it, and any thread may read it. Equal patterns are one object unless two threads make them at once;
+nothing but speed and memory depends on that.
 """
 
 import enum
@@ -13,6 +15,7 @@ from collections.abc import Callable
 from operator import itemgetter
 from struct import Struct
 from typing import Final, NamedTuple, TypeAlias
+from weakref import WeakValueDictionary
 
 from quorate.metadata.image.runs import NO_ELR, Flat
 from quorate.metadata.memo import ENTRY_BYTES, Memo
@@ -23,6 +26,7 @@ Numbers: TypeAlias = tuple[int, ...]
 MAX_LIST: Final = 2**16 - 1
 """The most brokers in one list of a partition. Snapshots and digests count them in 16 bits."""
 NOBODY: Final = (NO_LEADER,)
+_PICK_NONE: Final = itemgetter(slice(0))
 
 
 class Trait(enum.IntEnum):
@@ -60,7 +64,19 @@ class Positions(NamedTuple):
 class Pattern:
     """`Positions`, and what follows from them. It is immutable, and hashed by identity."""
 
-    __slots__ = ("isr", "leader", "others", "pickers", "positions", "read", "size", "traits", "weight")
+    __slots__ = (
+        "__weakref__",
+        "isr",
+        "leader",
+        "masks",
+        "others",
+        "pickers",
+        "positions",
+        "read",
+        "size",
+        "traits",
+        "weight",
+    )
 
     def __init__(self, positions: Positions) -> None:
         self.positions: Final = positions
@@ -68,12 +84,15 @@ class Pattern:
         self.leader: Final = positions.leader
         self.others: Final = positions.others
         self.isr: Final = positions.isr
-        self.read: Final[Callable[[bytearray, int], Numbers]] = Struct(f">{self.size}i").unpack_from
+        traits, masks, read = _SHARED[self.size, _traits(positions)]
+        self.read: Final = read
         """Reads the replicas of a row from a page's brokers."""
         self.pickers: Final = tuple(map(picker, positions[4:]))
         """They take the members, and return the ISR and the four lists after it."""
-        self.traits: Final = _traits(positions)
+        self.traits: Final = traits
         """(trait, position) of all but REPLICA. A trait of the partition has the last position, -1."""
+        self.masks: Final = masks
+        """For OUT_OF_SYNC and ELIGIBLE: a byte for each replica, which is 1 if it has that trait."""
         self.weight: Final = 48 + 22 * self.size + 4 * sum(map(len, positions[3:]))
         """The most bytes that a row with this pattern adds to a snapshot."""
 
@@ -82,10 +101,13 @@ def picker(positions: Numbers) -> Callable[[Numbers], Numbers]:
     """A function from the members to those at these positions."""
     if len(positions) > 1:
         return itemgetter(*positions)
-    return itemgetter(slice(positions[0], positions[0] + 1) if positions else slice(0))
+    return itemgetter(slice(positions[0], positions[0] + 1)) if positions else _PICK_NONE
 
 
-def _traits(of: Positions) -> frozenset[tuple[Trait, int]]:
+_Traits: TypeAlias = frozenset[tuple[Trait, int]]
+
+
+def _traits(of: Positions) -> _Traits:
     is_leaderless = of.leader >= of.size and of.others[of.leader - of.size] < 0
     of_partition = {
         Trait.LEADERLESS: is_leaderless,
@@ -101,11 +123,30 @@ def _traits(of: Positions) -> frozenset[tuple[Trait, int]]:
     ])  # fmt: skip
 
 
+def _shared(
+    key: tuple[int, _Traits],
+) -> tuple[_Traits, dict[Trait, bytes], Callable[[bytearray, int], Numbers]]:
+    """What patterns with this size and these traits have in common."""
+    size, traits = key
+    masks = {
+        one: bytes([(one, at) in traits for at in range(size)]) for one in (Trait.OUT_OF_SYNC, Trait.ELIGIBLE)
+    }
+    return traits, masks, Struct(f">{size}i").unpack_from
+
+
+_SHARED: Final = Memo(_shared, lambda key, _: ENTRY_BYTES * (4 + key[0]))
+_ALIVE: Final = WeakValueDictionary[Positions, Pattern]()
+
+
+def _interned(positions: Positions) -> Pattern:
+    return _ALIVE.get(positions) or _ALIVE.setdefault(positions, Pattern(positions))
+
+
 def _bytes_of(_key: object, pattern: Pattern) -> int:
     return 4 * ENTRY_BYTES + 12 * pattern.weight
 
 
-PATTERNS: Final = Memo[Positions, Pattern](Pattern, _bytes_of)
+PATTERNS: Final = Memo[Positions, Pattern](_interned, _bytes_of)
 FREE: Final = Pattern(Positions(0, 0, RECOVERED, NOBODY, ()))
 """Marks a row without a partition."""
 _HEALTHY: Final = Memo[int, Pattern](
@@ -135,6 +176,8 @@ def _successor(change: _Change) -> _Successor:
     before, *given = change
     fields = zip(("isr", "leader", "eligible", "last_known"), given, strict=True)
     after = PATTERNS[before.positions._replace(**{name: new for name, new in fields if new is not None})]  # type: ignore[arg-type]
+    if max(map(len, after.positions[3:])) > MAX_LIST:
+        raise ValueError("a list is too long")
     return after, [(*trait, 1 if trait in after.traits else -1) for trait in before.traits ^ after.traits]
 
 

@@ -18,7 +18,7 @@ topics. A page stores its rows column by column:
     P: ISR (1, 2), leader 1.  So broker 4 leads a-0, with the ISR [4, 9].  See `patterns`.
 
 - **A change** of leader or ISR copies two columns of one page, and writes three values. The new table shares all else
-  with the old one, which stays as it was. The cost depends neither on the size of the topic nor on that of the cluster.
+  with the old one, which stays as it was. Each table has its own list of pages: 62 kB for a million partitions.
 - **There is no index.** A search for four bytes in `brokers` finds the replicas of a broker. The table only counts its
   traits (`Trait`), so that nobody searches for what is not there.
 - **Rows are used again.** The rows of a deleted topic are FREE, and new partitions take the lowest free rows. So row
@@ -49,7 +49,7 @@ PAGE_ROWS: Final = 128
 SHARED_IDS: Final = Memo[bytes, bytes](bytes, small_entry)
 """Makes equal directory ids one object, so that a replica costs only a pointer."""
 
-_COUNTED_AT_ONCE: Final = 2 * PAGE_ROWS
+_COUNTED_AT_ONCE: Final = 8 * PAGE_ROWS
 
 
 @attrs.define(eq=False, repr=False)
@@ -218,9 +218,9 @@ class TableEdit:
         self._own_states: set[int] = set()
         self._own_assignments: set[int] = set()
         self._traits: defaultdict[tuple[Trait, int], int] = defaultdict(int)
-        self._added: Counter[int] = Counter()
-        self._removed: Counter[int] = Counter()
-        """The changes of the counts; those of REPLICA by broker."""
+        """The changes of the counts."""
+        self._tallies: defaultdict[tuple[Trait, int], Counter[int]] = defaultdict(Counter)
+        """Further changes, by trait and sign: the brokers of whole rows."""
         self._gone = list[Pattern](), bytearray()
 
     def add(self, new: Page) -> Sequence[int]:
@@ -283,7 +283,7 @@ class TableEdit:
                 eligible and tuple(map(position, eligible)),
                 last_known and tuple(map(position, last_known)),
             ]
-        except ValueError:  # the change names a broker that is no replica
+        except ValueError:  # the change names a broker that is no replica, or too many
             return False
         if leader is not None:
             epochs[at] += 1
@@ -296,23 +296,29 @@ class TableEdit:
         """The edit must not be used afterwards."""
         while self.pages and not self.pages[-1].patterns:
             self.pages.pop()
-        self._count(*self._gone, -1)
-        self._added.subtract(self._removed)
-        for broker_id, more in self._added.items():
-            self._traits[Trait.REPLICA, broker_id] = more
+        if self._gone[0]:
+            self._count(*self._gone, -1)
+        for (trait, sign), brokers in self._tallies.items():
+            for broker_id, replicas in brokers.items():
+                self._traits[trait, broker_id] += sign * replicas
         before = self._base.counts
         counts = {key: before.get(key, 0) + more or None for key, more in self._traits.items()}
         return Table(self.pages, self._full, patched(before, counts))
 
     def _count(self, patterns: list[Pattern], ids: bytearray, sign: int) -> None:
         """Counts the traits of rows that come (1) or go (-1). `ids`: their part of the column `brokers`."""
-        brokers, traits = unpack(f">{len(ids) // 4}i", ids), [one.traits for one in patterns]
-        (self._added if sign > 0 else self._removed).update(brokers)
-        if any(traits):
-            starts = accumulate([one.size for one in patterns], initial=0)
-            for start, own in zip(compress(starts, traits), filter(None, traits), strict=True):
-                for trait, member in own:
-                    self._traits[trait, NO_LEADER if member < 0 else brokers[start + member]] += sign
+        brokers, of_replicas = unpack(f">{len(ids) // 4}i", ids), set[Trait]()
+        self._tallies[Trait.REPLICA, sign].update(brokers)
+        for pattern, rows in Counter(patterns).items():
+            for trait, member in pattern.traits:
+                if member < 0:
+                    self._traits[trait, NO_LEADER] += sign * rows
+                else:
+                    of_replicas.add(trait)
+        for trait in of_replicas:
+            self._tallies[trait, sign].update(
+                compress(brokers, b"".join([one.masks[trait] for one in patterns]))
+            )
 
     def _uncount(self, page: Page, begin: int, end: int) -> None:
         """Rows that go are counted together, because a topic may have few."""

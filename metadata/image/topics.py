@@ -3,8 +3,8 @@
 import uuid
 from array import array
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import chain, groupby, zip_longest
-from operator import attrgetter, eq, itemgetter
+from itertools import chain, compress, groupby, zip_longest
+from operator import attrgetter, eq, itemgetter, ne
 from typing import ClassVar, Final
 
 import attrs
@@ -63,7 +63,7 @@ class Topic:
 
 
 class TopicImage:
-    """One topic of one image. It is a view, which is made for each lookup."""
+    """One topic of one image. It is a view, which is made for each lookup and keeps the whole table alive."""
 
     __slots__ = ("_table", "key", "name", "partition_count", "rows")
 
@@ -147,6 +147,9 @@ class TopicImage:
         if (self.key, self.name, self.partition_count) != (other.key, other.name, other.partition_count):
             return False
         mine, theirs = self.spans(), other.spans()
+        if self.rows == other.rows:  # a later image of the same node shares most pages
+            differ = [*map(ne, mine, theirs)]
+            mine, theirs = [*compress(mine, differ)], [*compress(theirs, differ)]
         if len(self.rows) == len(other.rows) == self.partition_count and (
             mine == theirs or columns(mine) == columns(theirs)
         ):

@@ -14,6 +14,7 @@ import trio
 from quorate.metadata.image.image import MetadataImage
 
 _LARGE_TOPICS: Final = 2_000
+_LARGE_PARTITIONS: Final = 100_000
 _RECORDS: Final = 5_000
 """Between two freezes."""
 _FREEZES: Final = 1_000
@@ -51,7 +52,7 @@ async def freeze_as_topics_change(current: Callable[[], MetadataImage | None]) -
 
 
 def _is_large(image: MetadataImage) -> bool:
-    return image.topics.topic_count >= _LARGE_TOPICS
+    return image.topics.topic_count >= _LARGE_TOPICS or image.topics.partition_count >= _LARGE_PARTITIONS
 
 
 class ChangingState(NamedTuple):

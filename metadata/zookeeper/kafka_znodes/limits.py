@@ -38,6 +38,8 @@ from quorate.metadata.zookeeper.kafka_znodes.security import (
 from quorate.metadata.zookeeper.kafka_znodes.topics import encode_topic
 from quorate.metadata.zookeeper.znodes import REQUEST_OVERHEAD, shortened
 
+_JSON_NUMBER_BYTES: Final = 14
+"""The most that a broker id or a partition's key takes, with its punctuation."""
 _PATH_COPIES: Final = 4
 """A request has the path of a znode, those of two missing parents, and a notification."""
 _KAFKAS_LISTING_BYTES: Final = 4 * 1024 * 1024
@@ -153,8 +155,12 @@ def oversized_znodes(
 def _changed_znodes(after: MetadataImage, changes: Changes, limit: int) -> Iterator[tuple[str, _Data]]:
     for topic_id in changes.changed_topics:
         topic = after.topics.by_id(topic_id)
-        # The assignment as JSON is slow to make, and less than twice the weight of the rows.
-        if topic is not None and 2 * sum(one.weight for one in topic.patterns()) + REQUEST_OVERHEAD > limit:
+        # The assignment as JSON is slow to make. A partition has three keys at most, and its brokers.
+        rows = Counter(topic.patterns() if topic else ()).items()
+        numbers = sum(
+            n * (3 + one.size + len(one.positions.adding + one.positions.removing)) for one, n in rows
+        )
+        if topic is not None and _JSON_NUMBER_BYTES * numbers + REQUEST_OVERHEAD > limit:
             yield paths.topic(topic.name), partial(_topic_data, topic.name)
     for kind, name in changes.changed_configs:
         if kind in _WITH_CONFIGS:

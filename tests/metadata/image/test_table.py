@@ -15,7 +15,7 @@ from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.packed import topic_blocks
 from quorate.metadata.image.partition import LAST_EPOCH, PartitionRegistration, merge, partition_record
-from quorate.metadata.image.patterns import MAX_LIST, Pattern, Trait
+from quorate.metadata.image.patterns import _HEALTHY, MAX_LIST, PATTERNS, SUCCESSORS, Pattern, Trait
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.table import PAGE_ROWS
 from quorate.metadata.image.writer import image_records, packed_snapshot_records
@@ -159,9 +159,18 @@ def check_differences(delta, image, before, after):
             assert ([*topic.differences(earlier)], topic == earlier) == (differing, not differing)
 
 
+@pytest.fixture(autouse=True)
+def no_cached_copies():
+    """Other tests compare stored bytes, in which two objects of one pattern would show."""
+    yield
+    for cache in PATTERNS, SUCCESSORS, _HEALTHY:
+        cache.clear()
+
+
 @pytest.mark.parametrize("seed", range(size(8, full=200)))
 def test_the_table_has_the_partitions_of_the_model_and_earlier_images_stay(seed, monkeypatch):
     if seed % 4 == 3:  # equal patterns are then seldom one object
+        monkeypatch.setattr(PATTERNS, "_function", Pattern)
         monkeypatch.setattr(memo, "MAX_BYTES", 20_000)
     model, image = Model(seed), image_of([LEVEL])
     kept = [(image, {})]
@@ -259,3 +268,6 @@ def test_replay_rejects_a_change_after_the_last_epoch(epoch, form):
 def test_replay_rejects_a_list_that_no_snapshot_could_store():
     with pytest.raises(ReplayError, match="lists more than 65535 brokers"):
         image_of(created(1, 1, isr=(1,) * (MAX_LIST + 1)), MetadataImage.EMPTY)
+    change = PartitionChangeRecord(topic_id=UUID(int=1_001), partition_id=0, isr=(1,) * (MAX_LIST + 1))
+    with pytest.raises(ReplayError, match="lists more than 65535 brokers"):
+        image_of([*created(1, 1), change])
