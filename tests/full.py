@@ -77,7 +77,7 @@ def matrix(
         *([fuzzer] if fuzz_seconds else []),
         *[Run((sys.executable, "-m", *faults, *load)) for load in ((), ("--overload",)) if fault_minutes],
         *([Run((sys.executable, "-m", *offline))] if clusters else []),
-        *[Run((*suites, part, "--tries", "3")) for part in kafka_parts],
+        *[Run((*suites, part, "--tries", "1" if part == "kills" else "3")) for part in kafka_parts],
     )
 
 

@@ -2,6 +2,7 @@
 
 import collections
 import concurrent.futures
+import hashlib
 import json
 import pathlib
 import re
@@ -13,6 +14,8 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import attrs
 
+from tests import ROOT
+from tests.e2e.java.artifacts import SUITES_POM
 from tests.e2e.kafka_suites.verdicts import PASSES, Expectation, Result
 from tests.e2e.kafka_suites.worker import CannotRunError, Worker
 
@@ -36,8 +39,28 @@ def methods_of(worker: Worker, part: Sequence[tuple[str, str]]) -> list[str]:
     return list(dict.fromkeys(found))
 
 
+def code_digest() -> str:
+    """Of all that a result depends on: the controller's source, the shim, and the list of Kafka's jars."""
+    patterns = (
+        "admin/**/*.py",
+        "controller/**/*.py",
+        "metadata/**/*.py",
+        "tests/e2e/kafka_suites/shim/*.java",
+    )
+    files = sorted(path for pattern in patterns for path in ROOT.glob(pattern))
+    return hashlib.sha256(b"".join(path.read_bytes() for path in [SUITES_POM, *files])).hexdigest()
+
+
+def _require_same_code(directory: pathlib.Path) -> None:
+    mark, digest = directory / "code.sha256", code_digest()
+    if mark.exists() and mark.read_text() != digest:
+        raise CannotRunError(f"{directory} has results of other code; name a new --directory")
+    mark.write_text(digest)
+
+
 class Runner:
     def __init__(self, directory: pathlib.Path, expected: Mapping[str, Expectation], tries: int) -> None:
+        _require_same_code(directory)
         self._file = directory / "results.jsonl"
         self._expected = expected
         self._tries = tries
@@ -67,7 +90,8 @@ class Runner:
                         worker.kill()
 
     def _is_done(self, method: str) -> bool:
-        return any(map(self._expected.get(method, PASSES).is_met, self.results[method][-1:]))
+        expectation = self._expected.get(method, PASSES)
+        return any(last.is_final or expectation.is_met(last) for last in self.results[method][-1:])
 
     def _work(self, worker: Worker, waiting: Iterator[str]) -> None:
         for method in waiting:

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from tests.e2e.kafka_suites import __main__ as command
-from tests.e2e.kafka_suites import verdicts
+from tests.e2e.kafka_suites import runner, verdicts
 from tests.e2e.kafka_suites.verdicts import Expectation, Result
 
 _JVM = r"""
@@ -21,7 +21,7 @@ for line in sys.stdin:
         print("passed\t\nfailed\twrong leader")
     else:
         with open(f"{rest[1]}/controller.log", "w") as log:
-            log.write("Traceback (most recent call last):" * (rest[0] == "traceback"))
+            log.write("Traceback (most recent call last):" * rest[1].endswith("traceback-1"))
         print("passed\t")
     print("done\t", flush=True)
 """
@@ -83,12 +83,27 @@ def test_more_tries_do_not_excuse_a_steady_failure(run) -> None:
     assert run("bad", "--tries", "2")[0] == 1
 
 
+def test_more_tries_do_not_excuse_a_traceback(run) -> None:
+    assert run("traceback", "--tries", "3")[0] == 1
+
+
+def test_a_run_is_not_continued_on_other_code(run, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert run("good")[0] == 0
+    monkeypatch.setattr(runner, "code_digest", lambda: "changed")
+
+    code, said = run("good")
+
+    assert code == 2
+    assert "has results of other code" in said
+
+
 def test_the_part_with_kills_fails_without_a_kill(run) -> None:
     assert run("good", part="kills")[0] == 1
 
 
 def test_a_method_without_a_variant_that_ran_does_not_pass() -> None:
     assert Result.of("Suite.disabled", [], 0).outcome == "not applicable"
+    assert not Expectation("not-applicable", says="combined").is_met(Result.of("Suite.disabled", [], 0))
 
 
 def test_a_run_without_a_network_namespace_is_refused(

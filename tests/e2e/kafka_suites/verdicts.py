@@ -40,6 +40,11 @@ class Result:
         details = sorted({text for kind, text in events if kind == outcome and text})
         return cls(method, outcome, details, kinds.count("kill"), round(seconds, 1))
 
+    @property
+    def is_final(self) -> bool:
+        """Whether a controller exited or logged a traceback. No timeout of a test explains that, so no try follows."""
+        return any(detail.startswith("a controller ") for detail in self.details)
+
 
 @attrs.frozen
 class Expectation:
@@ -49,7 +54,7 @@ class Expectation:
     """A pattern for each message, so that a listed method cannot fail for another reason."""
 
     def is_met(self, result: Result) -> bool:
-        as_said = all(re.search(self.says, detail) for detail in result.details)
+        as_said = all(re.search(self.says, detail) for detail in result.details or [""])
         # The shim does not notice every look inside the controller, such as one at its files or JMX metrics.
         is_unnoticed = (self.kind, result.outcome) == ("not-applicable", "failed")
         return as_said and (is_unnoticed or result.outcome == KINDS[self.kind][0])
