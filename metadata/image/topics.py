@@ -129,7 +129,7 @@ class TopicImage:
         )
         if self.rows == other.rows:  # a later image of the same node shares most pages
             pairs = (
-                (mine[place].indexes[slot], (place * PAGE_ROWS + slot,) * 2)
+                (mine[place].indexes[slot], (place * PAGE_ROWS + slot, place * PAGE_ROWS + slot))
                 for place, begin, end in in_pages(self.rows)
                 if mine[place] is not theirs[place]
                 for slot in range(begin, end)
