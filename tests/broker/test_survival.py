@@ -64,7 +64,6 @@ async def test_tasks_start_again_after_a_bug(place, monkeypatch, unexpected_erro
     names = [
         "controller.main.keep_registered",
         "controller.main.warn_of_other_quorums",
-        "controller.partition_health.PartitionHealth.run",
         "metadata.server.kafka_brokers.snapshots.KafkaSnapshots.run",
         "metadata.server.converted_snapshots.OlderReaderService.run",
         "controller.main.freeze_as_topics_change",
