@@ -14,7 +14,10 @@ from quorate.admin.cli.errors import INTERRUPTED, REFUSED
 
 VERSION: Final = "--version"
 DEBUG: Final = "--debug"
-_YOUNG_OBJECTS: Final = 10_000
+_YOUNG_OBJECTS: Final = 50_000
+"""More than the records of one batch take. These are freed before a collection would visit them."""
+_YOUNG_COLLECTIONS: Final = 1
+"""Few, because the next older generation is collected in one step too."""
 _NODES: Final = (["controller", "start"], ["broker", "start"], ["zookeeper", "start"])
 _OTHER_SERVERS: Final = (["dev"], ["console"], ["lab"], ["kafka", "up"])
 
@@ -71,7 +74,7 @@ def _block_hypothesis_import() -> None:
 
 def _collect_garbage_less_often() -> None:
     """At Python's default, collections take a quarter of a start; without any, imports leave megabytes of garbage."""
-    gc.set_threshold(_YOUNG_OBJECTS)
+    gc.set_threshold(_YOUNG_OBJECTS, _YOUNG_COLLECTIONS)
     atexit.register(gc.freeze)
 
 

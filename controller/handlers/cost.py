@@ -17,6 +17,7 @@ LONG: Final = 1_000
 """A request that costs more runs in a worker thread."""
 
 _BYTES_PER_UNIT: Final = 8
+_BYTES_PER_ISR: Final = 32
 _VALUE_BYTES_PER_UNIT: Final = 64
 _VISITS_PER_UNIT: Final = 10
 _REPLICAS_PER_UNIT: Final = 3
@@ -41,6 +42,8 @@ def cost_of(request: Any, size_bytes: int, image: MetadataImage, config: Control
     if isinstance(request, _OF_SESSIONS):
         visits = min(image.topics.partition_count, PARTITIONS_PER_SLICE)
         return min(LONG, cost + visits // _VISITS_PER_UNIT)
+    if isinstance(request, brokers.AlterPartitionRequest):
+        return size_bytes // _BYTES_PER_ISR
     if cost > LONG:
         return cost
     if isinstance(request, _OF_CONFIGS):

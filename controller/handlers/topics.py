@@ -8,6 +8,7 @@ replayed.
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Final
 from uuid import UUID
 
@@ -39,6 +40,7 @@ from quorate.metadata.protocol.topics import (
     DeleteTopicsResponse,
     DeleteTopicState,
 )
+from quorate.metadata.protocol.writing import Repeated
 from quorate.metadata.records import RemoveTopicRecord, TopicRecord
 
 MAX_NAME_LENGTH: Final = 249
@@ -107,7 +109,8 @@ def _create_topic(creation: _Creation, topic: CreatableTopic) -> CreatableTopicR
     if overrides:
         _check_config_policy(context, topic.name, overrides)
     assignments = _assignments(creation, topic, len(overrides))
-    _check_policy(context, topic, overrides, assignments)
+    if context.policies.create_topic is not None:
+        _check_policy(context, topic, overrides, assignments)
     context.budget.take(len(assignments))
     topic_id = random_uuid(context.rng)
     creation.records.append(TopicRecord(name=topic.name, topic_id=topic_id))
@@ -115,8 +118,7 @@ def _create_topic(creation: _Creation, topic: CreatableTopic) -> CreatableTopicR
         creation.records.append(config_record(ResourceType.TOPIC, topic.name, key, value))
     creation.records.extend(creation.partitions.records(topic_id, 0, assignments))
     creation.names[_collision_form(topic.name)] = topic.name
-    result = CreatableTopicResult(name=topic.name, topic_id=topic_id)
-    return _with_details(creation, result, overrides, assignments)
+    return _result(creation, topic.name, topic_id, overrides, assignments)
 
 
 def _check_config_policy(context: Context, name: str, overrides: Mapping[str, str]) -> None:
@@ -144,21 +146,20 @@ def _check_policy(
     )
 
 
-def _with_details(
+def _result(
     creation: _Creation,
-    result: CreatableTopicResult,
+    name: str,
+    topic_id: UUID,
     overrides: dict[str, str],
     assignments: list[tuple[int, ...]],
 ) -> CreatableTopicResult:
-    """Adds counts and configs if the client may see them."""
+    """It has counts and configs if the client may see them."""
+    result = partial(CreatableTopicResult, name=name, topic_id=topic_id)
     if creation.context.api_version < FIRST_VERSION_WITH_CONFIGS:
-        return result
-    if not creation.context.permits(
-        Operation.DESCRIBE_CONFIGS, Resource.TOPIC, result.name, log_if_denied=False
-    ):
-        return attrs.evolve(result, topic_config_error_code=ErrorCode.topic_authorization_failed)
-    return attrs.evolve(
-        result,
+        return result()
+    if not creation.context.permits(Operation.DESCRIBE_CONFIGS, Resource.TOPIC, name, log_if_denied=False):
+        return result(topic_config_error_code=ErrorCode.topic_authorization_failed)
+    return result(
         num_partitions=len(assignments),
         replication_factor=len(assignments[0]),
         configs=_shown_configs(creation, overrides),
@@ -170,7 +171,7 @@ def _shown_configs(creation: _Creation, overrides: dict[str, str]) -> tuple[Crea
     key = tuple(sorted(overrides.items()))
     shown = creation.shown_configs.get(key)
     if shown is None:
-        shown = creation.shown_configs[key] = tuple([
+        shown = creation.shown_configs[key] = Repeated([
             CreatableTopicConfigs(
                 name=config.name,
                 value=config.value,
@@ -234,13 +235,13 @@ def _collision_form(name: str) -> str:
 
 def colliding_topic(topics: TopicsImage, name: str) -> str | None:
     """An existing topic whose name differs from this one only in "." and "_"."""
-    first, *parts = re.split(r"[._]", name)
+    first, *parts = _collision_form(name).split("_")
     beginnings = [first]
     for part in parts:  # only beginnings of existing names are continued
-        longer = [beginning + separator + part for beginning in beginnings for separator in "._"]
-        beginnings = [one for one in longer if next(topics.names_from(one), "").startswith(one)]
+        beginnings = [one for one in beginnings if next(topics.names_from(one), "").startswith(one)]
         if not beginnings:
             return None
+        beginnings = [beginning + separator + part for beginning in beginnings for separator in "._"]
     return next((one for one in beginnings if one != name and topics.by_name(one) is not None), None)
 
 

@@ -64,11 +64,9 @@ class BrokerRegistration:
         """Whether a replica in that directory is usable. As in Kafka, an unassigned directory counts as online, and so
         does every directory of a broker that reported none. A lightweight broker keeps no replica in its directory, so
         it may come back with another one."""
-        if directory in (MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY) or self.is_lightweight:
+        if directory.int in (MIGRATING_DIRECTORY.int, UNASSIGNED_DIRECTORY.int) or self.is_lightweight:
             return True
-        if directory == LOST_DIRECTORY:
-            return False
-        return not self.log_dirs or directory in self.log_dirs
+        return directory.int != LOST_DIRECTORY.int and (not self.log_dirs or directory in self.log_dirs)
 
 
 @attrs.frozen(kw_only=True)

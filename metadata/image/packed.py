@@ -18,10 +18,11 @@ a snapshot has a table without gaps. Each is complete in itself, so it can be co
 """
 
 import struct
+import sys
 from array import array
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import accumulate, chain, pairwise
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 from typing import Final, NamedTuple, TypeVar
 
 from immutables import Map
@@ -108,7 +109,7 @@ def _encode(parts: list[Part], spans: list[Span]) -> bytes:
         b"".join([_packed("i", [*one[:3], *map(len, one[3:]), *chain(*one[3:])]) for one in values]),
         b"".join(directories),
         pattern_numbers,
-        _packed("i", epochs),
+        _in_other_order(epochs).tobytes(),
         brokers,
         directory_numbers,
     )
@@ -121,12 +122,24 @@ def _coded(column: Sequence[_T]) -> tuple[Iterable[_T], bytes]:
     return numbers, _packed("H", [*map(numbers.__getitem__, column)])
 
 
+def _decoded(values: Sequence[_T], column: bytes) -> list[_T]:
+    numbers = _unpacked("H", column)
+    return [*itemgetter(*numbers)(values)] if len(numbers) > 1 else [values[number] for number in numbers]
+
+
 def _packed(kind: str, numbers: Sequence[int]) -> bytes:
     return struct.pack(f">{len(numbers)}{kind}", *numbers)
 
 
 def _unpacked(kind: str, data: bytes) -> Numbers:
     return struct.unpack(f">{len(data) // struct.calcsize(kind)}{kind}", data)
+
+
+def _in_other_order(numbers: "array[int]") -> "array[int]":
+    """Converts between this machine's byte order and big-endian, in place."""
+    if sys.byteorder == "little":
+        numbers.byteswap()
+    return numbers
 
 
 class BlockReader:
@@ -149,11 +162,9 @@ class BlockReader:
     def _read_page(self, block: bytes) -> Block:
         ends = [*accumulate(_SIZES.unpack_from(block, 1), initial=1 + _SIZES.size)]
         entries, values, ids, of_rows, epochs, brokers, of_replicas = (block[a:b] for a, b in pairwise(ends))
-        parts, known = (
-            [*self._read_parts(entries)],
-            [*_read_patterns(_unpacked("i", values), len(brokers) // 4)],
-        )
-        patterns = [*map(known.__getitem__, _unpacked("H", of_rows))]
+        parts = [*self._read_parts(entries)]
+        known = tuple(_read_patterns(_unpacked("i", values), len(brokers) // 4))
+        patterns = _decoded(known, of_rows)
         starts = [*accumulate([one.size for one in patterns], initial=0)]
         sizes = (len(block), sum([part.size for part in parts]), len(epochs), len(brokers), len(of_replicas))
         if sizes != (ends[-1], len(patterns), 8 * len(patterns), 4 * starts[-1], 2 * starts[-1]):
@@ -164,9 +175,9 @@ class BlockReader:
             array("i", [*chain(*[range(part.first, part.first + part.size) for part in parts])]),
             array("i", starts),
             bytearray(brokers),
-            [*map(directories.__getitem__, _unpacked("H", of_replicas))],
+            _decoded(directories, of_replicas),
             patterns,
-            array("i", _unpacked("i", epochs)),
+            _in_other_order(array("i", epochs)),
         )
         return Block(parts, page)
 

@@ -28,7 +28,7 @@ class SortedKeys(Generic[K]):
 
     def starting_at(self, key: K) -> Iterator[K]:
         """The keys that are not below this one."""
-        for page in self._pages[_page_of(self._pages, key) :]:
+        for page in map(self._pages.__getitem__, range(_page_of(self._pages, key), len(self._pages))):
             yield from page[bisect_left(page, key) :]
 
     def changed(self, removed: Iterable[K], added: Iterable[K]) -> "SortedKeys[K]":

@@ -6,8 +6,8 @@ thousand partitions that takes a tenth of a second.
 
 import struct
 from collections.abc import Callable
-from functools import cache
-from typing import Any, Final
+from functools import cache, cached_property
+from typing import Any, Final, TypeVar
 
 from quorate.metadata.protocol.convert import Source, StructPlan, UnencodableValue, WireField, message_plan
 from quorate.metadata.protocol.reading import FIXED_FORMATS, MAX_STRING_BYTES
@@ -15,10 +15,31 @@ from quorate.metadata.protocol.reading import FIXED_FORMATS, MAX_STRING_BYTES
 Write = Callable[[bytearray, Any, int], None]
 
 _MAX_LENGTH: Final = 2**31 - 1
+_T = TypeVar("_T")
 
 
 class TooLongToWrite(UnencodableValue):
     """The lists of a message exceed the limit of bytes."""
+
+
+class Repeated(tuple[_T, ...]):
+    """A list of structures that a message has many times. It is encoded once for each version."""
+
+    @cached_property
+    def _encoded(self) -> dict[Write, bytearray]:
+        return {}
+
+    def write(self, out: bytearray, write_item: Write, max_bytes: int) -> None:
+        known = self._encoded.get(write_item)
+        if known is not None and len(out) + len(known) <= max_bytes:
+            out += known
+            return
+        start = len(out)
+        for item in self:
+            if len(out) > max_bytes:
+                raise _over_limit(max_bytes)
+            write_item(out, item, max_bytes)
+        self._encoded[write_item] = out[start:]
 
 
 def write_message(
@@ -103,6 +124,7 @@ class _Source(Source):
             "dropped": _dropped,
             "over_limit": _over_limit,
             "pack": struct.pack,
+            "Repeated": Repeated,
         }
         exec("\n".join(["def write(out, value, limit):", *self.lines, "    return"]), scope)
         write: Write = scope["write"]
@@ -205,6 +227,7 @@ def _add_array(source: _Source, field: WireField) -> None:
         source.add(f"    out += pack(f'>{{n}}{FIXED_FORMATS[field.kind]}', *x)")
     else:
         write = source.bind("write", _element_writer(field, source.flexible))
+        source.add("    if type(x) is Repeated:", f"        x.write(out, {write}, limit)", "        x = ()")
         source.add(
             "    for item in x:", "        if len(out) > limit:", "            raise over_limit(limit)"
         )

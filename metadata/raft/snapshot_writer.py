@@ -32,9 +32,10 @@ _PAUSE_PER_DURATION: Final = 4
 """…and this many times as long as the last one took."""
 _MAX_DURATION_MS: Final = 30_000
 """A stalled disk or a paused process must not delay the next snapshot for long."""
-_QUIET_MS: Final = 400
-_QUIET_BYTES: Final = 16 * 1024
-"""The log is quiet if it has grown by less in that time."""
+_QUIET_MS: Final = 1_500
+_QUIET_BYTES: Final = 60 * 1024
+"""The log is quiet if it has grown by less in that time. The time is longer than the gap between two large requests of
+one client; otherwise each of them would end a burst, and cause a snapshot."""
 
 
 @attrs.define(eq=False)

@@ -35,7 +35,7 @@ class PartitionView:
         self._image = image
         self._viewpoint = viewpoint
         self._leaders: dict[int, ErrorCode] = {}
-        self._online: dict[tuple[int, uuid.UUID], bool] = {}
+        self._online: dict[tuple[int, int], bool] = {}  # a UUID would be hashed by Python code
 
     def leader_error(self, leader: int) -> ErrorCode:
         """`none` if the client can reach the leader; else why not: LISTENER_NOT_FOUND, LEADER_NOT_AVAILABLE."""
@@ -58,12 +58,15 @@ class PartitionView:
         """The replicas on an unknown, fenced or unreachable broker, or in an offline directory."""
         online = self._online
         places = zip(partition.replicas, partition.directories, strict=True)
-        return tuple([place[0] for place in places if not (online.get(place) or self._is_online(place))])
+        return tuple([
+            replica
+            for replica, directory in places
+            if not (online.get((replica, directory.int)) or self._is_online(replica, directory))
+        ])  # fmt: skip
 
-    def _is_online(self, place: tuple[int, uuid.UUID]) -> bool:
-        found = self._online.get(place)
+    def _is_online(self, replica: int, directory: uuid.UUID) -> bool:
+        found = self._online.get(place := (replica, directory.int))
         if found is None:
-            replica, directory = place
             broker = self._image.cluster.broker(replica)
             found = self._online[place] = (
                 broker is not None

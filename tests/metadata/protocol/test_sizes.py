@@ -13,8 +13,8 @@ from quorate.metadata.protocol.table import (
     decode_response,
     encode_response,
 )
-from quorate.metadata.protocol.topics import CreatableTopicResult, CreateTopicsResponse
-from quorate.metadata.protocol.writing import TooLongToWrite
+from quorate.metadata.protocol.topics import CreatableTopicConfigs, CreatableTopicResult, CreateTopicsResponse
+from quorate.metadata.protocol.writing import Repeated, TooLongToWrite, write_message
 from tests.metadata.protocol.long_lists import TAGS, lists_of, long_request, plan_of
 
 KEYS = {api.name: key for key, api in APIS.items()}
@@ -98,3 +98,26 @@ def test_error_message_that_quotes_a_long_value_is_truncated() -> None:
     frame = encode_response(KEYS["CreateTopics"], 7, 1, CreateTopicsResponse(topics=(result,)))
 
     assert decode_response(KEYS["CreateTopics"], 7, frame[4:]).topics[0].error_message == "é" * 16_383
+
+
+def test_a_repeated_list_has_the_bytes_and_the_limit_of_a_tuple() -> None:
+    def written(configs, version, max_bytes):
+        out, topics = bytearray(), tuple(CreatableTopicResult(name=name, configs=configs) for name in "abc")
+        try:
+            write_message(
+                out, version, CreateTopicsResponse(topics=topics), is_request=False, max_bytes=max_bytes
+            )
+        except TooLongToWrite:
+            return None
+        return out
+
+    plain = tuple(
+        CreatableTopicConfigs(name=name, value=name, read_only=False, is_sensitive=False) for name in "xyz"
+    )
+    repeated = Repeated(plain)
+    cases = [(version, max_bytes) for version in (5, 7) for max_bytes in [*range(200)] * 2]
+    expected = [written(plain, *case) for case in cases]
+
+    assert [written(repeated, *case) for case in cases] == expected
+    assert expected[0] is None
+    assert expected[-1] is not None

@@ -198,6 +198,13 @@ def test_snapshots_of_a_large_state_follow_the_log_at_a_bounded_cost(
     assert first_due_ms(schedule, burst_bytes, bytes_per_s) == due_ms
 
 
+def test_the_gap_between_two_large_requests_does_not_end_a_burst() -> None:
+    schedule = SnapshotSchedule(20_000_000, 0, snapshot_bytes=100_000_000)
+    for at_ms in range(0, 20_000, 100):
+        schedule.applied(0 if at_ms % 1_000 else 500_000)
+        assert not schedule.due(at_ms)
+
+
 async def test_the_schedule_knows_the_size_of_the_newest_snapshot(mock_clock: Clock) -> None:
     async with running(mock_clock, snapshot_bytes=1) as rig:
         await rig.until_leader()
