@@ -14,7 +14,6 @@ As in Kafka, disks, load and the replicas of existing topics have no influence. 
 """
 
 import random
-from collections import Counter
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from itertools import chain
@@ -121,41 +120,26 @@ def _require_enough(brokers: list[Candidate], replication_factor: int) -> None:
         )
 
 
-class _Circle:
-    """Brokers in a shuffled order, the least used first; a taken broker goes to the end."""
+class _Rack:
+    """The brokers of one rack, in a shuffled order with the least used first. A taken broker goes to the end."""
 
-    def __init__(self, ids: list[int], uses: Counter[int]) -> None:
-        self._ids = sorted(ids, key=lambda broker_id: uses[broker_id])
+    def __init__(self, brokers: list[Candidate], uses: dict[int, int], rng: random.Random) -> None:
+        self.leaders = [broker.id for broker in brokers if not broker.fenced]
+        fenced = [broker.id for broker in brokers if broker.fenced]
+        rng.shuffle(self.leaders)
+        rng.shuffle(fenced)
+        self._queues = [sorted(ids, key=uses.__getitem__) for ids in (self.leaders, fenced)]
         self._uses = uses
 
     def take(self, taken: list[int]) -> int | None:
-        """The first broker that is not in `taken`."""
-        for position, broker_id in enumerate(self._ids):
-            if broker_id not in taken:
-                del self._ids[position]
-                self._ids.append(broker_id)
-                self._uses[broker_id] += 1
-                return broker_id
-        return None
-
-
-class _Rack:
-    """The brokers of one rack."""
-
-    def __init__(self, brokers: list[Candidate], uses: Counter[int], rng: random.Random) -> None:
-        unfenced = [broker.id for broker in brokers if not broker.fenced]
-        fenced = [broker.id for broker in brokers if broker.fenced]
-        rng.shuffle(unfenced)
-        rng.shuffle(fenced)
-        self.leaders = list(unfenced)
-        self._circles = (_Circle(unfenced, uses), _Circle(fenced, uses))
-
-    def take(self, taken: list[int]) -> int | None:
-        """A replica from this rack, an unfenced one if there is any."""
-        for circle in self._circles:
-            broker_id = circle.take(taken)
-            if broker_id is not None:
-                return broker_id
+        """The first broker that is not in `taken`; an unfenced one if there is any."""
+        for queue in self._queues:
+            for broker_id in queue:
+                if broker_id not in taken:
+                    queue.remove(broker_id)
+                    queue.append(broker_id)
+                    self._uses[broker_id] += 1
+                    return broker_id
         return None
 
 
@@ -164,7 +148,7 @@ class _Stripes:
 
     def __init__(self, brokers: list[Candidate], rng: random.Random) -> None:
         self._rng = rng
-        self._uses: Counter[int] = Counter()
+        self._uses = {broker.id: 0 for broker in brokers}
         """How often each broker was taken as a follower."""
         self._by_rack: dict[str, list[Candidate]] = {}
         # "" is the rack of brokers without one; rack names are never empty.

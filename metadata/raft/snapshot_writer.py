@@ -59,7 +59,7 @@ class SnapshotSchedule:
     """The size of the newest snapshot."""
     duration_ms: int = 0
     """Of the last snapshot that this process wrote."""
-    _busy_ms: int = 0
+    _busy_ms: int = -_QUIET_MS
     _busy_bytes: int = 0
     """The time and `bytes_since` when the log was last found not quiet."""
 

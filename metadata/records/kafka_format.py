@@ -261,6 +261,9 @@ class _Body:
     def write(self, out: bytearray, source: Any) -> None:
         for name, codec in self.untagged:
             codec.write(out, getattr(source, name))
+        if not self.tagged:
+            out.append(0)
+            return
         values = [(tag, getattr(source, name), default, codec) for tag, name, default, codec in self.tagged]
         said = [(tag, value, codec) for tag, value, default, codec in values if value != default]
         _write_varint(out, len(said))

@@ -91,7 +91,9 @@ def test_a_replay_never_changes_the_previous_image(history: list[AnyDataRecord],
 
 @LAW
 @given(histories(), st.data())
-def test_the_replica_index_agrees_with_a_full_scan(history: list[AnyDataRecord], data: st.DataObject) -> None:
+def test_the_counts_of_the_table_agree_with_a_full_scan(
+    history: list[AnyDataRecord], data: st.DataObject
+) -> None:
     image = MetadataImage.EMPTY
     for batch in data.draw(pieces(history)):
         image = replayed([batch], image)
