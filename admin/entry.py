@@ -14,10 +14,9 @@ from quorate.admin.cli.errors import INTERRUPTED, REFUSED
 
 VERSION: Final = "--version"
 DEBUG: Final = "--debug"
-_YOUNG_OBJECTS: Final = 50_000
-"""More than the records of one batch take. These are freed before a collection would visit them."""
-_YOUNG_COLLECTIONS: Final = 1
-"""Few, because the next older generation is collected in one step too."""
+_YOUNG_OBJECTS: Final = 10_000
+_YOUNG_COLLECTIONS_OF_START: Final = 100
+"""No older generation is collected while a node imports its modules. `serve` then sets the node's own thresholds."""
 _NODES: Final = (["controller", "start"], ["broker", "start"], ["zookeeper", "start"])
 _OTHER_SERVERS: Final = (["dev"], ["console"], ["lab"], ["kafka", "up"])
 
@@ -74,7 +73,7 @@ def _block_hypothesis_import() -> None:
 
 def _collect_garbage_less_often() -> None:
     """At Python's default, collections take a quarter of a start; without any, imports leave megabytes of garbage."""
-    gc.set_threshold(_YOUNG_OBJECTS, _YOUNG_COLLECTIONS)
+    gc.set_threshold(_YOUNG_OBJECTS)
     atexit.register(gc.freeze)
 
 
@@ -88,7 +87,8 @@ def _die_by_sigint_if_wrapper(words: list[str]) -> None:
 
 
 def _prepare_if_long_running(words: list[str]) -> None:
-    is_node = words[:2] in _NODES
+    if is_node := words[:2] in _NODES:
+        gc.set_threshold(gc.get_threshold()[0], _YOUNG_COLLECTIONS_OF_START)
     serves = is_node or any(words[: len(command)] == command for command in _OTHER_SERVERS)
     if serves and {"--help", "-h"}.isdisjoint(words) and words[:2] != ["lab", "export"]:
         _import_structlog_without_rich()

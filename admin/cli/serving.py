@@ -30,6 +30,10 @@ StopAtEof = Annotated[
     ),
 ]
 _STDIN: Final = 0
+_YOUNG_OBJECTS: Final = 50_000
+"""More than the records of one batch take. These are freed before a garbage collection would visit them."""
+_YOUNG_COLLECTIONS: Final = 1
+"""Between two of the next older generation. They are few, because that one is collected in one step too."""
 
 
 def serve(run: Callable[[trio.Event], Awaitable[None]], *, stop_at_eof: bool) -> None:
@@ -51,6 +55,7 @@ def serve(run: Callable[[trio.Event], Awaitable[None]], *, stop_at_eof: bool) ->
 
     report_signals_to(_log.warning)
     gc.freeze()  # the modules stay; a collection that visits them takes a tenth of a second
+    gc.set_threshold(_YOUNG_OBJECTS, _YOUNG_COLLECTIONS)
     try:
         trio.run(main)
     except BaseException as error:

@@ -256,7 +256,7 @@ class TableEdit:
             self._uncount(page, begin, end)
             page.patterns[begin:end] = [FREE] * (end - begin)
             self._full &= ~(1 << place)
-            if page.patterns == [FREE] * len(page.patterns):
+            if page.patterns[-1] is FREE and page.patterns == [FREE] * len(page.patterns):
                 self.pages[place] = Page()
 
     def change(

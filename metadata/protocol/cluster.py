@@ -12,6 +12,7 @@ import attrs
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.protocol.own_tags import SOFTWARE_NAME, own_tag
+from quorate.metadata.values import value_class
 
 NOT_ASKED: Final = -(2**31)
 """Authorized operations that were not requested."""
@@ -98,7 +99,7 @@ class MetadataResponseBroker:
     rack: str | None = None
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class MetadataResponsePartition:
     error_code: ErrorCode = ErrorCode.none
     partition_index: int
@@ -109,7 +110,7 @@ class MetadataResponsePartition:
     offline_replicas: tuple[int, ...] = ()
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class MetadataResponseTopic:
     error_code: ErrorCode = ErrorCode.none
     name: str | None = None

@@ -12,6 +12,7 @@ import attrs
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.protocol.cluster import NOT_ASKED
+from quorate.metadata.values import value_class
 
 
 @attrs.frozen(kw_only=True)
@@ -26,7 +27,7 @@ class CreatableTopicConfig:
     value: str | None = None
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class CreatableTopic:
     name: str
     num_partitions: int = -1
@@ -53,7 +54,7 @@ class CreatableTopicConfigs:
     is_sensitive: bool
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class CreatableTopicResult:
     name: str
     topic_id: uuid.UUID = ZERO_UUID
@@ -73,7 +74,7 @@ class CreateTopicsResponse:
     topics: tuple[CreatableTopicResult, ...] = ()
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class DeleteTopicState:
     name: str | None = None
     topic_id: uuid.UUID = ZERO_UUID
@@ -87,7 +88,7 @@ class DeleteTopicsRequest:
     timeout_ms: int
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class DeletableTopicResult:
     name: str | None = None
     topic_id: uuid.UUID = ZERO_UUID
@@ -139,7 +140,7 @@ class CreatePartitionsResponse:
     results: tuple[CreatePartitionsTopicResult, ...] = ()
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class TopicPartitions:
     topic: str
     partitions: tuple[int, ...] = ()
@@ -154,14 +155,14 @@ class ElectLeadersRequest:
     timeout_ms: int = 60000
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class PartitionResult:
     partition_id: int
     error_code: ErrorCode = ErrorCode.none
     error_message: str | None = None
 
 
-@attrs.frozen(kw_only=True)
+@value_class(kw_only=True)
 class ReplicaElectionResult:
     topic: str
     partition_result: tuple[PartitionResult, ...] = ()
