@@ -226,6 +226,8 @@ def test_until_limits_the_phases_of_one_side():
         ("--phases return", "return needs shutdown"),
         ("--sides quorate quorate", "a name of its own"),
         ("--sides other=/nonexistent/quorate", "an executable"),
+        ("--kills 0", "at least 1"),
+        ("--repeat -1", "not be negative"),
         ("--sides quorate --until kafka=return", "one of --sides"),
         ("--brokers 12 --phases rack", "rack needs --clusters mixed"),
         ("--set key", "KEY=VALUE"),
@@ -244,11 +246,15 @@ async def test_every_phase_completes_on_real_controllers_after_another_side_has_
         before_fence[:] = run._partitions
         return await run.fence()
 
+    monkeypatch.setattr(phases, "_WRITES", 10)
+    monkeypatch.setattr(phases, "_WRITES_PER_CLIENT", 2)
     monkeypatch.setitem(phases.PHASES, "fence", fence)
     plan = rounds.Plan(
         sides={"broken": Quorate(["false"]), "quorate": Quorate(THIS_TREE)},
         phases={"broken": ["create"], "quorate": list(phases.PHASES)},
-        settings={},
+        settings={"metadata.log.max.snapshot.interval.ms": "500"},
+        kills=2,
+        repeat=1,
         partitions=200,
         warm_up_partitions=50,
         clusters=[Cluster(MIXED, 6)],
@@ -268,6 +274,9 @@ async def test_every_phase_completes_on_real_controllers_after_another_side_has_
     assert len({one.leader_epoch for one in before_fence}) >= 2
     assert len({one.partition_epoch for one in before_fence}) >= 5
     assert figures["failover"]["new_epochs"] >= 1
+    assert figures["failover"]["fastest_s"] < figures["failover"]["slowest_s"]
+    assert figures["metadata"]["response_bytes"] > 200 * 30
+    assert all(found["repetitions"][0][f"snapshot_bytes_{id}"] > 1_000 for id in (1, 2, 3))
     assert figures["restart"]["cpu_s"] > 0
     assert all(one["peak_mb"] > 10 for one in figures.values())
 

@@ -12,6 +12,7 @@ from benchmarks.controllers.rounds import Plan
 from quorate.admin.clusters.kafka_distribution import from_maven
 
 _WARM_UP_PARTITIONS: Final = 10_000
+_FREQUENT_SNAPSHOTS: Final = {"metadata.log.max.snapshot.interval.ms": "5000"}
 _BROKERS: Final = {UNIFORM: (12, 100), MIXED: (100,)}
 
 
@@ -43,7 +44,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         "--phases",
         nargs="+",
         choices=list(PHASES),
-        help="create always runs, rack only in a mixed cluster (all)",
+        help="create always runs, rack only in a mixed cluster, metadata not for kafka (all)",
     )
     group.add_argument(
         "--until",
@@ -51,6 +52,17 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         default=[],
         metavar="SIDE=PHASE",
         help="the last phase of a side, as kafka=return",
+    )
+    group.add_argument(
+        "--kills", type=int, default=1, metavar="N", help="failover: the median of N kills (1)"
+    )
+    group.add_argument(
+        "--repeat",
+        type=int,
+        default=0,
+        metavar="N",
+        help="first create and delete N times, and print Quorate's memory and snapshot sizes; "
+        "snapshots are written every 5 s (0)",
     )
     group.add_argument(
         "--kafka-heap", default="4g", metavar="SIZE", help="of each of Kafka's controllers (4g)"
@@ -64,6 +76,10 @@ def plan(arguments: argparse.Namespace) -> Plan:
     """Raises: InvalidOptions."""
     if arguments.partitions <= 0 or arguments.partitions % PARTITIONS_PER_TOPIC:
         raise InvalidOptions(f"--partitions must be a positive multiple of {PARTITIONS_PER_TOPIC}")
+    if arguments.kills < 1:
+        raise InvalidOptions("--kills must be at least 1")
+    if arguments.repeat < 0:
+        raise InvalidOptions("--repeat must not be negative")
     kinds = arguments.clusters or ([UNIFORM] if arguments.brokers else list(_BROKERS))
     clusters = [Cluster(kind, brokers) for kind in kinds for brokers in arguments.brokers or _BROKERS[kind]]
     phases = arguments.phases or list(PHASES)
@@ -81,11 +97,14 @@ def plan(arguments: argparse.Namespace) -> Plan:
     return Plan(
         phases=_phases(names, phases, arguments.until),
         sides={name: _side(text, arguments) for name, text in zip(names, arguments.sides, strict=True)},
-        settings=dict(text.split("=", 1) for text in arguments.set),
+        settings=(_FREQUENT_SNAPSHOTS if arguments.repeat else {})
+        | dict(text.split("=", 1) for text in arguments.set),
         partitions=arguments.partitions,
         warm_up_partitions=min(arguments.partitions, _WARM_UP_PARTITIONS),
         clusters=clusters,
         times=arguments.times or 3,
+        kills=arguments.kills,
+        repeat=arguments.repeat,
     )
 
 
@@ -99,7 +118,13 @@ def _phases(sides: Sequence[str], wanted: Sequence[str], limits: Sequence[str]) 
                 f"--until {limit}: give one of --sides, then =, then one of {', '.join(order)}"
             )
         ends[side] = order.index(phase) + 1
-    return {side: [one for one in order[:end] if one in (*wanted, "create")] for side, end in ends.items()}
+    # Kafka's controllers do not serve Metadata.
+    return {
+        side: [
+            one for one in order[:end] if one in (*wanted, "create") and (side, one) != ("kafka", "metadata")
+        ]
+        for side, end in ends.items()
+    }
 
 
 def _side(text: str, arguments: argparse.Namespace) -> Side:

@@ -67,6 +67,7 @@ class Partitions:
         self._sizes: Counter[bytes] = Counter()
         self._kept: dict[bytes, tuple[State, int, int]] = {}
         """The key is the partition's index and the topic's id."""
+        self._states: Counter[State] | None = None
         self.leaderships: Counter[int] = Counter()
         """How many of the kept partitions each broker leads."""
 
@@ -80,7 +81,9 @@ class Partitions:
 
     def states(self) -> Counter[State]:
         """How many of the kept partitions have each state."""
-        return Counter([value[0] for value in self._kept.values()])
+        if self._states is None:
+            self._states = Counter([value[0] for value in self._kept.values()])
+        return self._states
 
     def watch(self, brokers: Collection[int]) -> None:
         """Replaces the watched brokers, and replays all records again to find their partitions."""
@@ -90,12 +93,16 @@ class Partitions:
             self.apply(records)
 
     def clear(self) -> None:
+        self._states = None
         for known in (self._applied, self.names, self._sizes, self._kept, self.leaderships):
             known.clear()
 
     def apply(self, records: bytes) -> None:
         """Replays the records of whole batches."""
+        if not self.names and not self._sizes:
+            self._applied.clear()  # `watch` needs no records of deleted topics
         self._applied.append(records)
+        self._states = None
         self.names.update((id, f"{name.decode()}.") for name, id in _TOPIC.findall(records))
         self._add(_PARTITION.findall(records))
         self._change(_CHANGE.findall(records))

@@ -9,6 +9,8 @@ import contextlib
 import functools
 import pathlib
 import random
+import statistics
+import time
 from collections import deque
 from collections.abc import (
     AsyncIterator,
@@ -24,6 +26,7 @@ from typing import Final
 
 import trio
 
+from benchmarks.clusters import resident_mb
 from benchmarks.controllers import requests
 from benchmarks.controllers.brokers import HEARTBEAT_INTERVAL_S, Broker
 from benchmarks.controllers.channel import Channel, Controllers, Prepared, back_off
@@ -52,11 +55,20 @@ _STOPPING: Final = 103
 """Where there are racks, each of the three is in another one."""
 _WARM_UP: Final = ("create", "fence", "shutdown", "return", "rack", "delete")
 _ISR_ROUNDS: Final = 3
+_WRITES: Final = 1_000
+_CLIENTS: Final = 64
+_WRITES_PER_CLIENT: Final = 100
+_SINGLE_TOPICS: Final = 2_000
+_SNAPSHOT_WITHIN_S: Final = 120
 _FEATURE_WITHIN_S: Final = 60
 _START_WITHIN_S: Final = 300
 _PHASE_WITHIN_S: Final = 1_800
 _RECORDS_WITHIN_S: Final = 300
 """After the last response."""
+
+# All sides and rounds send the same requests, so they are encoded once.
+_creations: Final = functools.lru_cache(maxsize=4)(requests.create_topics)
+_deletions: Final = functools.lru_cache(maxsize=4)(requests.delete_topics)
 
 
 @contextlib.asynccontextmanager
@@ -177,11 +189,36 @@ class Run:
             figures = await PHASES[phase](self)
             return figures | {"new_epochs": self._fetcher.epoch - epoch}
 
+    async def median_failover(self, kills: int) -> Figures:
+        """Between two kills, the killed controller starts again and catches up."""
+        found = [await self.measure("failover")]
+        for _ in range(kills - 1):
+            await self.quorum.start([id for id in VOTERS if id not in self.quorum.pids()])
+            found.append(await self.measure("failover"))
+        seconds = [one["seconds"] for one in found]
+        medians = {key: statistics.median(one[key] for one in found) for key in found[0]}
+        return medians | {"fastest_s": min(seconds), "slowest_s": max(seconds)}
+
+    async def footprint(self) -> Figures:
+        """The memory and the snapshot of each controller, as soon as it has a snapshot of the present topics."""
+        offset = self._fetcher.offset
+        figures: Figures = {}
+
+        async def read(id: int, pid: int) -> None:
+            began = trio.current_time()
+            while (snapshot := self.quorum.newest_snapshot(id))[0] <= offset:
+                await back_off(began)
+            figures.update({f"resident_mb_{id}": resident_mb(pid), f"snapshot_bytes_{id}": snapshot[1]})
+
+        with _within(_SNAPSHOT_WITHIN_S, "the wait for snapshots"):
+            await _together(functools.partial(read, *node) for node in self.quorum.pids().items())
+        return dict(sorted(figures.items()))
+
     # --- phases that change partitions
 
     async def create(self) -> Figures:
         """One client creates the topics, one request at a time."""
-        prepared = requests.create_topics(self._topics)
+        prepared = _creations(tuple(self._topics))
         wanted = sum(topic.partitions for topic in self._topics)
         work = functools.partial(self._send, self._admin, prepared)
         return await self._change(work, PARTITION, lambda: wanted - self._partitions.total)
@@ -217,7 +254,7 @@ class Run:
 
     async def delete(self) -> Figures:
         """One client deletes the topics, one request at a time."""
-        work = functools.partial(self._send, self._admin, requests.delete_topics(self._topics))
+        work = functools.partial(self._send, self._admin, _deletions(tuple(self._topics)))
         return await self._change(work, REMOVE_TOPIC, lambda: len(self._partitions.names))
 
     async def _leave(self, ids: set[int], leave: Callable[[Broker], Awaitable[None]]) -> Figures:
@@ -332,6 +369,57 @@ class Run:
             code.name for code in ErrorCode if code.value and any(has_error(one, code) for one in decoded)
         ]
 
+    # --- phases that change no partition
+
+    async def write(self) -> Figures:
+        """One client changes a config, one request at a time. `concurrent_s`: then many clients do so."""
+        figures = await self._write_from(1, _WRITES)
+        return figures | {"concurrent_s": (await self._write_from(_CLIENTS, _WRITES_PER_CLIENT))["seconds"]}
+
+    async def _write_from(self, clients: int, each: int) -> Figures:
+        prepared = await self._writer.prepare_writes(clients * (each + 1))
+        channels = [self.controllers.channel() for _ in range(clients)]
+        responses: set[bytes] = set()
+
+        async def write(channel: Channel, count: int) -> None:
+            for _ in range(count):
+                responses.add(await channel.send(prepared.pop()))
+
+        decode = prepared[0].decode
+        await _together(functools.partial(write, channel, 1) for channel in channels)  # connects
+        clock = Clock(self.quorum, self._writer)
+        await _together(functools.partial(write, channel, each) for channel in channels)
+        figures = await clock.read()
+        for channel in channels:
+            channel.close()
+        for response in map(decode, responses):
+            if not acknowledged(response):
+                raise LoadFailed(f"a write was rejected: {response}")
+        return figures
+
+    async def read_metadata(self) -> Figures:
+        """The active controller describes all topics. `single_topics_s`: before that, topics one by one.
+
+        No request is sent twice, so no response comes from the cache.
+        """
+        topics = random.Random(0).sample(self._topics, min(len(self._topics), _SINGLE_TOPICS))
+        singles, of_all = [requests.metadata(topic) for topic in topics], requests.metadata(None)
+        began = time.perf_counter()
+        responses = [await self._admin.send(request) for request in singles]
+        single_topics_s = time.perf_counter() - began
+        clock = Clock(self.quorum, self._writer)
+        self._writer.resume()
+        everything = await self._admin.send(of_all)
+        figures = await clock.read()
+        for topic, response in zip(topics, map(of_all.decode, responses), strict=True):
+            if [(one.name, len(one.partitions)) for one in response.topics] != [
+                (topic.name, topic.partitions)
+            ]:
+                raise LoadFailed(f"the Metadata response for {topic.name} is wrong: {response}")
+        if (listed := everything.count(b"benchmark-")) != len(self._topics):
+            raise LoadFailed(f"the Metadata response has {listed:,} of {len(self._topics):,} topics")
+        return figures | {"single_topics_s": single_topics_s, "response_bytes": len(everything)}
+
     # --- phases that start or kill controllers
 
     async def add_controller(self) -> Figures:
@@ -387,6 +475,8 @@ PHASES: Final[dict[str, Callable[[Run], Awaitable[Figures]]]] = {
     "shutdown": Run.shut_down,
     "return": Run.come_back,
     "rack": Run.fail_rack,
+    "writes": Run.write,
+    "metadata": Run.read_metadata,
     "new-controller": Run.add_controller,
     "failover": Run.fail_over,
     "restart": Run.restart,

@@ -1,5 +1,6 @@
 """The controllers of one side as processes: Kafka's, or those of any installation of Quorate."""
 
+import contextlib
 import os
 import pathlib
 import random
@@ -56,6 +57,13 @@ class Quorum:
     def pids(self) -> dict[int, int]:
         """Of the running controllers, by node id."""
         return {id: pid for id, node in self.nodes.items() if (pid := node.pid) is not None}
+
+    def newest_snapshot(self, id: int) -> tuple[int, int]:
+        """Its end offset and its size in bytes, on a controller of Quorate; zeros: there is none."""
+        for path in sorted(self.directory.glob(f"controller-{id}/**/*-*.checkpoint"), reverse=True):
+            with contextlib.suppress(FileNotFoundError):
+                return int(path.name.partition("-")[0]), path.stat().st_size
+        return 0, 0
 
     async def format(self, ids: Sequence[int]) -> None:
         self.nodes.update(zip(ids, await self._side.format(self, ids), strict=True))

@@ -15,10 +15,17 @@ _TITLES: Final = {
     "shutdown": "controlled shutdown",
     "return": "that broker returns",
     "rack": "a rack fails",
+    "writes": "writes of one client",
+    "metadata": "Metadata of all topics",
     "new-controller": "a new controller catches up",
     "failover": "leader killed",
     "restart": "all restarted",
     "delete": "delete",
+}
+_SUBTITLES: Final = {
+    "leaders_moved_s": "… until its leaders have moved",
+    "concurrent_s": "… of 64 clients",
+    "single_topics_s": "… of single topics",
 }
 _COSTS: Final = ("cpu_s", "peak_mb", "longest_wait_s")
 
@@ -61,8 +68,9 @@ def tables(rows: Sequence[Row]) -> str:
             if any(cells):
                 times.append([title, brokers, *_with_ratios([cell.get("seconds") for cell in cells])])
                 costs.append([title, brokers, *map(_costs, cells)])
-            if any(moved := [cell.get("leaders_moved_s") for cell in cells]):
-                times.append(["… until its leaders have moved", brokers, *_with_ratios(moved)])
+            for key, subtitle in _SUBTITLES.items():
+                if any(seconds := [cell.get(key) for cell in cells]):
+                    times.append([subtitle, brokers, *_with_ratios(seconds)])
     ratios = [f"{sides[0]} / {side}" for side in sides[1:]]
     return "\n\n".join(
         (

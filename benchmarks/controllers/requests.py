@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 from benchmarks.controllers.channel import Prepared, prepare
 from benchmarks.controllers.clusters import MIN_ISR, Topic
 from benchmarks.controllers.partitions import Partition, Partitions
-from quorate.metadata.protocol import brokers, configs, features, topics
+from quorate.metadata.protocol import brokers, cluster, configs, features, topics
 from quorate.metadata.records.features import ELR_VERSION
 
 REPLICAS: Final = 3
@@ -42,6 +42,12 @@ def set_min_isr() -> configs.IncrementalAlterConfigsRequest:
         resource_type=_BROKER_RESOURCE, resource_name="", configs=(change,)
     )
     return configs.IncrementalAlterConfigsRequest(resources=(resource,), validate_only=False)
+
+
+def metadata(topic: Topic | None) -> Prepared:
+    """None: all topics. The caller checks the response."""
+    wanted = None if topic is None else (cluster.MetadataRequestTopic(name=topic.name),)
+    return prepare(cluster.MetadataRequest(topics=wanted, allow_auto_topic_creation=False), lambda _: True)
 
 
 def create_topics(wanted: Sequence[Topic]) -> list[Prepared]:

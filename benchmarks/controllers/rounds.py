@@ -13,9 +13,10 @@ import attrs
 
 from benchmarks import machine
 from benchmarks.controllers import report
+from benchmarks.controllers.clock import Figures
 from benchmarks.controllers.clusters import Cluster
-from benchmarks.controllers.phases import possible, started
-from benchmarks.controllers.quorums import Side
+from benchmarks.controllers.phases import Run, possible, started
+from benchmarks.controllers.quorums import Quorate, Side
 
 _INTERRUPTED: Final = "interrupted"
 
@@ -30,6 +31,9 @@ class Plan:
     warm_up_partitions: int
     clusters: Sequence[Cluster]
     times: int
+    kills: int = 1
+    repeat: int = 0
+    """Repetitions of create and delete, before the phases."""
 
 
 async def run(directory: pathlib.Path, *, plan: Plan) -> dict[str, Any]:
@@ -74,11 +78,15 @@ async def run_side(
             _print(
                 f"{label}: ready after {time.perf_counter() - began:.0f} s; leader's pid {pids[one.controllers.leader]}"
             )
+            if plan.repeat and isinstance(plan.sides[name], Quorate):
+                await _repeat(one, plan, label, found.setdefault("repetitions", []))
             one.plan_topics("topic", plan.partitions)
             for phase in possible(plan.phases[name], cluster):
                 if cluster.is_mixed and list(found["phases"]) == ["create"]:
                     await one.mix_epochs()
-                found["phases"][phase] = await one.measure(phase)
+                found["phases"][phase] = await (
+                    one.median_failover(plan.kills) if phase == "failover" else one.measure(phase)
+                )
                 _print(f"{label}, {phase}: {report.line(found['phases'][phase])}")
     except* KeyboardInterrupt:
         found["error"] = _INTERRUPTED
@@ -89,6 +97,15 @@ async def run_side(
         gc.enable()
     _print(f"{label}: ended after {time.perf_counter() - began:.0f} s")
     return found
+
+
+async def _repeat(one: Run, plan: Plan, label: str, found: list[Figures]) -> None:
+    """Each repetition has new names of the same length, so that a leak by name shows and sizes are comparable."""
+    for number in range(1, plan.repeat + 1):
+        one.plan_topics(f"r{number:04}", plan.partitions)
+        figures = {"create_s": (await one.measure("create"))["seconds"]} | await one.footprint()
+        found.append(figures | {"delete_s": (await one.measure("delete"))["seconds"]})
+        _print(f"{label}, repetition {number}: {report.line(found[-1])}")
 
 
 def _first_message(error: BaseException) -> str:

@@ -4,6 +4,7 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
+import attrs
 import trio
 
 from benchmarks import load
@@ -59,6 +60,16 @@ class Writer:
         request, value = self._next_write(), self._value
         _check(request, await self._channel.send(request))
         return value
+
+    async def prepare_writes(self, count: int) -> list[Prepared]:
+        """One write comes first, so that the others can recognize an acknowledgement by its bytes."""
+        first = self._next_write()
+        _check(first, acknowledgement := await self._channel.send(first))
+
+        def is_accepted(response: bytes) -> bool:
+            return response == acknowledgement
+
+        return [attrs.evolve(self._next_write(), is_accepted=is_accepted) for _ in range(count)]
 
     async def write_at_any(self, nodes: Sequence[int]) -> None:
         """Tries all these controllers at once, until one acknowledges a write."""
