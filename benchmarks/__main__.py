@@ -31,6 +31,7 @@ from benchmarks.controllers import options as controller_options
 from benchmarks.controllers import report as controller_report
 from benchmarks.controllers import rounds as controller_rounds
 from benchmarks.peers import ensembles, report, rounds, systems
+from benchmarks.shortcuts import turns, variants
 
 
 def main() -> None:
@@ -62,21 +63,21 @@ def main() -> None:
         raise SystemExit("\n".join(failures))
 
 
-def _arguments() -> argparse.Namespace:
+def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
     parser.add_argument("what", choices=sorted(_WORK))
     parser.add_argument("--output", choices=("table", "json"), default="table")
     parser.add_argument(
         "--seconds",
         type=float,
-        help="writes, reads, security, kafka, observers, peers: length of each load (5; peers 1)",
+        help="writes, reads, security, kafka, observers, peers: length of each load (5; peers 1; shortcuts 0.2)",
     )
     parser.add_argument("--times", type=int, help="repetitions (controllers 3; failover 20; others 5)")
     parser.add_argument(
         "--partitions",
         type=int,
         default=1_000_000,
-        help="controllers, image, snapshots: number of partitions",
+        help="controllers, image, shortcuts, snapshots: number of partitions",
     )
     parser.add_argument("--kafka", default="4.4.0", help="controllers, kafka, peers: Kafka's release (4.4.0)")
     parser.add_argument(
@@ -113,10 +114,18 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument(
         "--directory", type=pathlib.Path, help="the directory for the logs, on the disk to measure"
     )
+    return parser
+
+
+def _arguments() -> argparse.Namespace:
+    parser, names = _parser(), list(variants.VARIANTS)
+    parser.add_argument(
+        "--only", nargs="+", choices=names, default=names, metavar="NAME", help="shortcuts: of %(choices)s"
+    )
     controller_options.add_to(parser)
     arguments = parser.parse_args()
     if arguments.seconds is None:
-        arguments.seconds = 1.0 if arguments.what == "peers" else 5.0
+        arguments.seconds = {"peers": 1.0, "shortcuts": 0.2}.get(arguments.what, 5.0)
     return arguments
 
 
@@ -165,6 +174,13 @@ _WORK: dict[str, Callable[[argparse.Namespace], Work]] = {
         offline.run, sizes=arguments.sizes, with_kafka=not arguments.without_kafka
     ),
     "peers": _peers,
+    "shortcuts": lambda arguments: functools.partial(
+        turns.run,
+        only=arguments.only,
+        seconds=arguments.seconds,
+        times=arguments.times or 5,
+        partitions=arguments.partitions,
+    ),
     "ensemble-backup": lambda arguments: functools.partial(ensemble_backup.run, znodes=arguments.znodes),
     "acls": lambda arguments: functools.partial(acls.run, acls=arguments.acls),
     "zookeeper": lambda arguments: zookeeper.run,

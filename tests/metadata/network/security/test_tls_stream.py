@@ -223,3 +223,31 @@ async def test_untrusted_peer_receives_the_reason(contexts: Contexts, tmp_path: 
     finally:
         await trio.aclose_forcefully(client)
         await trio.aclose_forcefully(server)
+
+
+async def test_trios_stream_reads_what_is_written_and_the_reverse(contexts: Contexts) -> None:
+    ours, theirs = socket_pair()
+    plain = trio.SSLStream(ours, contexts[1], server_hostname="localhost")
+    server = TlsStream(theirs, contexts[0], server_side=True)
+    messages, echoed = [b"short", bytes(range(251)) * 200, b"last"], bytearray()
+
+    async def echo() -> None:
+        async for data in plain:
+            await plain.send_all(data)
+
+    def take(data: bytes) -> bool:
+        echoed.extend(data)
+        return len(echoed) < sum(map(len, messages))
+
+    async def send() -> None:
+        for message in messages:
+            await server.send_all(message[server.write(message) :])
+
+    async with ours, theirs, trio.open_nursery() as nursery:
+        nursery.start_soon(echo)
+        await server.do_handshake()
+        nursery.start_soon(send)
+        await server.feed(take)
+        nursery.cancel_scope.cancel()
+
+    assert echoed == b"".join(messages)
