@@ -16,14 +16,13 @@ from benchmarks import large_cluster, load, observers
 from benchmarks.clusters import fresh_cluster, leader_of, resident_mb
 from benchmarks.large_cluster import Processes, ask
 from quorate.admin.clusters.cluster_files import NodeFiles
-from quorate.metadata.errors import check
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.protocol.cluster import MetadataRequest
 from tests.controller.stepped_controller import create, registration
 from tests.secured import secured
 
-Setup: TypeAlias = Literal["controllers", "tls", "observers", "brokers", "single"]
+Setup: TypeAlias = Literal["controllers", "tls", "observers", "forwarding", "brokers", "single"]
 
 
 @asynccontextmanager
@@ -48,7 +47,7 @@ async def started(parent: pathlib.Path, variant: str, setup: Setup) -> AsyncIter
                 fresh_cluster(
                     directory,
                     controllers=1 if setup in ("single", "brokers") else 3,
-                    brokers=3 if setup == "brokers" else 0,
+                    brokers={"forwarding": 1, "brokers": 3}.get(setup, 0),
                     security=secured("sasl_ssl", directory / "keys") if setup == "tls" else None,
                     settings={"broker.session.timeout.ms": "600000"} if setup == "single" else None,
                 )
@@ -71,6 +70,11 @@ async def write_s(cluster: Processes, seconds: float, *, clients: int, logs_in: 
             await load.closed_loop(await leader_of(cluster), clients=clients, seconds=seconds, login=login)
         ).per_s
     )
+
+
+async def forwarded_write_s(cluster: Processes, seconds: float) -> float:
+    broker = large_cluster.address_of(cluster.brokers[0])
+    return 1 / (await load.closed_loop(broker, clients=64, seconds=seconds)).per_s
 
 
 class _TopicLister(load.Client):
@@ -129,8 +133,9 @@ async def _grow(leader: Address, cluster_id: str, partitions: int) -> None:
             current_metadata_offset=epochs[broker],
             want_fence=fenced,
         )
-        response = await ask(leader, request)
-        check(response.is_fenced == fenced, f"broker {broker} got {response}")
+        with trio.fail_after(60):
+            while (await ask(leader, request)).is_fenced != fenced:  # noqa: ASYNC110  another process
+                await trio.sleep(0.02)
 
     for broker in range(101, 107):
         request = attrs.evolve(registration(broker), cluster_id=cluster_id)

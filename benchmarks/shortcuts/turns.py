@@ -51,6 +51,7 @@ ON_CLUSTERS: Final[dict[nodes.Setup, tuple[Sequence[str], _Loads]]] = {
         },
     ),
     "observers": (["pacing"], {"writes beside 30 observers": partial(nodes.write_s, clients=16)}),
+    "forwarding": (["ipv4"], {"writes through a broker": nodes.forwarded_write_s}),
     "brokers": (["read-cache"], {"Metadata of 10,000 partitions": nodes.metadata_s}),
 }
 OVER_A_LIFE: Final = {
