@@ -55,7 +55,7 @@ _STOPPING: Final = 103
 """Where there are racks, each of the three is in another one."""
 _WARM_UP: Final = ("create", "fence", "shutdown", "return", "rack", "delete")
 _ISR_ROUNDS: Final = 3
-_WRITES: Final = 1_000
+_WRITES: Final = 600
 _CLIENTS: Final = 64
 _WRITES_PER_CLIENT: Final = 100
 _SINGLE_TOPICS: Final = 2_000
