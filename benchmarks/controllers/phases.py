@@ -56,9 +56,11 @@ _STOPPING: Final = 103
 _WARM_UP: Final = ("create", "fence", "shutdown", "return", "rack", "delete")
 _ISR_ROUNDS: Final = 3
 _WRITES: Final = 600
+_IDLE_S: Final = 2
+_IDLE_CPU_S: Final = 0.5
 _CLIENTS: Final = 64
 _WRITES_PER_CLIENT: Final = 100
-_SINGLE_TOPICS: Final = 2_000
+_SINGLE_TOPICS: Final = 1_000
 _SNAPSHOT_WITHIN_S: Final = 120
 _FEATURE_WITHIN_S: Final = 60
 _START_WITHIN_S: Final = 300
@@ -373,8 +375,17 @@ class Run:
 
     async def write(self) -> Figures:
         """One client changes a config, one request at a time. `concurrent_s`: then many clients do so."""
+        await self._until_idle()
         figures = await self._write_from(1, _WRITES)
         return figures | {"concurrent_s": (await self._write_from(_CLIENTS, _WRITES_PER_CLIENT))["seconds"]}
+
+    async def _until_idle(self) -> None:
+        """Waits for the snapshots that follow the last phase."""
+        for _ in range(_SNAPSHOT_WITHIN_S // _IDLE_S):
+            clock = Clock(self.quorum, self._writer)
+            await trio.sleep(_IDLE_S)
+            if (await clock.read())["cpu_s"] < _IDLE_CPU_S:
+                return
 
     async def _write_from(self, clients: int, each: int) -> Figures:
         prepared = await self._writer.prepare_writes(clients * (each + 1))

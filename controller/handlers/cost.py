@@ -20,6 +20,7 @@ _BYTES_PER_UNIT: Final = 8
 _BYTES_PER_ISR: Final = 32
 _VALUE_BYTES_PER_UNIT: Final = 64
 _VISITS_PER_UNIT: Final = 10
+_FREED_PER_UNIT: Final = 30
 _REPLICAS_PER_UNIT: Final = 3
 _PER_SUGGESTION: Final = 200
 """The error for the first unknown key of a resource suggests a similar key."""
@@ -64,7 +65,7 @@ def _of_image(request: Any, image: MetadataImage, config: ControllerConfig) -> i
                 image.topics.by_name(one.name or "") or image.topics.by_id(one.topic_id)
                 for one in request.topics
             ]
-            return sum([topic.partition_count for topic in found if topic is not None]) // _VISITS_PER_UNIT
+            return sum([topic.partition_count for topic in found if topic is not None]) // _FREED_PER_UNIT
         case topics.ElectLeadersRequest() if request.topic_partitions is None:
             return image.topics.partition_count
         case acls.DeleteAclsRequest():

@@ -329,12 +329,12 @@ def delete_topics(context: Context, request: DeleteTopicsRequest) -> ControllerR
     by_id = Counter(state.topic_id for state in request.topics if state.name is None)
     everything = context.permits(Operation.DELETE, Resource.CLUSTER, CLUSTER_NAME, log_if_denied=False)
     results: list[DeletableTopicResult] = []
-    deleted: set[UUID] = set()
+    deleted: set[bytes] = set()
     for state in dict.fromkeys(request.topics):
         try:
             _check_deletion(state, by_name, by_id)
             topic = _deletable(context, state, everything)
-            if topic.id in deleted:
+            if topic.key in deleted:
                 reject(
                     ErrorCode.invalid_request,
                     "The provided topic name maps to an ID that was already supplied.",
@@ -350,7 +350,7 @@ def delete_topics(context: Context, request: DeleteTopicsRequest) -> ControllerR
                 )
             )
         else:
-            deleted.add(topic.id)
+            deleted.add(topic.key)
             results.append(DeletableTopicResult(name=topic.name, topic_id=topic.id))
     context.check_record_limit((), len(deleted), "deleting these topics")
     records = [

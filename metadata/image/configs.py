@@ -67,8 +67,8 @@ class ConfigsDelta:
 
     def forget(self, resource: Resource) -> None:
         """Removes all configs of a deleted resource."""
-        keys = {*self._base.of(*resource), *self.changed.get(resource, ())}
-        if keys:
+        if resource in self._base._resources or resource in self.changed:
+            keys = {*self._base.of(*resource), *self.changed.get(resource, ())}
             self.changed[resource] = dict.fromkeys(keys)
 
     def apply(self) -> ConfigsImage:

@@ -34,17 +34,20 @@ class SortedKeys(Generic[K]):
     def changed(self, removed: Iterable[K], added: Iterable[K]) -> "SortedKeys[K]":
         """Removes keys that are present, then adds keys that are absent."""
         pages = list(self._pages)
-        for key in removed:
-            place = _page_of(pages, key)
-            page = pages[place]
-            at = bisect_left(page, key)
-            pages[place : place + 1] = [page[:at] + page[at + 1 :]] if len(page) > 1 else []
-        for key in added:
-            place = _page_of(pages, key)
-            page = pages[place] if pages else ()
-            at = bisect_left(page, key)
-            page = (*page[:at], key, *page[at:])
-            pages[place : place + 1] = [page] if len(page) < 2 * _PAGE_KEYS else _in_pages(page)
+        gone, at = sorted(removed), 0
+        while at < len(gone):
+            place = _page_of(pages, gone[at])
+            end = bisect_right(gone, pages[place][-1], at + 1)
+            kept = [*pages[place]]
+            for key in gone[at:end]:
+                del kept[bisect_left(kept, key)]
+            pages[place : place + 1], at = [tuple(kept)] if kept else [], end
+        new, at = sorted(added), 0
+        while at < len(new):
+            place = _page_of(pages, new[at])
+            end = bisect_left(new, pages[place + 1][0], at + 1) if place + 1 < len(pages) else len(new)
+            page = tuple(sorted(chain(*pages[place : place + 1], new[at:end])))
+            pages[place : place + 1], at = [page] if len(page) < 2 * _PAGE_KEYS else _in_pages(page), end
         return SortedKeys(tuple(pages))
 
     def extended(self, keys: Iterable[K]) -> "SortedKeys[K]":

@@ -222,9 +222,11 @@ class TableEdit:
         self._tallies: defaultdict[tuple[Trait, int], Counter[int]] = defaultdict(Counter)
         """Further changes, by trait and sign: the brokers of whole rows."""
         self._gone = list[Pattern](), bytearray()
+        self._removed: Sequence[int] = ()
 
     def add(self, new: Page) -> Sequence[int]:
         """Writes all these rows to the lowest free ones, and returns their numbers."""
+        self.free_removed()
         taken: list[range] = []
         begin, count = 0, len(new.patterns)
         while begin < count:
@@ -251,6 +253,18 @@ class TableEdit:
         self._count(new.patterns, new.brokers, 1)
 
     def remove(self, rows: Sequence[int]) -> None:
+        """Neighbouring topics are freed together, so the last rows stay in `pages` until `free_removed`."""
+        last = self._removed
+        if type(last) is range and type(rows) is range and last.stop == rows.start:
+            self._removed = range(last.start, rows.stop)
+        else:
+            self.free_removed()
+            self._removed = rows
+        if len(self._removed) >= _COUNTED_AT_ONCE:
+            self.free_removed()
+
+    def free_removed(self) -> None:
+        rows, self._removed = self._removed, ()
         for place, begin, end in in_pages(rows):
             page = self._with_own_states(place)
             self._uncount(page, begin, end)
@@ -294,6 +308,7 @@ class TableEdit:
 
     def finish(self) -> Table:
         """The edit must not be used afterwards."""
+        self.free_removed()
         while self.pages and not self.pages[-1].patterns:
             self.pages.pop()
         if self._gone[0]:

@@ -229,7 +229,11 @@ class TopicsDelta:
         """Each deleted topic as the base image has it."""
         self.unclean: list[UncleanElection] = []
         self._base = self._applied = base
-        self._topics, self._keys, self._count = base.by_key, base._keys, base.partition_count
+        self._topics, self._keys, self._count = (
+            base.by_key.mutate(),
+            base._keys.mutate(),
+            base.partition_count,
+        )
         self._edit: TableEdit | None = None
         """Of the records since the last `apply`."""
         self._own: set[bytes] = set()
@@ -255,7 +259,9 @@ class TopicsDelta:
             table, names = self._table().finish(), self._base._names
             if self.created or self.deleted:
                 names = names.changed([topic.name for topic in self.deleted.values()], self.created.values())
-            self._applied = TopicsImage(self._topics, self._keys, names, table, self._count)
+            topics, keys = self._topics.finish(), self._keys.finish()
+            self._applied = TopicsImage(topics, keys, names, table, self._count)
+            self._topics, self._keys = topics.mutate(), keys.mutate()
             self._edit, self._own = None, set()
         return self._applied
 
@@ -264,10 +270,7 @@ class TopicsDelta:
             raise ReplayError(f"{record} creates a second topic named {record.name!r}")
         if (key := record.topic_id.bytes) in self._topics:
             raise ReplayError(f"{record} creates a second topic with that id")
-        self._topics, self._keys = (
-            self._topics.set(key, Topic(record.name, key)),
-            self._keys.set(record.name, key),
-        )
+        self._topics[key], self._keys[record.name] = Topic(record.name, key), key
         self._own.add(key)
         self.created[record.topic_id] = record.name
 
@@ -277,9 +280,9 @@ class TopicsDelta:
         if (topic := self._topics.get(record.topic_id.bytes)) is None:
             raise ReplayError(f"{record} removes a topic that does not exist")
         table.remove(topic.rows)
-        self._topics, self._keys = self._topics.delete(topic.key), self._keys.delete(topic.name)
+        del self._topics[topic.key], self._keys[topic.name]
         self._count -= topic.count
-        if self.created.pop(record.topic_id, None) is None:
+        if not self.created or self.created.pop(record.topic_id, None) is None:
             self.deleted[record.topic_id] = TopicImage(self._base.by_key[topic.key], self._base.table)
         return topic.name
 
@@ -331,7 +334,8 @@ class TopicsDelta:
                     self.replay_partition(as_record(flat))
 
     def replay_clear_elr(self, record: ClearElrRecord) -> None:
-        pages = self._table().pages
+        (table := self._table()).free_removed()
+        pages = table.pages
         if not record.topic_name:
             found = [(page, slot) for page in pages for slot in page.slots_with(Trait.HAS_ELR)]
         elif record.topic_name in self._keys:
@@ -376,8 +380,7 @@ class TopicsDelta:
         for key, flats in new.items():
             topic = self._topics[key]
             if key not in self._own:
-                topic = attrs.evolve(topic, rows=topic.rows[:])
-                self._topics = self._topics.set(key, topic)
+                topic = self._topics[key] = attrs.evolve(topic, rows=topic.rows[:])
                 self._own.add(key)
             topic.add(flats[0][2], rows[at : at + len(flats)])
             at += len(flats)
