@@ -71,7 +71,7 @@ def test_a_leader_writes_the_same_bytes_without_a_shortcut(name):
     assert written_bytes(name) == written_bytes(SHIPPED)
 
 
-@pytest.mark.parametrize("variant", [SHIPPED, "idle-turn", "flush-thread"])
+@pytest.mark.parametrize("variant", [SHIPPED, "idle-turn", "flush-wait"])
 async def test_a_node_commits_the_same_batches_without_a_shortcut(mock_clock, variant):
     with applied(variant):
         async with running(mock_clock) as rig:

@@ -4,6 +4,7 @@ import pathlib
 import sys
 import tempfile
 import time
+import uuid
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any, Literal, NamedTuple, TypeAlias
@@ -19,10 +20,11 @@ from quorate.admin.clusters.cluster_files import NodeFiles
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.protocol.cluster import MetadataRequest
+from quorate.metadata.protocol.table import encode_request
 from tests.controller.stepped_controller import create, registration
 from tests.secured import secured
 
-Setup: TypeAlias = Literal["controllers", "tls", "observers", "forwarding", "brokers", "single"]
+Setup: TypeAlias = Literal["controllers", "crowd", "tls", "observers", "changing", "brokers", "single"]
 
 
 @asynccontextmanager
@@ -40,14 +42,15 @@ async def started(parent: pathlib.Path, variant: str, setup: Setup) -> AsyncIter
             str(files.config),
         ]
 
+    has_topics = setup in ("changing", "brokers")
     async with AsyncExitStack() as stack:
         directory = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(dir=parent)))
         with patch("quorate.admin.clusters.cluster.command", command):
             cluster = await stack.enter_async_context(
                 fresh_cluster(
                     directory,
-                    controllers=1 if setup in ("single", "brokers") else 3,
-                    brokers={"forwarding": 1, "brokers": 3}.get(setup, 0),
+                    controllers=1 if has_topics or setup == "single" else 3,
+                    brokers=3 if has_topics else 0,
                     security=secured("sasl_ssl", directory / "keys") if setup == "tls" else None,
                     settings={"broker.session.timeout.ms": "600000"} if setup == "single" else None,
                 )
@@ -56,7 +59,7 @@ async def started(parent: pathlib.Path, variant: str, setup: Setup) -> AsyncIter
             await stack.enter_async_context(
                 observers._fetching(await leader_of(cluster), cluster.files.cluster_id, 30)
             )
-        if setup == "brokers":
+        if has_topics:
             await large_cluster.create_topics(cluster, range(500))
             await large_cluster.until_caught_up(cluster, cluster.brokers)
         yield cluster
@@ -72,9 +75,16 @@ async def write_s(cluster: Processes, seconds: float, *, clients: int, logs_in: 
     )
 
 
-async def forwarded_write_s(cluster: Processes, seconds: float) -> float:
-    broker = large_cluster.address_of(cluster.brokers[0])
-    return 1 / (await load.closed_loop(broker, clients=64, seconds=seconds)).per_s
+async def fresh_metadata_s(cluster: Processes, _seconds: float) -> float:
+    """Until the response begins to arrive. The new topic has outdated the cached one."""
+    leader = await leader_of(cluster)
+    large_cluster._check((await ask(leader, create(uuid.uuid4().hex, factor=3))).topics)
+    async with await trio.open_tcp_stream(leader.host, leader.port) as stream:
+        began = time.perf_counter()
+        await stream.send_all(encode_request(MetadataRequest(topics=None), 12, 1, "benchmark"))
+        if not await stream.receive_some():
+            raise load.LoadFailed("the controller closed the connection")
+        return time.perf_counter() - began
 
 
 class _TopicLister(load.Client):

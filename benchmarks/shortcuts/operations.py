@@ -11,8 +11,8 @@ from quorate.metadata.errors import ErrorCode, check
 from quorate.metadata.ids import Epoch, NodeId, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.image import writer
 from quorate.metadata.image.loading import SnapshotLoad
-from quorate.metadata.network.call import Call, envelope_of, open_envelope
-from quorate.metadata.protocol.table import APIS, decode_response, encode_request
+from quorate.metadata.network.call import Call
+from quorate.metadata.protocol.table import APIS, encode_request
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.state import QuorumConfig
@@ -115,22 +115,6 @@ def fence(partitions: int) -> Timed:
         node.pass_time(1)
         check(node.is_fenced(1), "the broker was not fenced")
         _fetch(node, first, _BROKERS)
-
-    return timed
-
-
-def forward_writes(partitions: int) -> Timed:
-    """The work of the broker and of the leader, without sockets and Raft."""
-    node, broker, controller = _leader(), _Connection(), _Connection()
-    frames = [_frame(load.write(number)) for number in range(partitions // 50)]
-
-    def timed() -> None:
-        for frame in frames:
-            outer = controller.receive(_frame(envelope_of(broker.receive(frame))))
-            if (inner := open_envelope(outer, APIS.keys(), lambda: 0)) is None:
-                raise load.LoadFailed("an envelope was rejected")
-            _serve(node, inner)
-            decode_response(outer.api_key, outer.api_version, controller.frame)
 
     return timed
 

@@ -20,8 +20,6 @@ from benchmarks.shortcuts.variants import SHIPPED, applied
 _Loads: TypeAlias = dict[str, Callable[[Processes, float], Awaitable[float]]]
 
 IN_PROCESS: Final[dict[str, list[Callable[[int], operations.Timed]]]] = {
-    "ipv4": [operations.forward_writes],
-    "inline-limits": [operations.forward_writes],
     "record-codecs": [operations.replay_configs],
     "kafka-cache": [operations.fence],
     "run-expressions": [operations.replay_partitions],
@@ -37,12 +35,10 @@ _WRITES: Final[_Loads] = {
     "writes of 1 client": partial(nodes.write_s, clients=1),
     "writes of 64 clients": partial(nodes.write_s, clients=64),
 }
-_WRITE_PATH: Final = (
-    "values", "poller", "direct-writes", "message-codecs", "inline-limits", "fetch-codec", "idle-turn",
-    "flush-thread", "log-tail",
-)  # fmt: skip
+_WRITE_PATH: Final = ("values", "direct-writes", "fetch-codec", "idle-turn", "flush-wait", "log-tail")
 ON_CLUSTERS: Final[dict[nodes.Setup, tuple[Sequence[str], _Loads]]] = {
     "controllers": (_WRITE_PATH, _WRITES),
+    "crowd": (["poller"], {"writes of 256 clients": partial(nodes.write_s, clients=256)}),
     "tls": (
         ["tls-stream"],
         {
@@ -51,7 +47,7 @@ ON_CLUSTERS: Final[dict[nodes.Setup, tuple[Sequence[str], _Loads]]] = {
         },
     ),
     "observers": (["pacing"], {"writes beside 30 observers": partial(nodes.write_s, clients=16)}),
-    "forwarding": (["ipv4"], {"writes through a broker": nodes.forwarded_write_s}),
+    "changing": (["message-codecs"], {"Metadata after a new topic": nodes.fresh_metadata_s}),
     "brokers": (["read-cache"], {"Metadata of 10,000 partitions": nodes.metadata_s}),
 }
 OVER_A_LIFE: Final = {

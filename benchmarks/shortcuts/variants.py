@@ -61,17 +61,6 @@ def _default_thresholds() -> list[_Patch]:
     return [patch("gc.set_threshold", lambda *wanted: set_threshold(*default, *wanted[2:]))]
 
 
-def _pooled_flushes() -> list[_Patch]:
-    in_pool = "trio.to_thread.run_sync, self._carry_out, flush, trio.lowlevel.current_trio_token()"
-    return [
-        edited(
-            "metadata.raft.disk.flush_thread.FlushThread.start",
-            "self._queue.put(flush)",
-            f"self._awaited = self._waited_inline = wait_inline = False; trio.lowlevel.spawn_system_task({in_pool})",
-        )
-    ]
-
-
 @contextmanager
 def _without_memos() -> Iterator[None]:
     memo = resolve_name("quorate.metadata.memo.Memo")
@@ -93,14 +82,6 @@ VARIANTS: Final[dict[str, Callable[[], list[_Patch]]]] = {
         _replaced(f"metadata.network.security.tls_stream.TlsStream.{name}", None)
         for name in ("write", "feed")
     ],
-    "ipv4": lambda: [
-        edited(
-            "metadata.network.call._address_bytes",
-            "socket.inet_pton(socket.AF_INET, host)",
-            "ipaddress.ip_address(host).packed",
-        ),
-        edited("metadata.network.call._address_text", "len(packed) == 4", "False"),
-    ],
     "message-codecs": lambda: [
         _replaced(
             "metadata.protocol.reading._struct_reader", partial(partial, resolve_name(_CODECS).read_struct)
@@ -111,12 +92,6 @@ VARIANTS: Final[dict[str, Callable[[], list[_Patch]]]] = {
     ],
     "record-codecs": lambda: [
         patch.dict("quorate.metadata.records.cbor_rows.FORMS", resolve_name(_CODECS).record_forms())
-    ],
-    "inline-limits": lambda: [
-        edited("metadata.network.listener._Connection._take", "len(frame) <= LARGE_REQUEST_BYTES or ", ""),
-        edited(
-            "controller.engine.uncommitted.UncommittedState.prepare", "type(records) is not Records", "False"
-        ),
     ],
     "fetch-codec": lambda: [
         _replaced(
@@ -130,7 +105,9 @@ VARIANTS: Final[dict[str, Callable[[], list[_Patch]]]] = {
     "idle-turn": lambda: [
         edited("metadata.raft.node.RaftNode.turn_soon", "resting is None or self.flushes.running", "True")
     ],
-    "flush-thread": _pooled_flushes,
+    "flush-wait": lambda: [
+        edited("metadata.raft.disk.flush_thread.FlushThread.start", "self._skip_inline == 0", "False")
+    ],
     "log-tail": lambda: [_returns("metadata.raft.log.batch_run.BatchRun.append", None)],
     "pacing": lambda: [
         edited("metadata.raft.core.replication.is_paced", "request.max_wait_ms > pacing.STEP_MS", "False")

@@ -7,7 +7,6 @@ Large responses are encoded in a worker thread, and so are large requests in env
 
 import ipaddress
 import json
-import socket
 from collections.abc import Callable, Mapping, Set
 from functools import partial
 from typing import Any, Final, Protocol
@@ -497,7 +496,7 @@ def _inner_call(outer: Call, served: Set[int], required_offset: Callable[[], int
     if request.new_spelling:
         principal = RespelledPrincipal(request.new_spelling.decode(errors="replace"), principal)
     try:
-        host = _address_text(request.client_host_address)
+        host = str(ipaddress.ip_address(request.client_host_address))
     except ValueError as error:
         raise RequestRejected(ErrorCode.invalid_request, str(error)) from None
     try:
@@ -583,14 +582,6 @@ def _enveloped(frame: bytes, required_offset: int) -> EnvelopeResponse:
 
 def _address_bytes(host: str) -> bytes:
     try:
-        return socket.inet_pton(socket.AF_INET, host)
-    except OSError:
-        try:
-            return ipaddress.ip_address(host).packed
-        except ValueError:  # a stream without a socket: within one process
-            return socket.inet_aton("127.0.0.1")
-
-
-def _address_text(packed: bytes) -> str:
-    """Raises ValueError for an invalid address."""
-    return socket.inet_ntoa(packed) if len(packed) == 4 else str(ipaddress.ip_address(packed))
+        return ipaddress.ip_address(host).packed
+    except ValueError:  # a stream without a socket: within one process
+        return ipaddress.ip_address("127.0.0.1").packed

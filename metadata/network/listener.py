@@ -501,7 +501,7 @@ class _Connection:
         elif call.api_key in self._identified_for or self._identify(call):
             self._pending.append(call)
             try:
-                if len(frame) <= LARGE_REQUEST_BYTES or call.is_within_limits():
+                if call.is_within_limits():
                     self._service.handle(call)
             except RemoteProtocolError:
                 raise
