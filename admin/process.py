@@ -1,6 +1,6 @@
 """Prepares a process that runs until it is stopped: its output, its signals, its limit of open files (shell).
 
-`entry` calls it before the slow imports, so it also holds while a node starts. docs/operations.md lists the signals.
+`entry` calls it before the slow imports, so it also holds while a node starts.
 """
 
 import atexit

@@ -270,7 +270,7 @@ _DESCRIPTIONS: Final[Mapping[str, str]] = {
     ),
     "quorate.log.format": "Format of the log: for people, or one JSON object a line.",
     "quorate.log.level": "Lowest level that is logged.",
-    "quorate.max.connections": "Connections in all; further clients are [refused](operations.md#open-files).",
+    "quorate.max.connections": "Connections in all; further clients are [refused](limits.md#open-files).",
     "quorate.max.frame.bytes": "Largest request; the connection of a larger one is closed.",
     "quorate.max.in.flight.requests.per.connection": "Pending requests of a connection; then reading pauses.",
     "quorate.max.parked.requests": "Requests that wait for their commit; further ones are rejected as busy.",
