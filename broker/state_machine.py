@@ -15,7 +15,7 @@ from quorate.metadata.server.image_machine import ImageMachine
 
 
 class BrokerMachine(ImageMachine):
-    """See the module's docstring."""
+    """Passes committed batches and snapshots to a `MetadataLoader`, and each image that it releases to `publish`."""
 
     def __init__(
         self, *, publish: Callable[[Publication], None], leader_changed: Callable[[LeaderAndEpoch], None]

@@ -68,7 +68,10 @@ class Logger(Protocol):
 
 
 class ControllerMachine(ImageMachine):
-    """See the module's docstring. `node` must be set before the node runs; the two refer to each other."""
+    """Adapts an `ActiveController` to the `StateMachine` that Raft calls.
+
+    `node` must be set before the node runs. It is no argument, because the two refer to each other.
+    """
 
     node: Node
 

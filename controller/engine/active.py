@@ -222,7 +222,7 @@ def _run_handler(context: Context, request: Any) -> ControllerResult[Any]:
 
 
 class ActiveController:
-    """See the module's docstring."""
+    """Turns requests into records while this node is the active controller; as a standby it only replays the log."""
 
     def __init__(
         self,

@@ -1,5 +1,9 @@
 """CreateTopics and DeleteTopics (KIP-4, KIP-464, KIP-516, KIP-525): every check in Kafka's order, with its code.
 
+Like every handler, these change nothing. They read `context.image`, the cluster's metadata, and return records for the
+log with a response, which is sent once the records are committed. The image includes uncommitted records; otherwise
+two requests in a row could both create the same topic.
+
 A request is one atomic batch. Each topic is validated by itself: the others are created even if one is rejected. The
 records of a topic are in the order topic, configs, partitions, so that its configs are known when its partitions are
 replayed.
@@ -55,22 +59,8 @@ _USE_DEFAULT: Final = -1
 # --- CreateTopics -----------------------------------------------------------------------------------------
 
 
-@attrs.define
-class _Creation:
-    """The results of one request so far."""
-
-    context: Context
-    permitted_everywhere: bool
-    repeated: set[str]
-    partitions: NewPartitions
-    records: Records = attrs.Factory(Records)
-    names: dict[str, str] = attrs.Factory(dict)
-    """The topics created by this request, by their collision form."""
-    shown_configs: dict[tuple[tuple[str, str], ...], tuple[CreatableTopicConfigs, ...]] = attrs.Factory(dict)
-
-
 def create_topics(context: Context, request: CreateTopicsRequest) -> ControllerResult[CreateTopicsResponse]:
-    """Creates each valid topic; `validate_only`: only returns the results."""
+    """Returns the records of each valid topic, and a result for every topic. With `validate_only`: no records."""
     counts = Counter(topic.name for topic in request.topics)
     creation = _Creation(
         context,
@@ -97,7 +87,22 @@ def create_topics(context: Context, request: CreateTopicsRequest) -> ControllerR
     return ControllerResult(records, response)
 
 
+@attrs.define
+class _Creation:
+    """The results of one request so far."""
+
+    context: Context
+    permitted_everywhere: bool
+    repeated: set[str]
+    partitions: NewPartitions
+    records: Records = attrs.Factory(Records)
+    names: dict[str, str] = attrs.Factory(dict)
+    """The topics created by this request, by their collision form."""
+    shown_configs: dict[tuple[tuple[str, str], ...], tuple[CreatableTopicConfigs, ...]] = attrs.Factory(dict)
+
+
 def _create_topic(creation: _Creation, topic: CreatableTopic) -> CreatableTopicResult:
+    """Adds the records of one topic. All checks come first, so that a rejected topic leaves no record."""
     context = creation.context
     _check_request(creation, topic.name)
     _check_name(topic.name)
@@ -153,7 +158,7 @@ def _result(
     overrides: dict[str, str],
     assignments: list[tuple[int, ...]],
 ) -> CreatableTopicResult:
-    """It has counts and configs if the client may see them."""
+    """The result for a created topic. It has counts and configs if the client may see them."""
     result = partial(CreatableTopicResult, name=name, topic_id=topic_id)
     if creation.context.api_version < FIRST_VERSION_WITH_CONFIGS:
         return result()
@@ -238,11 +243,11 @@ def colliding_topic(topics: TopicsImage, name: str) -> str | None:
     first, *parts = _collision_form(name).split("_")
     beginnings = [first]
     for part in parts:  # only beginnings of existing names are continued
-        beginnings = [one for one in beginnings if next(topics.names_from(one), "").startswith(one)]
+        beginnings = [start for start in beginnings if next(topics.names_from(start), "").startswith(start)]
         if not beginnings:
             return None
         beginnings = [beginning + separator + part for beginning in beginnings for separator in "._"]
-    return next((one for one in beginnings if one != name and topics.by_name(one) is not None), None)
+    return next((start for start in beginnings if start != name and topics.by_name(start) is not None), None)
 
 
 def _assignments(creation: _Creation, topic: CreatableTopic, config_count: int) -> list[tuple[int, ...]]:

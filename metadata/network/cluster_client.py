@@ -121,7 +121,7 @@ async def open_client(
 
 
 class ClusterClient:
-    """Sends calls to a cluster; see the module. Several tasks may use it concurrently."""
+    """Sends calls to a cluster, and follows its active controller. Several tasks may use it concurrently."""
 
     def __init__(
         self,

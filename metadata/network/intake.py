@@ -37,7 +37,7 @@ class Sender(Protocol):
 
 
 class Intake:
-    """See the module's docstring."""
+    """Decides when a connection may decode its next request, so that none takes all of a listener's time or memory."""
 
     def __init__(self, frame_bytes: int) -> None:
         self._turns = trio.Lock()  # fair: connections continue in turn

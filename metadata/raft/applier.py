@@ -16,7 +16,7 @@ from quorate.metadata.records.batch import RecordBatch
 
 
 class Applier:
-    """See the module's docstring."""
+    """Tracks how much of the log a state machine has applied. Each `run_slice` gives it some more."""
 
     def __init__(
         self,

@@ -60,7 +60,7 @@ class Transport(Protocol):
 
 
 class RaftNode(Replica):
-    """See the module's docstring. `run` lasts as long as the node."""
+    """A replica with a real clock, a transport to its peers, and threads for the disk. It lives as long as `run`."""
 
     def __init__(
         self,

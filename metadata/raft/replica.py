@@ -1,14 +1,4 @@
-"""Replica: one core, its log and its state machine, and every decision between them (pure).
-
-A turn handles the events of the inbox, applies what is committed, serves confirmed reads, and lets the state machine
-propose. So requests that arrive together are appended together and flushed once (group commit, without a linger timer).
-Each kind of work has a limit (`limits`); what is left waits for the next turn.
-
-While a step waits for a stalled disk, the replica is suspended: it takes no turns, like a paused process.
-
-A subclass supplies time, threads and the network, and decides only when a turn runs: `node.RaftNode` on trio, and
-`lab.sim.replica.SimReplica` in the simulator.
-"""
+"""Connects the Raft core with its log and its state machine (pure). Start reading at `Replica.turn`."""
 
 import uuid
 from abc import ABC, abstractmethod
@@ -67,26 +57,18 @@ Steps = Iterator[Callable[[], None] | SnapshotInstalled]
 _HAND_OVER_EVERY_MS: Final = 600_000
 
 
-class Superseded(Exception):
-    """Another recovery of the quorum replaced this node's log; the node must restart without its copy."""
-
-    def __init__(self, recovery_id: uuid.UUID) -> None:
-        self.recovery_id = recovery_id
-        super().__init__(f"the log was replaced by recovery {uuid_to_text(recovery_id)}")
-
-
-class RunningCall(Protocol):
-    """A call that waits for the disk: a vote, a truncation, a snapshot chunk, a deletion."""
-
-    began_ms: int
-
-    def has_ended(self) -> bool:
-        """Raises what the call has raised."""
-        ...
-
-
 class Replica(ABC):
-    """See the module's docstring. It is its core's `EffectHandler`. An exception from a turn must end the process."""
+    """Feeds events to one `RaftCore`, executes its effects, and applies committed records to a `StateMachine`.
+
+    It works in turns. A turn handles the events of the inbox, applies what is committed, serves confirmed reads, and
+    lets the state machine propose. So requests that arrive together are appended together and flushed once. Each kind
+    of work has a limit (`ReplicaLimits`), so that none starves the others; what is left waits for the next turn.
+
+    An exception from a turn must end the process, because the core may then be ahead of its disk.
+
+    A subclass supplies time, threads and the network, and decides only when a turn runs: `node.RaftNode` on trio, and
+    `lab.sim.replica.SimReplica` in the simulator.
+    """
 
     def __init__(
         self,
@@ -137,6 +119,143 @@ class Replica(ABC):
         self.active_epoch: Epoch | None = None
         """The epoch in which this replica leads and its state machine is active; None if it is not."""
 
+    # ---- a turn --------------------------------------------------------------------------------------
+
+    def start(self) -> None:
+        """Must be called once, before the first turn."""
+        self.snapshots.schedule.begin(self.now_ms())
+        self.step(Started())
+        self.check_space()
+
+    def turn(self) -> bool:
+        """Takes one turn, after finishing the effects that waited for the disk. True: work is left for another turn."""
+        if self._suspended is not None and self._suspended[0].has_ended():
+            (_, steps), self._suspended = self._suspended, None
+            self._execute(steps)
+        busy = self._suspended is None and self._work()
+        return self._suspended is None and (busy or bool(self._inbox))
+
+    def _work(self) -> bool:
+        """The parts of a turn, in order: events, applying, reads, news of the leader, proposals, a snapshot."""
+        if self._inbox:
+            self._take_events()  # each step also checks the timers
+            now = self.now_ms()
+        else:
+            now = self.now_ms()
+            deadline = self._core_deadline()
+            if deadline is not None and deadline <= now:
+                self.step(TimePassed())
+        if self._suspended is not None:
+            return False
+        busy = self._applier.run_slice()
+        if self._confirmed:
+            busy |= self._serve_confirmed_reads()
+        self._report_leader()
+        if self.active_epoch is None or self._core.replaying:
+            self._become_active_if_current()
+            self._report_replay()
+        wanted, self._wanted = self._wanted, 0
+        batches = self._machine.take_turn(self._core.log.end.offset, now)
+        if batches:
+            self._single_client = wanted <= 1
+            self.step(Proposed(batches[0].epoch, tuple(batches)))
+            self._take_events()  # its flush may have ended
+            if self._is_suspended():
+                return False
+            busy = self._applier.run_slice()
+            if self._confirmed:
+                busy |= self._serve_confirmed_reads()
+        if self.snapshots.is_due(now):
+            self._begin_snapshot(now)
+        return busy
+
+    def _is_suspended(self) -> bool:
+        return self._suspended is not None
+
+    def _take_events(self) -> None:
+        inbox, until = self._inbox, self.now_ms() + self._limits.events_ms
+        while inbox and self._suspended is None:
+            self.step(inbox.popleft())
+            if inbox and self.now_ms() >= until:
+                return
+
+    def _core_deadline(self) -> int | None:
+        if not self._core_asked:
+            self._core_due_ms, self._core_asked = self._core.next_deadline(), True
+        return self._core_due_ms
+
+    def step(self, event: Event) -> None:
+        """Steps the core and executes its effects. Only `start` and a turn call it."""
+        self._core_asked = False
+        if isinstance(event, RequestReceived):
+            request = event.request
+            if isinstance(request, FetchRequest) and request.last_append_ms and self._core.leads:
+                event = attrs.evolve(event, own_append_ms=self.append_time_before(request.offset))
+        self._execute(effect_steps(self._core.step(event, self.now_ms()), self))
+
+    def _execute(self, steps: Steps) -> None:
+        """Executes the effects of a step in order. `steps` yields those that wait for the disk, and runs the others.
+
+        This is where a vote reaches the disk before it is sent: `write_election` is the first call, and `steps` goes on
+        to the messages only after its end. If a call takes long, the replica is *suspended*: like a paused process, it
+        handles no event and sends nothing until `turn` finds that the call has ended.
+        """
+        for step in steps:
+            if isinstance(step, SnapshotInstalled):
+                self.step(step)
+                return
+            call = self.call_disk(step)
+            if not call.has_ended():
+                self._suspended = call, steps
+                return
+            self.check_space()  # a fetched snapshot fills a disk within a second
+
+    def _serve_confirmed_reads(self) -> bool:
+        """Serves the reads whose index is applied, in order. True: the time was up before the last one."""
+        until = self.now_ms() + self._limits.reads_ms
+        is_time_up = is_left = False
+        waiting = []
+        for index, done in self._confirmed:
+            if index > self.applied or is_time_up:
+                waiting.append((index, done))
+                is_left |= index <= self.applied
+            else:
+                done(True)
+                is_time_up = self.now_ms() >= until
+        self._confirmed = waiting
+        return is_left
+
+    def _report_leader(self) -> None:
+        leader, reported = self._core.leader_and_epoch, self._reported_leader
+        if leader is not reported and leader != reported:
+            self._reported_leader = leader
+            if (leader.epoch, leader.leader_id) != (reported.epoch, reported.leader_id):
+                self.active_epoch = None  # otherwise only the leader's endpoint has changed
+            self._machine.on_leader_change(leader)
+
+    def _become_active_if_current(self) -> None:
+        """Lets a new leader's state machine propose, once it has applied a committed record of its own epoch.
+
+        Safety rule: a leader decides nothing before it has applied all that earlier leaders committed. Otherwise: A
+        commits topic t and dies. B has the record, but has not heard that it is committed. B is elected, finds no t in
+        its state, and lets another client create t again.
+        """
+        core = self._core
+        role = core.role
+        is_ready = isinstance(role, Leader) and role.high_watermark_known and self._applier.is_current
+        if is_ready and self.active_epoch is None:
+            self.active_epoch = core.election.epoch
+            self._machine.on_active(core.election.epoch, core.log.end.offset)
+
+    def _report_replay(self) -> None:
+        """Tells the core whether the state is far behind the log, so that a voter that is ready can lead instead."""
+        records = self._core.log.end.offset - self.applied
+        behind = self.active_epoch is None and (
+            self._applier.is_loading or records > self._limits.far_behind_records
+        )
+        if behind != self._core.replaying:
+            self._inbox.append(ReplayChanged(behind))
+
     # ---- what a subclass supplies, besides the rest of EffectHandler ---------------------------------
 
     @abstractmethod
@@ -154,7 +273,7 @@ class Replica(ABC):
         """Sees to it that `turn` runs, after other events that are ready now."""
 
     @abstractmethod
-    def call_disk(self, call: Callable[[], None]) -> RunningCall:
+    def call_disk(self, call: Callable[[], None]) -> "RunningCall":
         """Starts the call. If it has not ended when this returns, a turn follows its end."""
 
     @abstractmethod
@@ -166,7 +285,8 @@ class Replica(ABC):
         """A part of the state was loaded; its objects will live long."""
 
     @abstractmethod
-    def write_election(self, election: ElectionState) -> None: ...
+    def write_election(self, election: ElectionState) -> None:
+        """Stores the epoch, the leader and the vote. It returns only when they are on disk."""
 
     @abstractmethod
     def join_flush(self) -> None:
@@ -221,7 +341,11 @@ class Replica(ABC):
         """Calls `done(True)` once the state has everything that was acknowledged before this call, on any node;
         `done(False)` if this node is not the leader, or was deposed meanwhile.
 
-        Without `needs_state` it is enough that the high watermark covers all that."""
+        Without `needs_state` it is enough that the high watermark covers all that.
+
+        Safety rule: a majority confirms the leader after the read has arrived (`read_index`). Otherwise: A is cut off,
+        and B is elected and commits a write. A still believes that it leads, and serves a state without that write.
+        """
         if self.is_stalled:
             done(False)
             return
@@ -297,12 +421,12 @@ class Replica(ABC):
 
     @property
     def is_catching_up(self) -> bool:
-        """A snapshot of the state would be old before it is written."""
+        """Whether the state is so far behind the log that a snapshot of it would be old before it is written."""
         return self._applier.is_loading or self._core.replaying
 
     @property
     def snapshot_end(self) -> Offset:
-        """Of the newest snapshot."""
+        """The end offset of the newest snapshot; 0 without one."""
         return self._applier.snapshot_end
 
     def quorum_status(self) -> QuorumStatus:
@@ -325,131 +449,7 @@ class Replica(ABC):
         core_ms, machine_ms = self._core_deadline(), self._machine.next_deadline()
         return machine_ms if core_ms is None or (machine_ms is not None and machine_ms < core_ms) else core_ms
 
-    # ---- a turn --------------------------------------------------------------------------------------
-
-    def start(self) -> None:
-        """Must be called once, before the first turn."""
-        self.snapshots.schedule.begin(self.now_ms())
-        self.step(Started())
-        self.check_space()
-
-    def turn(self) -> bool:
-        """True: work is left for another turn."""
-        if self._suspended is not None and self._suspended[0].has_ended():
-            (_, steps), self._suspended = self._suspended, None
-            self._execute(steps)
-        busy = self._suspended is None and self._work()
-        return self._suspended is None and (busy or bool(self._inbox))
-
-    def _work(self) -> bool:
-        if self._inbox:
-            self._take_events()  # each step also checks the timers
-            now = self.now_ms()
-        else:
-            now = self.now_ms()
-            deadline = self._core_deadline()
-            if deadline is not None and deadline <= now:
-                self.step(TimePassed())
-        if self._suspended is not None:
-            return False
-        busy = self._applier.run_slice()
-        if self._confirmed:
-            busy |= self._serve_confirmed_reads()
-        self._report_leader()
-        if self.active_epoch is None or self._core.replaying:
-            self._become_active_if_current()
-            self._report_replay()
-        wanted, self._wanted = self._wanted, 0
-        batches = self._machine.take_turn(self._core.log.end.offset, now)
-        if batches:
-            self._single_client = wanted <= 1
-            self.step(Proposed(batches[0].epoch, tuple(batches)))
-            self._take_events()  # its flush may have ended
-            if self._is_suspended():
-                return False
-            busy = self._applier.run_slice()
-            if self._confirmed:
-                busy |= self._serve_confirmed_reads()
-        if self.snapshots.is_due(now):
-            self._begin_snapshot(now)
-        return busy
-
-    def _is_suspended(self) -> bool:
-        return self._suspended is not None
-
-    def _take_events(self) -> None:
-        inbox, until = self._inbox, self.now_ms() + self._limits.events_ms
-        while inbox and self._suspended is None:
-            self.step(inbox.popleft())
-            if inbox and self.now_ms() >= until:
-                return
-
-    def _core_deadline(self) -> int | None:
-        if not self._core_asked:
-            self._core_due_ms, self._core_asked = self._core.next_deadline(), True
-        return self._core_due_ms
-
-    def step(self, event: Event) -> None:
-        """Steps the core and executes its effects. Only `start` and a turn call it."""
-        self._core_asked = False
-        if isinstance(event, RequestReceived):
-            request = event.request
-            if isinstance(request, FetchRequest) and request.last_append_ms and self._core.leads:
-                event = attrs.evolve(event, own_append_ms=self.append_time_before(request.offset))
-        self._execute(effect_steps(self._core.step(event, self.now_ms()), self))
-
-    def _execute(self, steps: Steps) -> None:
-        for step in steps:
-            if isinstance(step, SnapshotInstalled):
-                self.step(step)
-                return
-            call = self.call_disk(step)
-            if not call.has_ended():
-                self._suspended = call, steps
-                return
-            self.check_space()  # a fetched snapshot fills a disk within a second
-
-    def _serve_confirmed_reads(self) -> bool:
-        """Serves the reads whose index is applied, in order. True: the time was up before the last one."""
-        until = self.now_ms() + self._limits.reads_ms
-        is_time_up = is_left = False
-        waiting = []
-        for index, done in self._confirmed:
-            if index > self.applied or is_time_up:
-                waiting.append((index, done))
-                is_left |= index <= self.applied
-            else:
-                done(True)
-                is_time_up = self.now_ms() >= until
-        self._confirmed = waiting
-        return is_left
-
-    def _report_leader(self) -> None:
-        leader, reported = self._core.leader_and_epoch, self._reported_leader
-        if leader is not reported and leader != reported:
-            self._reported_leader = leader
-            if (leader.epoch, leader.leader_id) != (reported.epoch, reported.leader_id):
-                self.active_epoch = None  # otherwise only the leader's endpoint has changed
-            self._machine.on_leader_change(leader)
-
-    def _become_active_if_current(self) -> None:
-        """Only with a committed record of its epoch has a leader applied all that earlier leaders committed."""
-        core = self._core
-        role = core.role
-        is_ready = isinstance(role, Leader) and role.high_watermark_known and self._applier.is_current
-        if is_ready and self.active_epoch is None:
-            self.active_epoch = core.election.epoch
-            self._machine.on_active(core.election.epoch, core.log.end.offset)
-
-    def _report_replay(self) -> None:
-        records = self._core.log.end.offset - self.applied
-        behind = self.active_epoch is None and (
-            self._applier.is_loading or records > self._limits.far_behind_records
-        )
-        if behind != self._core.replaying:
-            self._inbox.append(ReplayChanged(behind))
-
-    # ---- EffectHandler -------------------------------------------------------------------------------
+    # ---- EffectHandler: what `effect_steps` calls for each effect -------------------------------------
 
     def wait_for_flush(self) -> None:
         check(self._core.log.end.offset >= self.applied, "the log is truncated below the applied offset")
@@ -465,7 +465,7 @@ class Replica(ABC):
         self._responders.pop(token)(None)
 
     def start_flush(self, flush: Flush) -> None:
-        """A follower, or a leader with a single client, has nothing else to do meanwhile."""
+        """A follower, or a leader with a single client, waits briefly for the flush: it has nothing else to do."""
         if self.begin_flush(flush, wait_inline=self._single_client or not self._core.leads):
             self._inbox.append(LogFlushed(flush.end_offset, flush.generation))
 
@@ -545,3 +545,21 @@ class Replica(ABC):
             self._next_hand_over_ms = self.now_ms() + _HAND_OVER_EVERY_MS
             reason = "its disk is almost full, another voter may have room"
             self.submit(ResignRequested(self._core.election.epoch, reason, in_turn=True))
+
+
+class Superseded(Exception):
+    """Another recovery of the quorum replaced this node's log; the node must restart without its copy."""
+
+    def __init__(self, recovery_id: uuid.UUID) -> None:
+        self.recovery_id = recovery_id
+        super().__init__(f"the log was replaced by recovery {uuid_to_text(recovery_id)}")
+
+
+class RunningCall(Protocol):
+    """A call that waits for the disk: a vote, a truncation, a snapshot chunk, a deletion."""
+
+    began_ms: int
+
+    def has_ended(self) -> bool:
+        """Raises what the call has raised."""
+        ...

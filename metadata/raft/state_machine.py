@@ -13,6 +13,92 @@ from quorate.metadata.records.codec import EncodedRecords
 from quorate.metadata.records.declare import Record
 
 
+class StateMachine(Protocol):
+    """The state that the log replicates: a controller's or a broker's metadata, or a ZooKeeper tree.
+
+    A replica works in turns (`Replica.turn`). Each turn calls those of these methods that are due, in this order:
+
+    1. `load_snapshot`, `prepare` and `on_committed` bring the state towards the high watermark.
+    2. `on_leader_change` and `on_active` report who leads.
+    3. `take_turn` collects new batches. If there are any, step 1 runs once more.
+    4. `snapshot_source` begins a snapshot.
+
+    All calls are made on the event loop, one at a time. They must not block, because elections and Fetches wait
+    meanwhile. So long work is a generator: at each `yield` the replica may leave the rest for a later turn. An
+    exception ends the process.
+
+    This interface is internal, and may change in any release.
+    """
+
+    def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> Iterator[None]:
+        """Replaces the whole state with a snapshot, in steps.
+
+        It runs at the start if the log has a snapshot, and whenever the replica has installed one from the leader.
+        Until the last step, only `on_leader_change`, `take_turn` and `next_deadline` are called. If a newer snapshot is
+        installed meanwhile, the remaining steps are dropped and this method is called again.
+        """
+        ...
+
+    def prepare(self, batch: RecordBatch) -> Iterator[None]:
+        """Works on the next committed batch in steps, before `on_committed` gets that batch alone.
+
+        It is called only for a batch with more records than `ReplicaLimits.records_at_once`. A machine that does all
+        its applying here, as the ensemble's does, must set that limit to 0.
+
+        Changes may show early, because the batch is already committed. But `on_leader_change`, `take_turn`,
+        `snapshot_source` and `next_deadline` may run between two steps. `load_snapshot` may too: then the remaining
+        steps are dropped, and `on_committed` never gets the batch.
+        """
+        return iter(())
+
+    def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
+        """Applies committed batches. It runs on every replica, the leader included.
+
+        The batches continue the previous ones, or the loaded snapshot, without a gap. After a restart, those after the
+        snapshot come again. Raft's own batches (`is_control`) are among them, because they take up offsets.
+
+        `high_watermark` is the end of all that is known to be committed. It may lie beyond this replica's log.
+        """
+        ...
+
+    def on_leader_change(self, leader: LeaderAndEpoch) -> None:
+        """Reports the leader in the first turn, and whenever the leader, its endpoint or the epoch has changed.
+
+        A machine that was active must stop proposing if the leader or the epoch is another. Being named here does not
+        allow it to propose; only `on_active` does. Several changes within a turn are reported as one, and a new
+        leader's batches may reach `on_committed` first.
+        """
+        ...
+
+    def on_active(self, epoch: Epoch, next_offset: Offset) -> None:
+        """Allows the machine to propose batches of this epoch. `next_offset` is the end of the log.
+
+        It runs at most once in an epoch: when this replica leads, a record of its epoch is committed, and all committed
+        records are applied.
+        """
+        ...
+
+    def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
+        """Returns the batches to append. It runs in every turn, in every role, unless the replica waits for its disk.
+
+        Only an active machine may return any. They must have its epoch, and start at `log_end`. A proposed batch may be
+        lost in an election, so a client's write has succeeded only when `on_committed` gets it. A machine with
+        something to propose asks for a turn with `Replica.request_turn`.
+        """
+        ...
+
+    def snapshot_source(self) -> "SnapshotSource | None":
+        """Returns the committed state. It runs when a snapshot is due, unless the replica is still catching up.
+
+        None postpones the snapshot: there is no state yet, or a transaction or a batch is only partly applied.
+        """
+        ...
+
+    def next_deadline(self) -> int | None:
+        """When the machine needs a turn even without events, on the clock of `now_ms`. It is asked between turns."""
+        return None
+
+
 @attrs.frozen
 class SnapshotSource:
     """The state at an offset of the log, as records. They are read in slices, while later records are applied."""
@@ -23,43 +109,3 @@ class SnapshotSource:
     records: Iterator[Record | EncodedRecords]
     close: Callable[[], None] = nothing_more
     """Called once, whether the records were read or not. A mutable state copies on write until then."""
-
-
-class StateMachine(Protocol):
-    """The user of the log. A turn of the replica calls all methods; they must not block."""
-
-    def prepare(self, batch: RecordBatch) -> Iterator[None]:
-        """Does the work of `on_committed` for the next batch ahead, without a visible change; yields between steps."""
-        return iter(())
-
-    def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
-        """These batches, contiguous with the previous ones, are committed. Control batches are among them.
-
-        `high_watermark`: the highest that a leader has reported. It may lie beyond this replica's log.
-        """
-        ...
-
-    def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> Iterator[None]:
-        """Replaces the whole state; yields between slices. Until it is exhausted, `on_committed` and `on_active` are
-        not called; all other methods may be. A newer snapshot may take its place before that."""
-        ...
-
-    def on_leader_change(self, leader: LeaderAndEpoch) -> None:
-        """The leader or epoch changed. Only `on_active` announces this replica's own leadership."""
-        ...
-
-    def on_active(self, epoch: Epoch, next_offset: Offset) -> None:
-        """This replica is the leader, a record of its epoch is committed, and all committed records are applied."""
-        ...
-
-    def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
-        """Batches to append, sealed for `log_end`. Called at the end of each turn; only the leader returns any."""
-        ...
-
-    def next_deadline(self) -> int | None:
-        """When it needs a turn, even without events."""
-        return None
-
-    def snapshot_source(self) -> SnapshotSource | None:
-        """The current state; None if there is none yet, or inside a transaction."""
-        ...

@@ -51,7 +51,7 @@ class AnyOrderCluster(ScriptedCluster):
 
 
 class QuorumMachine(RuleBasedStateMachine):
-    """See the module's docstring."""
+    """A quorum of three voters, whose next event Hypothesis chooses among the rules of this class."""
 
     @initialize(twice=st.booleans(), luck=st.tuples(*[st.integers(0, 5)] * 3))
     def begin(self, twice: bool, luck: tuple[int, int, int]) -> None:

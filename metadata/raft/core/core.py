@@ -1,8 +1,8 @@
-"""RaftCore: one replica of the log as a state machine. This module only dispatches events to the rule modules (pure).
+"""The entry to the Raft algorithm: it passes each event to the module that has the rules for it (pure).
 
-`step(event, now_ms) -> Effects` is the whole interface; `next_deadline()` says when the next `TimePassed` is due. The
-same events, times and `random.Random` give the same effects. `state` has the fields; each rule module says which of
-them it writes. A module imports only those below it:
+A rule module is a set of functions that read and change one `CoreState`. Its docstring ends with the fields that it
+writes, and a test checks that list. `elections`, `fetching` and `replication` are Raft itself; the others can wait for
+a second reading. A module imports only those below it:
 
 - `fetching`      log replication, the follower's side
 - `set_back`      detection of voters that returned to older disks
@@ -90,7 +90,14 @@ from quorate.metadata.raft.core.state import CoreState
 
 
 class RaftCore(CoreState):
-    """One replica. See the module's docstring."""
+    """The Raft algorithm of one replica, without a disk, a network or a clock.
+
+    The caller tells `step` what has happened: a message arrived, a flush ended, time passed. It must execute the
+    returned `Effects` before the next step. `next_deadline` says when a timer needs the event `TimePassed`.
+
+    The same events, times and random seed give the same effects, so the simulator can repeat any failure. The fields
+    are those of `CoreState`, the first class of state.py.
+    """
 
     def step(self, event: Event, now_ms: int) -> Effects:
         """Handles one event.
@@ -135,7 +142,9 @@ class RaftCore(CoreState):
                 if role.read_round is not None:
                     deadlines.append(role.read_round.retry_at_ms)
                 deadlines += [
-                    one.parked.deadline_ms for one in role.prompt.values() if one.parked is not None
+                    progress.parked.deadline_ms
+                    for progress in role.prompt.values()
+                    if progress.parked is not None
                 ]
             case Follower():
                 if self.may_stand:
@@ -199,7 +208,10 @@ class RaftCore(CoreState):
                 assert_never(event)
 
     def _after_event(self, now_ms: int) -> None:
-        """Timers run after the event: after a long pause, queued events are handled before a timer fires."""
+        """Does whatever is due now: timeouts, elections, the next Fetch, the next flush.
+
+        The event comes first, because it may be the response that a timer waits for.
+        """
         for correlation, pending in list(self.outstanding.items()):
             if pending.deadline_ms <= now_ms:
                 self._on_failure(correlation, PeerFailure.TIMED_OUT, now_ms)
@@ -223,8 +235,8 @@ class RaftCore(CoreState):
 
     def _may_change_voters(self) -> bool:
         """Whether `membership` and `joining` may have work: rarely, but each step asks."""
-        known, role = self._voter_status(), self.role
-        if not known.is_voter or known.entry_is_old or not self.election.was_voter:
+        status, role = self._voter_status(), self.role
+        if not status.is_voter or status.entry_is_old or not self.election.was_voter:
             return True
         return isinstance(role, Leader) and (role.change is not None or bool(role.duplicates))
 
@@ -304,6 +316,7 @@ class RaftCore(CoreState):
                 assert_never(pending.request)
 
     def _on_failure(self, correlation: Correlation, failure: PeerFailure, now_ms: int) -> None:
+        """A request of this replica will get no response: its connection failed, or it timed out."""
         pending = self.outstanding.pop(correlation, None)
         if pending is None:
             return
@@ -330,6 +343,7 @@ class RaftCore(CoreState):
                 assert_never(pending.request)
 
     def _on_proposed(self, event: Proposed, now_ms: int) -> None:
+        """Appends the state machine's batches, if this replica still leads the epoch for which they were made."""
         if not self.leads or event.epoch != self.election.epoch:
             raise RequestRejected(
                 ErrorCode.not_controller,

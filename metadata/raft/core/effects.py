@@ -1,10 +1,8 @@
-"""The effects of a step. They are executed in the order of the fields.
+"""What the Raft core wants done after an event: writes to the disk, messages, and news for the state machine.
 
-Safety depends on that order. A vote is on disk before its response is sent, because `election` comes before `send` in
-the same value; no other code can send. Nothing in `send` promises that this node's *log* is durable: such promises (a
-follower's next Fetch, the leader counting itself) are made only by the step that handles `LogFlushed`.
-
-If an effect fails the process ends: a core that is ahead of its disk must never send again.
+The core does no I/O. Each step returns one `Effects`, and `effects_executor.effect_steps` executes its fields in their
+order here; only notes and warnings are logged first. If an effect fails the process ends, because the core already
+believes that it has happened.
 """
 
 import uuid
@@ -18,6 +16,49 @@ from quorate.metadata.raft.core.messages import Request, Response
 from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.values import value_class
+
+
+@attrs.define(kw_only=True)
+class Effects:
+    """The effects of one step. The core fills it during the step, and does not touch it afterwards.
+
+    Safety rule: a vote is on disk before it is sent. `election` comes before `send`, and the core has no other way to
+    send. Otherwise, with voters A, B and C:
+
+    1. B sends A its vote in epoch 5, and crashes before the vote is on disk.
+    2. B restarts, knows of no vote, and gives C its vote in epoch 5.
+    3. A and C each have two votes of three, and both lead epoch 5.
+
+    Records are different: `send` comes before `flush`, so that a leader and its followers flush at the same time. That
+    is safe because a replica acknowledges records only in a later step, after the event `LogFlushed`.
+    """
+
+    election: ElectionState | None = None
+    """The new epoch, leader and vote. The quorum-state file is replaced and synced before the next effect begins."""
+    truncate_to: Offset | None = None
+    """Removes the records from this offset on, because the leader's log does not have them."""
+    snapshot_chunk: "SnapshotChunk | None" = None
+    """Stores a part of the leader's snapshot."""
+    install_snapshot: OffsetAndEpoch | None = None
+    """Replaces the log with that snapshot, which is now complete."""
+    append: list[RecordBatch] = attrs.Factory(list)
+    """Writes these batches to the log. They are not durable until a flush has ended."""
+    flushed_to: Offset = FIRST_OFFSET
+    """Written before each appended batch: the end offset that is known to be durable."""
+    send: "list[Outgoing]" = attrs.Factory(list)
+    flush: "Flush | None" = None
+    """Starts an fsync of the log. The event `LogFlushed` reports its end."""
+    committed: Offset | None = None
+    """The new high watermark: everything below is committed and may be applied."""
+    reads: "list[ReadResult]" = attrs.Factory(list)
+    drop_prefix: "DropPrefix | None" = None
+    """Deletes old records and snapshots, which a newer snapshot covers."""
+    superseded_by: uuid.UUID | None = None
+    """The recovery that replaced this node's log: the node stops, and restarts without its copy of the log."""
+    notes: list[str] = attrs.Factory(list)
+    """Decisions and their reasons, for logs and transcripts."""
+    warnings: list[str] = attrs.Factory(list)
+    """Messages for operators."""
 
 
 @attrs.frozen
@@ -47,6 +88,8 @@ class Peer:
 
 @value_class
 class SendRequest:
+    """The response, or the failure, comes back as an event with the same `correlation`."""
+
     peer: Peer
     correlation: Correlation
     request: Request
@@ -54,6 +97,8 @@ class SendRequest:
 
 @value_class
 class SendResponse:
+    """Responds to the request that arrived with this `token`."""
+
     token: Token
     response: Response
 
@@ -95,28 +140,3 @@ class ReadResult:
 
     read_id: ReadId
     index: Offset | None
-
-
-@attrs.define(kw_only=True)
-class Effects:
-    """Collected during a step; afterwards the caller owns it and the core does not touch it again."""
-
-    election: ElectionState | None = None
-    truncate_to: Offset | None = None
-    snapshot_chunk: SnapshotChunk | None = None
-    install_snapshot: OffsetAndEpoch | None = None
-    append: list[RecordBatch] = attrs.Factory(list)
-    flushed_to: Offset = FIRST_OFFSET
-    """Written before each appended batch: the end offset that is known to be durable."""
-    send: list[Outgoing] = attrs.Factory(list)
-    flush: Flush | None = None
-    committed: Offset | None = None
-    """The new high watermark: everything below is committed and may be applied."""
-    reads: list[ReadResult] = attrs.Factory(list)
-    drop_prefix: DropPrefix | None = None
-    superseded_by: uuid.UUID | None = None
-    """The recovery that replaced this node's log: the node stops, and restarts without its copy of the log."""
-    notes: list[str] = attrs.Factory(list)
-    """Decisions and their reasons, for logs and transcripts."""
-    warnings: list[str] = attrs.Factory(list)
-    """Messages for operators."""

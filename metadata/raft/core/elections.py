@@ -1,7 +1,9 @@
 """Leader election: Vote, BeginQuorumEpoch, EndQuorumEpoch, resignation (KIP-595, KIP-996; Raft paper 5.2, 5.4).
 
-A replica that loses its leader first requests pre-votes (Prospective). Only a majority of them lets it raise the epoch
-(Candidate), so a partitioned replica can return without disrupting the quorum. Additions to KRaft:
+A voter without a leader goes through `_ask_for_pre_votes`, `_stand` and `_maybe_lead`. The others decide in
+`_grants_pre_vote` and `_grants_vote`. The winner announces itself with BeginQuorumEpoch, because followers must know
+whom to fetch from. The safety rules are in `start`, `_grants_vote` and `observe`; timers only decide how soon a leader
+is found. Three additions to KRaft make that faster:
 
 - *Suspicion.* A leader that was killed on a live host leaves refused connections. A follower whose connection to the
   leader breaks reconnects once, immediately. If that is refused or breaks again, it suspects the leader and becomes
@@ -47,10 +49,11 @@ _LEADER_GONE: Final = (PeerFailure.REFUSED, PeerFailure.WRONG_REPLICA)
 
 
 def start(core: CoreState, now_ms: int) -> None:
-    """Chooses the initial role from the persistent state (KRaft: `QuorumState.initialize`).
+    """Chooses the initial role from the stored state (KRaft: `QuorumState.initialize`).
 
-    The former leader of the epoch starts as Resigned: its unflushed tail may be lost, and as leader of the same epoch
-    it would write other records at those offsets.
+    Safety rule: a restarted leader never leads the same epoch again, so it starts as Resigned. Otherwise: A sends
+    record x at offset 10 to B, and crashes before its own flush. It restarts without x, and appends y at offset 10 in
+    the same epoch. Raft compares logs by offset and epoch, so it would take x and y for one record.
     """
     check(
         core.election.epoch >= core.log.end.epoch,
@@ -228,6 +231,7 @@ def _stand(core: CoreState, why: Why, now_ms: int) -> None:
 
 
 def _maybe_lead(core: CoreState, role: Candidate, now_ms: int) -> None:
+    """Becomes the leader once a majority has voted for it, appends the epoch's first record, and announces itself."""
     if len(role.granted) < core.voters.majority:
         return
     config = core.config
@@ -261,6 +265,7 @@ def _pre_votes_lost(core: CoreState, role: Prospective, now_ms: int) -> None:
 def on_vote_response(
     core: CoreState, peer: Peer, request: VoteRequest, response: Response, now_ms: int
 ) -> None:
+    """Counts a vote or a pre-vote, but only for the epoch and the role that asked for it."""
     check(isinstance(response, VoteResponse), "a Vote got a response of another type")
     if not isinstance(response, VoteResponse):
         return
@@ -346,9 +351,10 @@ def on_vote_failure(
 
 
 def on_vote_request(core: CoreState, token: Token, request: VoteRequest, now_ms: int) -> None:
-    """Validates request, receiver and epoch, then decides.
+    """Validates the request, its receiver and its epoch, and then grants or rejects the vote.
 
-    Kafka adopts a higher epoch before it checks the receiver. It may be the epoch of another quorum (`addresses`).
+    Unlike Kafka, it checks the receiver before it adopts a higher epoch: a request that is meant for another replica
+    may carry the epoch of another quorum (`addresses`).
     """
     last_allowed = request.epoch if request.pre_vote else request.epoch - 1
     if request.last.offset < 0 or not 0 <= request.last.epoch <= last_allowed or request.candidate.id < 0:
@@ -407,7 +413,7 @@ def _respond_to_vote(
 
 
 def _grants_pre_vote(core: CoreState, request: VoteRequest, now_ms: int) -> bool:
-    """Not persisted; several may be granted. A leader never grants one, nor does a follower with a live leader.
+    """A pre-vote promises nothing, so it is not stored. A leader rejects it, as does a follower with a live leader.
 
     A replica that cannot stand for election (an observer, or a voter with a full disk) stays a follower when its leader
     is silent. It must still grant pre-votes: in the sender's log it may be a voter.
@@ -425,7 +431,14 @@ def _grants_pre_vote(core: CoreState, request: VoteRequest, now_ms: int) -> bool
 
 
 def _grants_vote(core: CoreState, request: VoteRequest, now_ms: int) -> bool:
-    """One vote per epoch, on disk before the response is sent; the log rule of the Raft paper, 5.4.1.
+    """Decides on a real vote. `become` adds it to the effects, which write it to disk before they send the response.
+
+    Safety rule: one vote per epoch. Any two majorities share a voter, so only one candidate can win. Otherwise, of
+    voters A, B and C, B votes for both A and C, and both lead the epoch.
+
+    Safety rule: the candidate's log is at least as up to date as this one (Raft paper, 5.4.1). Otherwise: A commits x
+    with B, and dies. B elects C, which lacks x, and then truncates x to match C. The epoch of the last record is
+    compared before the length, because a deposed leader may have a long tail that was never committed.
 
     Neither the candidate nor this replica need be in this replica's voter set: a replica whose log lags behind a change
     of the voters must still be able to vote (KIP-853).
@@ -447,7 +460,11 @@ def _grants_vote(core: CoreState, request: VoteRequest, now_ms: int) -> bool:
 
 
 def observe(core: CoreState, hint: LeaderAndEpoch, now_ms: int) -> None:
-    """Handles the leader and epoch that another replica reports. An older epoch changes nothing."""
+    """Handles the leader and epoch that another replica reports.
+
+    Safety rule: a replica never goes back to an older epoch. Otherwise: B elects C in epoch 6, and then returns to A,
+    the leader of epoch 5. A commits a new record with B's acknowledgement, and C, which lacks it, overwrites it.
+    """
     mine = core.election
     if hint.epoch < mine.epoch:
         return
@@ -475,7 +492,7 @@ def _endpoint_of(core: CoreState, leader_id: NodeId | None, reported: Endpoint |
 def on_begin_quorum_epoch(
     core: CoreState, token: Token, request: BeginQuorumEpochRequest, now_ms: int
 ) -> None:
-    """Checks the receiver first, as for a Vote."""
+    """A leader announces itself. This replica follows it, unless the request is old or meant for another replica."""
     error, new_endpoint_works, receiving = ErrorCode.none, False, False
     if not request.voter.matches(core.config.replica):
         error = ErrorCode.invalid_voter_key
@@ -484,7 +501,9 @@ def on_begin_quorum_epoch(
     elif request.leader_id < 0 or request.leader_id == core.id:
         error = ErrorCode.invalid_request
     else:
-        endpoint = next((one for one in request.endpoints if one.name == core.config.listener), None)
+        endpoint = next(
+            (offered for offered in request.endpoints if offered.name == core.config.listener), None
+        )
         leader = ReplicaKey(request.leader_id, request.leader_directory_id)
         observe(core, LeaderAndEpoch(request.epoch, leader.id, endpoint, leader.directory_id), now_ms)
         _return_to_leader(core, leader, endpoint, now_ms)
@@ -617,6 +636,7 @@ def _to_follower(
     core: CoreState, why: Why, epoch: Epoch, leader: ReplicaKey, endpoint: Endpoint, now_ms: int
 ) -> None:
     check(leader.id != core.id, "a replica cannot follow itself")
+    # The vote is kept for the whole epoch, even if another candidate has won.
     voted = core.election.voted if epoch == core.election.epoch else None
     missing = why is Why.PRE_VOTES_LOST_TO_LEADER
     role = Follower(leader, endpoint, now_ms + core.config.fetch_timeout_ms, remembered=missing)

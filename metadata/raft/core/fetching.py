@@ -1,7 +1,13 @@
-"""Log replication, the follower's side: Fetch requests, truncation, the high watermark (KIP-595; Raft paper 5.3).
+"""Log replication, the follower's side (KIP-595; Raft paper 5.3).
 
-A voter's Fetch at offset n acknowledges everything below n as durable. So a follower fetches again only when its
-appends are flushed.
+In the Raft paper the leader pushes records. Here the follower pulls them, in a loop:
+
+1. `_fetch` sends the end offset of its log and the epoch of its last record.
+2. `on_fetch_response` appends the records that follow. If the logs diverge it truncates instead, and if the leader has
+   deleted those records it fetches a snapshot.
+3. `may_fetch` holds the next Fetch back until the log is flushed.
+
+There is no separate acknowledgement: a voter's Fetch at offset n says that everything below n is on its disk.
 
 Writes: `fetch_at_ms`, `high_watermark`, `leader_high_watermark`, `log`, `outstanding`, `request_size`, `role`.
 """
@@ -41,7 +47,12 @@ def poll(core: CoreState, now_ms: int) -> None:
 
 
 def may_fetch(core: CoreState) -> bool:
-    """Whether to send a Fetch (or FetchSnapshot). Only one at a time: two could append an offset twice."""
+    """Whether to send a Fetch (or FetchSnapshot). Only one is open at a time: two could append an offset twice.
+
+    Safety rule: a voter fetches only when its whole log is flushed, because the Fetch acknowledges it. Otherwise: B
+    acknowledges x from memory, and leader A commits x. B loses power and restarts without x. A dies, and B and C elect
+    a leader that lacks a committed record.
+    """
     role = core.role
     if not isinstance(role, Follower) and (core.is_voter or not isinstance(role, Unattached)):
         return False
@@ -91,7 +102,10 @@ def _fetch_peer(core: CoreState, now_ms: int) -> Peer | None:
 
 
 def on_response_arriving(core: CoreState, event: ResponseArriving, now_ms: int) -> None:
-    """Only the leader of the request's epoch sends so much data. The timeouts start again (`transfers`)."""
+    """A part of a large response has arrived. The timeouts start again, so that a slow link causes no election.
+
+    The response cannot be decoded yet, but only the leader of the request's epoch sends so much data (`transfers`).
+    """
     pending, role, config = core.outstanding.get(event.correlation), core.role, core.config
     if pending is None:
         return
@@ -108,6 +122,7 @@ def on_response_arriving(core: CoreState, event: ResponseArriving, now_ms: int) 
 def on_fetch_response(
     core: CoreState, peer: Peer, request: FetchRequest, response: Response, now_ms: int
 ) -> None:
+    """Drops a response that is stale or an error. Otherwise it truncates, begins to fetch a snapshot, or appends."""
     check(isinstance(response, FetchResponse), "a Fetch got a response of another type")
     if not isinstance(response, FetchResponse):
         return
@@ -164,7 +179,7 @@ def on_fetch_response(
 
 
 def _continue(core: CoreState, batches: Sequence[RecordBatch]) -> bool:
-    """Whether the batches continue the log. If not, the peer is faulty; this node continues."""
+    """Whether the batches follow the log's end without a gap, with epochs in order. If not, the peer is faulty."""
     end, epoch = core.log.end.offset, core.log.end.epoch
     for batch in batches:
         if batch.base_offset != end or not epoch <= batch.epoch <= core.election.epoch:
@@ -188,6 +203,12 @@ def on_fetch_failure(core: CoreState, peer: Peer, failure: PeerFailure, now_ms: 
 
 
 def _follow_high_watermark(core: CoreState, reported: Offset | None) -> None:
+    """Adopts the leader's high watermark, as far as this log reaches.
+
+    Safety rule: only a response that has found the two logs matching may move the high watermark. Otherwise: B has x at
+    offset 10 from a deposed leader, and the new leader has committed y there. B hears "committed below 11" before it
+    has truncated, and applies x.
+    """
     if reported is None:
         return
     reachable = min(reported, core.log.end.offset)
@@ -202,7 +223,11 @@ def _follow_high_watermark(core: CoreState, reported: Offset | None) -> None:
 
 
 def _loss_of_commits(core: CoreState, response: FetchResponse) -> str | None:
-    """How the response contradicts records that are committed here; None if it does not."""
+    """How the response contradicts records that are committed here; None if it does not.
+
+    Raft rules this out while disks keep their data. It happens when voters return to older copies of their disks.
+    Truncating might then destroy the last copy of those records, so the follower objects (`set_back`).
+    """
     if response.diverging is not None:
         committed, cut = set_back.committed_end(core), _cut(core, response.diverging)
         if cut < committed:
@@ -219,14 +244,18 @@ def _loss_of_commits(core: CoreState, response: FetchResponse) -> str | None:
 
 
 def _cut(core: CoreState, diverging: OffsetAndEpoch) -> Offset:
-    """Where the log may match the leader's (KIP-595)."""
+    """The offset from which this log cannot match the leader's. `diverging` is the end of an epoch in the leader's log.
+
+    If epoch 3 ends at offset 10 there and at 14 here, the cut is 10. If this log has no epoch 3, the cut is the end of
+    its last epoch before that, and the next Fetch compares again.
+    """
     log = core.log
     if diverging.epoch == 0:
         return min(diverging.offset, log.end.offset)
-    mine = log.epochs.end_for(diverging.epoch, log.end.offset)
-    if mine is None:
+    own_end = log.epochs.end_for(diverging.epoch, log.end.offset)
+    if own_end is None:
         return log.start
-    return min(mine.offset, diverging.offset) if mine.epoch == diverging.epoch else mine.offset
+    return min(own_end.offset, diverging.offset) if own_end.epoch == diverging.epoch else own_end.offset
 
 
 def _truncate(core: CoreState, diverging: OffsetAndEpoch) -> None:
@@ -283,6 +312,6 @@ def _suspicion_delay_ms(core: CoreState, role: Follower) -> int:
     if not core.config.suspects_in_order:
         return core.rng.randint(shortest, longest)
     ids, span = core.voters.ids, longest - shortest
-    if core.id == min([one for one in ids if one > role.leader_id] or ids):
+    if core.id == min([voter_id for voter_id in ids if voter_id > role.leader_id] or ids):
         return core.rng.randint(shortest, shortest + span // 10)
     return core.rng.randint(shortest + span // 2, longest)

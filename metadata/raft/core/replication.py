@@ -1,7 +1,14 @@
-"""Log replication, the leader's side: appends, flushes, Fetch responses, the high watermark (KIP-595; Raft paper 5.3).
+"""Log replication, the leader's side (KIP-595; Raft paper 5.3). Followers use its `append` and its flushes too.
 
-A voter's Fetch at offset n acknowledges everything below n as durable, and the leader counts itself at its own flushed
-end offset. Observers get committed records only, and so never truncate. Followers append and flush here too.
+A record is committed in three steps:
+
+1. `append` adds it to the leader's log, and `start_flush` asks for an fsync.
+2. `on_fetch` serves it to the followers. A Fetch that finds nothing new is *parked*: it waits at the leader, so that
+   the next record leaves at once.
+3. Each voter's next Fetch acknowledges it. `_advance_high_watermark` commits it once a majority has it on disk.
+
+While commits are frequent, the Fetches of observers are *paced*: each gets many commits in one response (`pacing`). All
+other Fetches are *prompt*.
 
 Writes: `counters`, `flush_overdue`, `high_watermark`, `log`, `role`.
 """
@@ -72,7 +79,11 @@ def is_unelected(records: Sequence[Record]) -> bool:
 
 
 def check_overlap(core: CoreState, voters: VoterSet) -> None:
-    """Checks that successive voter sets share majorities, unless an operator formatted the first.
+    """Checks that the voters do not change by a leap, unless the old set is the one that an operator formatted.
+
+    Safety rule: voters change one at a time, so that each old majority shares a voter with each new one. Otherwise: D
+    and E join A, B and C in one record. A and B, who lack it, elect one leader, while C, D and E elect another.
+    `membership` enforces the rule; this is a looser second check.
 
     Raises:
         InvariantViolated: more than one replica added, or more than one removed.
@@ -89,18 +100,19 @@ def check_overlap(core: CoreState, voters: VoterSet) -> None:
 def open_epoch(core: CoreState, granting: Sequence[NodeId], now_ms: int) -> None:
     """Appends the first batch of an epoch: LeaderChange, and the voters if only the bootstrap snapshot has them.
 
-    Records of earlier epochs are never committed by counting replicas, but together with this record (5.4.2).
+    The records of earlier epochs are committed only together with one of this epoch (`_advance_high_watermark`).
+    Without this batch they would have to wait until a client writes.
     """
     voters = core.voters
-    zero = core.config.replica.directory_id
+    directory_id = core.config.replica.directory_id
     named = tuple(
         LeaderChangeVoter(voter_id=voter.voter_id, voter_directory_id=voter.voter_directory_id)
         for voter in voters.voters.values()
     )
-    granted = tuple(one for one in named if one.voter_id in granting)
+    granted = tuple(voter for voter in named if voter.voter_id in granting)
     records = [
         LeaderChangeRecord(
-            version=0 if zero is None else 1, leader_id=core.id, voters=named, granting_voters=granted
+            version=0 if directory_id is None else 1, leader_id=core.id, voters=named, granting_voters=granted
         ),
         *(core.log.voters.records() if core.log.voters.last_offset == BOOTSTRAP_OFFSET else ()),
     ]
@@ -136,7 +148,12 @@ def start_flush(core: CoreState, now_ms: int) -> None:
 
 
 def on_flushed(core: CoreState, event: LogFlushed, now_ms: int) -> None:
-    """Everything appended before the flush is durable, unless it was truncated since (another generation)."""
+    """A flush has ended: all that was appended before its start is durable.
+
+    Safety rule: a flush from before a truncation counts for nothing; `generation` tells them apart. Otherwise: a flush
+    up to offset 20 ends, but its report is late. The log is cut to 10, and grows to 20 again. The report would then
+    acknowledge ten records that are not on disk.
+    """
     log = core.log
     log.flush_running = core.flush_overdue = False
     if event.generation != log.generation:
@@ -147,10 +164,85 @@ def on_flushed(core: CoreState, event: LogFlushed, now_ms: int) -> None:
     _reached(core, log.flushed_end, now_ms)
 
 
-# ---- the leader's side -------------------------------------------------------------------------------
+# ---- committing ---------------------------------------------------------------------------------------
+
+
+def _advance_high_watermark(core: CoreState, now_ms: int) -> None:
+    """Commits up to the offset that a majority of the voters has on disk, once that includes a record of this epoch.
+
+    Safety rule: a leader never commits a record of an older epoch by counting its copies (Raft paper, 5.4.2 and figure
+    8). Otherwise, with voters A, B and C:
+
+    1. A leads epoch 2, appends x at offset 10, and crashes before any follower has fetched it.
+    2. C wins epoch 3 with B's vote, appends y at offset 10, and crashes likewise.
+    3. A returns, and wins epoch 4 with B's vote. B fetches only x. A counts two copies, commits x, and crashes.
+    4. C returns, and wins epoch 5 with B's vote: its last record has epoch 3, and B's has epoch 2. So y replaces x.
+
+    Once B also has a record of epoch 4, it rejects C. That record is therefore safe, and so is all before it.
+
+    Safety rule: the leader counts only what it has flushed itself. Otherwise: A commits x, which is on B's disk and in
+    A's memory. A loses power, restarts without x, and elects C, which never had it.
+    """
+    role = core.role
+    if not isinstance(role, Leader):
+        return
+    voters, own_id = core.voters, core.id if core.is_voter else None
+    ends = []
+    for node_id, key in voters.keys.items():
+        if node_id == own_id:
+            ends.append(core.log.flushed_end)
+            continue
+        progress = None if key in role.duplicates else role.progress.get(key)
+        ends.append(Offset(-1) if progress is None or progress.end_offset is None else progress.end_offset)
+    ends.sort(reverse=True)
+    majority_end = ends[voters.majority - 1] if ends else Offset(-1)
+    if majority_end <= role.epoch_start or majority_end <= (core.high_watermark or 0):
+        return  # no majority has a record of this epoch yet, or nothing is new
+    if not role.high_watermark_known:
+        role.high_watermark_known = True
+        history_ids.on_first_commit(core)
+        core.note(f"leads epoch {core.election.epoch}: its first record is committed")
+    core.high_watermark = majority_end
+    core.effects.committed = majority_end
+    observers = len(role.progress) - len(role.prompt)
+    role.pace.on_commit(now_ms, observers)
+    if observers and role.pace.is_busy(now_ms):
+        role.pace.wake_by(now_ms + pacing.STEP_MS)
+        _complete_prompt(core, now_ms)
+    else:
+        _complete_all(core, now_ms)
+    _on_commit(core, role, now_ms)
+
+
+def _reached(core: CoreState, end: Offset, now_ms: int) -> None:
+    """A replica now has everything below `end` on its disk, which may commit more records."""
+    if end > (core.high_watermark or 0):
+        _advance_high_watermark(core, now_ms)
+
+
+def _on_commit(core: CoreState, role: Leader, now_ms: int) -> None:
+    """Ends a committed change of the voters, and resigns if this leader was removed or has moved."""
+    committed = core.high_watermark or Offset(0)
+    change = role.change
+    if change is not None and change.offset is not None and change.offset < committed:
+        core.end_voter_change(role, ErrorCode.none, None)
+    if not core.is_voter and core.log.voters.last_offset < committed:
+        resignation.resign(core, now_ms, "it was removed from the voters")
+    elif (
+        role.new_endpoint_works
+        and core.log.voters.last_offset < committed
+        and addresses.reports_old_endpoint(core, role)
+    ):
+        resignation.resign(
+            core, now_ms, "its address has changed, and brokers keep the first one of an epoch"
+        )
+
+
+# ---- serving a Fetch ----------------------------------------------------------------------------------
 
 
 def on_fetch(core: CoreState, token: Token, request: FetchRequest, now_ms: int) -> None:
+    """Responds with an error, a snapshot's id or the place where the logs diverge; otherwise with the next records."""
     error = core.leadership_error(request.epoch)
     if request.max_wait_ms < 0 or request.offset < 0 or not 0 <= request.last_fetched_epoch <= request.epoch:
         error = ErrorCode.invalid_request
@@ -221,7 +313,7 @@ def _progress(core: CoreState, role: Leader, replica: ReplicaKey) -> Progress | 
 
 
 def track(core: CoreState, role: Leader, replica: ReplicaKey, now_ms: int) -> Progress | None:
-    """Notes a Fetch or a FetchSnapshot: both count for check quorum."""
+    """Notes a Fetch or a FetchSnapshot as a sign of life of that replica."""
     progress = _progress(core, role, replica)
     if progress is not None:
         _seen(core, role, progress, now_ms)
@@ -242,6 +334,7 @@ def on_begin_response(core: CoreState, voter_id: NodeId, response: Response, now
 
 
 def _seen(core: CoreState, role: Leader, progress: Progress, now_ms: int) -> None:
+    """Postpones the leader's resignation each time that a majority of the voters has fetched (check quorum)."""
     progress.last_fetch_ms = now_ms
     voters = core.voters
     if not voters.contains(progress.key):
@@ -274,6 +367,14 @@ def _needs_snapshot(core: CoreState, request: FetchRequest) -> OffsetAndEpoch | 
 
 
 def _diverging(core: CoreState, request: FetchRequest) -> OffsetAndEpoch | None:
+    """None if the replica's log is a prefix of this one; otherwise the end of the last epoch that they may share.
+
+    It is enough to compare the last record. An epoch has one leader, which writes each offset once, so two logs with
+    the same epoch at an offset are equal up to there.
+
+    Safety rule: only the Fetch of a matching log acknowledges anything. Otherwise: B has x at offset 10 from a deposed
+    leader, and fetches at 11. This leader has y at offset 10, counts B, and commits y with a single copy.
+    """
     log = core.log
     if request.offset == 0 or (request.offset == log.start and request.offset <= log.end.offset):
         return None
@@ -302,7 +403,10 @@ def _valid_fetch(
 
 
 def _limit(core: CoreState, *, is_voter: bool) -> Offset:
-    """The end of what a replica may read: the log end offset for voters, otherwise the high watermark."""
+    """The end of what a replica may read: the log end offset for voters, otherwise the high watermark.
+
+    Voters need uncommitted records in order to commit them. Observers do not, and so they never have to truncate.
+    """
     if is_voter:
         return core.log.end.offset
     return core.high_watermark or Offset(0)
@@ -418,64 +522,3 @@ def complete_parked_before(core: CoreState, start: Offset, now_ms: int) -> None:
         for progress in role.progress.values():
             if progress.parked is not None and progress.parked.request.offset < start:
                 _complete_if_ready(core, role, progress, now_ms)
-
-
-def _reached(core: CoreState, end: Offset, now_ms: int) -> None:
-    """A replica has all below `end` on its disk: of use to the high watermark only if it lies above."""
-    if end > (core.high_watermark or 0):
-        _advance_high_watermark(core, now_ms)
-
-
-def _advance_high_watermark(core: CoreState, now_ms: int) -> None:
-    """The offset that a majority of the voters holds on disk, once it covers a record of this epoch.
-
-    Counting replicas of an older epoch's record proves nothing: a leader that never saw it could still be elected and
-    replace it (Raft paper, figure 8).
-    """
-    role = core.role
-    if not isinstance(role, Leader):
-        return
-    voters, own_id = core.voters, core.id if core.is_voter else None
-    ends = []
-    for node_id, key in voters.keys.items():
-        if node_id == own_id:
-            ends.append(core.log.flushed_end)
-            continue
-        progress = None if key in role.duplicates else role.progress.get(key)
-        ends.append(Offset(-1) if progress is None or progress.end_offset is None else progress.end_offset)
-    ends.sort(reverse=True)
-    candidate = ends[voters.majority - 1] if ends else Offset(-1)
-    if candidate <= role.epoch_start or candidate <= (core.high_watermark or 0):
-        return
-    if not role.high_watermark_known:
-        role.high_watermark_known = True
-        history_ids.on_first_commit(core)
-        core.note(f"leads epoch {core.election.epoch}: its first record is committed")
-    core.high_watermark = candidate
-    core.effects.committed = candidate
-    observers = len(role.progress) - len(role.prompt)
-    role.pace.on_commit(now_ms, observers)
-    if observers and role.pace.is_busy(now_ms):
-        role.pace.wake_by(now_ms + pacing.STEP_MS)
-        _complete_prompt(core, now_ms)
-    else:
-        _complete_all(core, now_ms)
-    _on_commit(core, role, now_ms)
-
-
-def _on_commit(core: CoreState, role: Leader, now_ms: int) -> None:
-    """Ends a committed change of the voters, and resigns if this leader was removed or has moved."""
-    committed = core.high_watermark or Offset(0)
-    change = role.change
-    if change is not None and change.offset is not None and change.offset < committed:
-        core.end_voter_change(role, ErrorCode.none, None)
-    if not core.is_voter and core.log.voters.last_offset < committed:
-        resignation.resign(core, now_ms, "it was removed from the voters")
-    elif (
-        role.new_endpoint_works
-        and core.log.voters.last_offset < committed
-        and addresses.reports_old_endpoint(core, role)
-    ):
-        resignation.resign(
-            core, now_ms, "its address has changed, and brokers keep the first one of an epoch"
-        )

@@ -1,7 +1,18 @@
-"""The roles of a replica, each with the state that it needs.
+"""The six roles of a replica, each with the state that only this role needs.
 
-They are plain mutable values. The rule modules that list `role` write them, and
-`CoreState.become` replaces them. All times are milliseconds of the clock that `step` gets.
+A replica is a node with a copy of the log. Voters elect the leader, and a record is committed when a majority of them
+has it. Observers, such as brokers, only copy the log. The usual ways through the roles are:
+
+    Unattached ── timeout ──▶ Prospective ── pre-votes ──▶ Candidate ── votes ──▶ Leader ── steps down ──▶ Resigned
+        │                         ▲
+        │ finds a leader          │ loses its leader
+        └──────▶ Follower ────────┘
+
+A change of role replaces the whole object (`CoreState.become`), so no count of votes or acknowledgements survives into
+another epoch. Roles are not stored. The epoch and the vote, which must survive a restart, are in `ElectionState`.
+
+All times are milliseconds of the clock that `RaftCore.step` gets. A name in parentheses, such as (`pacing`), is the
+module of this folder that uses the field; a first reading can skip those fields.
 """
 
 import attrs
@@ -32,7 +43,11 @@ class Unattached:
 
 @attrs.define(eq=False)
 class Prospective:
-    """Requests pre-votes, before it may raise the epoch (KIP-996)."""
+    """Asks the voters whether they would vote for it. Only a majority of these pre-votes lets it raise the epoch.
+
+    Without this role, a voter that is cut off would raise its epoch at each timeout. On its return, that epoch would
+    depose a healthy leader (KIP-996).
+    """
 
     election_deadline_ms: int
     granted: set[NodeId]
@@ -64,12 +79,104 @@ class Candidate:
 
 
 @attrs.define(eq=False)
-class Parked:
-    """A Fetch that waits for records or a higher high watermark (Kafka: fetch purgatory)."""
+class Leader:
+    """Has won this epoch: it alone adds new records, and it decides when they are committed."""
 
-    token: Token
-    request: FetchRequest
-    deadline_ms: int
+    epoch_start: Offset
+    """The offset of its first record, the LeaderChange. All records below are those of earlier leaders."""
+    begin_quorum_at_ms: int
+    """When it next announces itself to the voters, with BeginQuorumEpoch."""
+    check_quorum_at_ms: int | None
+    """It resigns then, unless a majority has fetched: a leader that is cut off cannot commit. None: the only voter."""
+    endpoint: Endpoint | None = None
+    """The endpoint that this leader reports for the whole epoch."""
+    began_ms: int = 0
+    """Wall clock. It tells this leadership from an earlier one with the same id and epoch (`set_back`)."""
+    other_logs: set[NodeId] = attrs.Factory(set)
+    """The voters whose logs contradict this one (`set_back`)."""
+    progress: "dict[ReplicaKey, Progress]" = attrs.Factory(dict)
+    """How much of the log each other replica has. The high watermark is computed from this."""
+    prompt: "dict[ReplicaKey, Progress]" = attrs.Factory(dict)
+    """The replicas whose last Fetch is not paced (`pacing`)."""
+    pace: Pace = attrs.Factory(Pace)
+    holds: SnapshotHolds = attrs.Factory(SnapshotHolds)
+    forget_at_ms: int = 0
+    """The next search for observers that no longer fetch."""
+    replaying: dict[NodeId, bool] = attrs.Factory(dict)
+    """Whether each voter still replays its log, as it last reported (`takeover`)."""
+    fetched_since_check: set[NodeId] = attrs.Factory(set)
+    """The voters that have fetched since `check_quorum_at_ms` was last postponed."""
+    high_watermark_known: bool = False
+    """Whether a record of this epoch is committed: before that, other replicas may know a higher high watermark."""
+    change: "VoterChange | None" = None
+    trials: dict[Correlation, "AddressTrial"] = attrs.Factory(dict)
+    """Running tests of voters' new addresses (`membership`)."""
+    duplicates: dict[ReplicaKey, "DuplicateVoter"] = attrs.Factory(dict)
+    new_endpoint_works: bool = False
+    """Another voter has reached this leader at its new address, which is not in the log yet."""
+    waiting_reads: "list[PendingRead | HeldResponse]" = attrs.Factory(list)
+    """The reads that wait for the next confirmation that this replica still leads (`read_index`)."""
+    read_round: "ReadRound | None" = None
+    name = RoleName.LEADER
+
+
+@attrs.define(eq=False)
+class Follower:
+    """Fetches from the leader of this epoch."""
+
+    leader: ReplicaKey
+    """A node id and a directory id, which tells a replaced disk from the old one. The latter may be unknown."""
+    endpoint: Endpoint
+    """As reported by the leader for the whole epoch; its real address may differ (`addresses`)."""
+    fetch_deadline_ms: int
+    """A voter asks for pre-votes then. Each successful Fetch postpones it."""
+    has_fetched: bool = False
+    """A Fetch succeeded in this epoch, and the leader has seemed alive since: then no pre-vote is granted."""
+    remembered: bool = False
+    """The leader comes from the quorum-state file, or from before a failed pre-vote, and has not responded yet."""
+    reconnecting: bool = False
+    """The connection was reset once; the next Fetch goes out immediately and shows whether the leader is alive.
+    An observer without a response tries another server instead."""
+    suspect_at_ms: int | None = None
+    """When it asks for pre-votes early, because failed connections suggest that the leader is down."""
+    no_suspicion_before_ms: int = 0
+    snapshot: "SnapshotFetch | None" = None
+    arriving_ms: int | None = None
+    """When a part of an incomplete response last arrived."""
+    heard_ms: int = 0
+    """The leader's last sign of life. Parts of a response are none: buffers deliver them long after its death."""
+    leader_resigned: bool = False
+    update_at_ms: int = 0
+    """The earliest time of the next request to update its voter entry."""
+    join_backoff_ms: int = 0
+    accepted_by: int | None = None
+    """The `began_ms` of the leader that has compared this log with its own (`set_back`). It is `UNKNOWN_TIME` for a
+    leader of an earlier release, which compares nothing."""
+    objects: bool = False
+    """Whether it objects to this leader, because the leader lacks records that are committed here (`set_back`)."""
+    name = RoleName.FOLLOWER
+
+    @property
+    def leader_id(self) -> NodeId:
+        return self.leader.id
+
+
+@attrs.define(eq=False)
+class Resigned:
+    """Was leader of this epoch, never appends in it again, and notifies the voters with EndQuorumEpoch."""
+
+    election_deadline_ms: int
+    unacknowledged: set[NodeId]
+    preferred: tuple[ReplicaKey, ...] = ()
+    """Its successors, the best one first."""
+    resend_at_ms: dict[NodeId, int] = attrs.Factory(dict)
+    name = RoleName.RESIGNED
+
+
+Role = Unattached | Prospective | Candidate | Leader | Follower | Resigned
+
+
+# ---- parts of the state of a leader or a follower -------------------------------------------------------
 
 
 @attrs.define(eq=False)
@@ -86,8 +193,17 @@ class Progress:
     last_caught_up_ms: int | None = None
     leader_end_at_last_fetch: Offset = FIRST_OFFSET
     high_watermark_sent: Offset | None = None
-    parked: Parked | None = None
+    parked: "Parked | None" = None
     size: ResponseSize = attrs.Factory(ResponseSize)
+
+
+@attrs.define(eq=False)
+class Parked:
+    """A Fetch that waits for records or a higher high watermark (Kafka: fetch purgatory)."""
+
+    token: Token
+    request: FetchRequest
+    deadline_ms: int
 
 
 @attrs.define(eq=False)
@@ -98,7 +214,7 @@ class VoterChange:
     request: AddVoterRequest | RemoveVoterRequest
     deadline_ms: int
     offset: Offset | None = None
-    """Of its record; None: not appended yet."""
+    """The offset of its record; None: not appended yet."""
     asked: Correlation | None = None
     """The VersionsRequest to the new replica: responses to those of earlier changes are ignored."""
 
@@ -153,98 +269,8 @@ class ReadRound:
 
 
 @attrs.define(eq=False)
-class Leader:
-    """Leads this epoch. `epoch_start` is the offset of its LeaderChange record."""
-
-    epoch_start: Offset
-    begin_quorum_at_ms: int
-    check_quorum_at_ms: int | None
-    """None: this is the only voter."""
-    endpoint: Endpoint | None = None
-    """The endpoint that this leader reports for the whole epoch."""
-    began_ms: int = 0
-    """Wall clock. It tells this leadership from an earlier one with the same id and epoch (`set_back`)."""
-    other_logs: set[NodeId] = attrs.Factory(set)
-    """The voters whose logs contradict this one."""
-    progress: dict[ReplicaKey, Progress] = attrs.Factory(dict)
-    prompt: dict[ReplicaKey, Progress] = attrs.Factory(dict)
-    """The replicas whose last Fetch is not paced (`pacing`)."""
-    pace: Pace = attrs.Factory(Pace)
-    holds: SnapshotHolds = attrs.Factory(SnapshotHolds)
-    forget_at_ms: int = 0
-    """The next search for observers that no longer fetch."""
-    replaying: dict[NodeId, bool] = attrs.Factory(dict)
-    """What each voter last reported (`takeover`)."""
-    fetched_since_check: set[NodeId] = attrs.Factory(set)
-    high_watermark_known: bool = False
-    """Whether a record of this epoch is committed: before that, other replicas may know a higher high watermark."""
-    change: VoterChange | None = None
-    trials: dict[Correlation, "AddressTrial"] = attrs.Factory(dict)
-    """Running tests of voters' new addresses."""
-    duplicates: dict[ReplicaKey, "DuplicateVoter"] = attrs.Factory(dict)
-    new_endpoint_works: bool = False
-    """Another voter has reached this leader at its new address, which is not in the log yet."""
-    waiting_reads: list[PendingRead | HeldResponse] = attrs.Factory(list)
-    """For the next round."""
-    read_round: ReadRound | None = None
-    name = RoleName.LEADER
-
-
-@attrs.define(eq=False)
 class SnapshotFetch:
     """A snapshot that is being fetched."""
 
     snapshot_id: OffsetAndEpoch
     position: int = 0
-
-
-@attrs.define(eq=False)
-class Follower:
-    """Fetches from the leader of this epoch."""
-
-    leader: ReplicaKey
-    """Its directory id may be unknown."""
-    endpoint: Endpoint
-    """As reported by the leader for the whole epoch; its real address may differ (`addresses`)."""
-    fetch_deadline_ms: int
-    has_fetched: bool = False
-    """A Fetch succeeded in this epoch, and the leader has seemed alive since: then no pre-vote is granted."""
-    remembered: bool = False
-    """The leader comes from the quorum-state file, or from before a failed pre-vote, and has not responded yet."""
-    reconnecting: bool = False
-    """The connection was reset once; the next Fetch goes out immediately and shows whether the leader is alive.
-    An observer without a response tries another server instead."""
-    suspect_at_ms: int | None = None
-    """When the suspicion starts an election."""
-    no_suspicion_before_ms: int = 0
-    snapshot: SnapshotFetch | None = None
-    arriving_ms: int | None = None
-    """When a part of an incomplete response last arrived."""
-    heard_ms: int = 0
-    """The leader's last sign of life. Parts of a response are none: buffers deliver them long after its death."""
-    leader_resigned: bool = False
-    update_at_ms: int = 0
-    """The earliest time of the next request to update its voter entry."""
-    join_backoff_ms: int = 0
-    accepted_by: int | None = None
-    """As in a Fetch; `UNKNOWN_TIME` for a leader of an earlier release, which compares nothing."""
-    objects: bool = False
-    name = RoleName.FOLLOWER
-
-    @property
-    def leader_id(self) -> NodeId:
-        return self.leader.id
-
-
-@attrs.define(eq=False)
-class Resigned:
-    """Was leader of this epoch, never appends in it again, and notifies the voters with EndQuorumEpoch."""
-
-    election_deadline_ms: int
-    unacknowledged: set[NodeId]
-    preferred: tuple[ReplicaKey, ...] = ()
-    resend_at_ms: dict[NodeId, int] = attrs.Factory(dict)
-    name = RoleName.RESIGNED
-
-
-Role = Unattached | Prospective | Candidate | Leader | Follower | Resigned

@@ -62,168 +62,20 @@ MIN_FLUSH_TIMEOUT_MS: Final = 2_000
 """A flush is overdue after the fetch timeout, but not before this."""
 
 
-@attrs.frozen(kw_only=True)
-class QuorumConfig:
-    """The identity of this replica and its timers (Kafka's `controller.quorum.*`, in milliseconds)."""
-
-    replica: ReplicaKey
-    cluster_id: str
-    recovery_id: uuid.UUID | None = None
-    """The recovery that created this replica's log; None if the quorum was never recovered (`recovery_ids`)."""
-    incarnation_id: uuid.UUID | None = None
-    """Drawn at each process start: two live incarnations are two processes on copies of one directory (`duplicates`).
-    None: no check for a second process."""
-    listener: str = "CONTROLLER"
-    """The listener that this replica connects to."""
-    endpoints: tuple[Endpoint, ...] = ()
-    """The advertised endpoints of this controller, for its entry in the voter set. Empty: the entry is not updated."""
-    kraft_versions: tuple[int, int] = (0, 1)
-    """The lowest and the highest supported version."""
-    bootstrap: tuple[Endpoint, ...] = ()
-    auto_join: bool = False
-    """Whether it adds itself to the voters (controller.quorum.auto.join.enable)."""
-    durable: bool = True
-    """False for brokers: their log is a cache, so a Fetch need not wait for a flush."""
-    wall_offset_ms: int = 0
-    """Wall clock minus the clock of `step`: for the append times in batches, which are only compared for equality."""
-    election_timeout_ms: int = 1000
-    fetch_timeout_ms: int = 2000
-    election_backoff_max_ms: int = 1000
-    request_timeout_ms: int = 2000
-    retry_backoff_ms: int = 20
-    fetch_max_wait_ms: int = 500
-    fetch_max_bytes: int = 8 * 1024 * 1024
-    snapshot_max_bytes: int = 1024 * 1024
-    snapshot_format: int = 1
-    """The newest format of snapshots that the state machine reads; it is announced in FetchSnapshot."""
-    response_max_bytes: int = 8 * 1024 * 1024
-    """The limit of one Fetch or FetchSnapshot response, whatever the request asks for: it is read into memory."""
-    observer_response_max_bytes: int = 1024 * 1024
-    """The same for observers, of which hundreds may catch up at once."""
-    replicas_max: int = 10_000
-    """How many replicas a leader tracks: clients that invent replica ids must not fill its memory."""
-    suspicion_interval_ms: int = 250
-    suspects_in_order: bool = False
-    """Nodes set it (`fetching`). The simulator draws from the whole range of delays, which includes theirs."""
-    suspicion_delay_ms: tuple[int, int] = (10, 150)
-
-
-@attrs.define(eq=False)
-class LogState:
-    """The core's metadata of its own log; the shell holds the bytes."""
-
-    start: Offset
-    end: OffsetAndEpoch
-    epochs: EpochHistory
-    snapshots: tuple[OffsetAndEpoch, ...]
-    voters: VoterHistory
-    flushed_end: Offset
-    generation: int = 0
-    """Raised by each truncation, install and reset: flushes that began earlier are ignored."""
-    flush_running: bool = False
-    flush_began_ms: int = 0
-
-    @classmethod
-    def of(cls, summary: LogSummary) -> "LogState":
-        """From disk. Recovery ends with an fsync, so all of it is durable."""
-        return cls(
-            start=summary.start,
-            end=summary.end,
-            epochs=EpochHistory.of(summary.epochs),
-            snapshots=summary.snapshots,
-            voters=VoterHistory.of(summary.control),
-            flushed_end=summary.end.offset,
-        )
-
-    @property
-    def newest_snapshot(self) -> OffsetAndEpoch | None:
-        """The newest snapshot that may be sent: 0-0 never is."""
-        return self.snapshots[-1] if self.snapshots and self.snapshots[-1].offset > 0 else None
-
-    def epoch_before(self, end: Offset) -> Epoch:
-        """The epoch of the record before `end`: from the log, or of the snapshot at the log start."""
-        if end > self.start:
-            return self.epochs.epoch_before(end)
-        return next((one.epoch for one in reversed(self.snapshots) if one.offset == end), Epoch(0))
-
-
-@value_class
-class Outstanding:
-    """A request without a response yet."""
-
-    peer: Peer
-    request: Request
-    sent_ms: int
-    deadline_ms: int
-
-
-@attrs.define(eq=False)
-class KnownAddresses:
-    """The known addresses of one replica, in the order in which they are tried."""
-
-    replica: ReplicaKey
-    responded: Endpoint | None = None
-    """The replica responded there last."""
-    found: Endpoint | None = None
-    """The replica identified itself there; no other request was sent."""
-    advertised: Endpoint | None = None
-    """The replica advertises it."""
-    in_log: Endpoint | None = None
-    voters: VoterSet | None = None
-    """The voter set that `in_log` comes from."""
-    failures: int = 0
-    """Consecutive failures since the last response."""
-    current: Peer | None = None
-    just_found: bool = False
-    """A search has found the replica at `current`: an observer without a leader prefers it once."""
-
-
-@attrs.define(eq=False)
-class DuplicateSearch:
-    """The state of the search."""
-
-    asked: Correlation | None = None
-    """The open request."""
-    until_ms: int = 0
-    """The end of the search; once a duplicate was found, the time of the next report to it."""
-    found_at: Endpoint | None = None
-    copy_at: Endpoint | None = None
-    """The address of a copy of this replica that reported itself."""
-    copy_heard_ms: int = 0
-    held: list[RequestReceived] = attrs.Factory(list)
-    """Vote requests received during the search: a rejection would cost the candidate an election timeout."""
-
-    @property
-    def is_passive(self) -> bool:
-        """Whether this process does not take part: a duplicate exists, or the search is not finished."""
-        return self.asked is not None or self.found_at is not None
-
-
-@attrs.define(eq=False)
-class Counters:
-    """For metrics, since the process started; they affect no decision."""
-
-    role_changes: Counter[tuple[RoleName, Why]] = attrs.Factory(Counter)
-    """By the previous role and the reason."""
-    batches_appended: int = 0
-    """To this replica's log: proposed and fetched batches."""
-    records_appended: int = 0
-
-
-@attrs.frozen
-class _VoterStatus:
-    """This replica's status in the current voter set."""
-
-    voters: VoterSet
-    is_voter: bool
-    entry_is_old: bool
-
-
 class CoreState:
-    """See the module's docstring."""
+    """All that one replica knows. Four fields are the state of the Raft paper (figure 2):
+
+    - `election`: the epoch, its leader, and this replica's vote in it. It is stored in the quorum-state file.
+    - `log`: where the log starts and ends, how much of it is flushed, and who the voters are. It holds no records.
+    - `role`: leader, follower or another role, with its timers and counts. It is lost in a restart.
+    - `high_watermark`: the offset below which all records are committed. It is learnt again after a restart.
+
+    The other fields track open requests, addresses and the health of the disk. A rule changes a field at once, and adds
+    the matching write or message to `effects`, which the caller executes after the step.
+    """
 
     def __init__(
-        self, config: QuorumConfig, election: ElectionState, log: LogSummary, rng: random.Random
+        self, config: "QuorumConfig", election: ElectionState, log: LogSummary, rng: random.Random
     ) -> None:
         """Takes the recovered state; `Started` must be the first event."""
         self.config = config
@@ -241,12 +93,14 @@ class CoreState:
         self.leader_high_watermark = FIRST_OFFSET
         """As a leader last reported it; it may lie beyond this replica's log."""
         self.outstanding: dict[Correlation, Outstanding] = {}
+        """The requests that this replica has sent, and that have no response yet."""
         self.fetch_at_ms = 0
         """The earliest time of the next Fetch: the backoff after a failure."""
         self.request_size = RequestSize()
         self.elections_lost = 0
         self.counters = Counters()
         self.installing: OffsetAndEpoch | None = None
+        """The fetched snapshot that is replacing the log."""
         self.disk_low = False
         """Below the free-space floor: it neither fetches nor stands for election, but still votes."""
         self.flush_overdue = False
@@ -270,7 +124,7 @@ class CoreState:
         self._named = LeaderAndEpoch(Epoch(0))
         """The last result of `leader_and_epoch`: reusing the object makes comparisons fast."""
         self.effects = Effects()
-        """Of the current step."""
+        """What the current step has asked for so far."""
 
     # ---- queries -------------------------------------------------------------------------------------
 
@@ -309,7 +163,7 @@ class CoreState:
         """Whether this voter's entry in the log is out of date."""
         return self._voter_status().entry_is_old
 
-    def _voter_status(self) -> _VoterStatus:
+    def _voter_status(self) -> "_VoterStatus":
         """Cached: each step asks many times, and the voters rarely change."""
         voters, known = self.log.voters.last, self._cached_status
         if known is None or known.voters is not voters:
@@ -405,7 +259,11 @@ class CoreState:
     # ---- changes that several rule modules make ------------------------------------------------------
 
     def become(self, why: Why, role: Role, election: ElectionState, now_ms: int) -> None:
-        """The only place that changes the role: checks the transition, persists, fails the old role's requests."""
+        """Changes the role, if `transitions` allows it. No other code does so after the start.
+
+        A new epoch, leader or vote goes into `effects.election`, and so reaches the disk before any message of this
+        step is sent. The old role's requests are forgotten, so that their late responses are ignored.
+        """
         old = self.role
         election = attrs.evolve(
             self.election, epoch=election.epoch, leader_id=election.leader_id, voted=election.voted
@@ -417,11 +275,11 @@ class CoreState:
         for pending in self.outstanding.values():
             if now_ms - pending.sent_ms >= self.config.election_timeout_ms:
                 self.try_next_address(pending.peer)  # the role ends before the request times out
-        # Identities of addresses hold in every role.
+        # A VersionsRequest asks which replica is at an address, and its response is of use in every role.
         self.outstanding = {
-            number: one
-            for number, one in self.outstanding.items()
-            if isinstance(one.request, VersionsRequest)
+            correlation: sent
+            for correlation, sent in self.outstanding.items()
+            if isinstance(sent.request, VersionsRequest)
         }
         self.fetch_at_ms = now_ms
         self.role = role
@@ -497,3 +355,163 @@ class CoreState:
 
     def respond(self, token: Token, response: Response) -> None:
         self.effects.send.append(SendResponse(token, response))
+
+
+@attrs.define(eq=False)
+class LogState:
+    """The core's metadata of its own log; the shell holds the bytes."""
+
+    start: Offset
+    end: OffsetAndEpoch
+    epochs: EpochHistory
+    snapshots: tuple[OffsetAndEpoch, ...]
+    voters: VoterHistory
+    flushed_end: Offset
+    generation: int = 0
+    """Raised by each truncation, install and reset: flushes that began earlier are ignored."""
+    flush_running: bool = False
+    flush_began_ms: int = 0
+
+    @classmethod
+    def of(cls, summary: LogSummary) -> "LogState":
+        """From disk. Recovery ends with an fsync, so all of it is durable."""
+        return cls(
+            start=summary.start,
+            end=summary.end,
+            epochs=EpochHistory.of(summary.epochs),
+            snapshots=summary.snapshots,
+            voters=VoterHistory.of(summary.control),
+            flushed_end=summary.end.offset,
+        )
+
+    @property
+    def newest_snapshot(self) -> OffsetAndEpoch | None:
+        """The newest snapshot that may be sent: 0-0 never is."""
+        return self.snapshots[-1] if self.snapshots and self.snapshots[-1].offset > 0 else None
+
+    def epoch_before(self, end: Offset) -> Epoch:
+        """The epoch of the record before `end`: from the log, or of the snapshot at the log start."""
+        if end > self.start:
+            return self.epochs.epoch_before(end)
+        return next(
+            (snapshot.epoch for snapshot in reversed(self.snapshots) if snapshot.offset == end), Epoch(0)
+        )
+
+
+@attrs.frozen(kw_only=True)
+class QuorumConfig:
+    """The identity of this replica and its timers (Kafka's `controller.quorum.*`, in milliseconds)."""
+
+    replica: ReplicaKey
+    cluster_id: str
+    recovery_id: uuid.UUID | None = None
+    """The recovery that created this replica's log; None if the quorum was never recovered (`recovery_ids`)."""
+    incarnation_id: uuid.UUID | None = None
+    """Drawn at each process start: two live incarnations are two processes on copies of one directory (`duplicates`).
+    None: no check for a second process."""
+    listener: str = "CONTROLLER"
+    """The listener that this replica connects to."""
+    endpoints: tuple[Endpoint, ...] = ()
+    """The advertised endpoints of this controller, for its entry in the voter set. Empty: the entry is not updated."""
+    kraft_versions: tuple[int, int] = (0, 1)
+    """The lowest and the highest supported version."""
+    bootstrap: tuple[Endpoint, ...] = ()
+    auto_join: bool = False
+    """Whether it adds itself to the voters (controller.quorum.auto.join.enable)."""
+    durable: bool = True
+    """False for brokers: their log is a cache, so a Fetch need not wait for a flush."""
+    wall_offset_ms: int = 0
+    """Wall clock minus the clock of `step`: for the append times in batches, which are only compared for equality."""
+    election_timeout_ms: int = 1000
+    fetch_timeout_ms: int = 2000
+    election_backoff_max_ms: int = 1000
+    request_timeout_ms: int = 2000
+    retry_backoff_ms: int = 20
+    fetch_max_wait_ms: int = 500
+    fetch_max_bytes: int = 8 * 1024 * 1024
+    snapshot_max_bytes: int = 1024 * 1024
+    snapshot_format: int = 1
+    """The newest format of snapshots that the state machine reads; it is announced in FetchSnapshot."""
+    response_max_bytes: int = 8 * 1024 * 1024
+    """The limit of one Fetch or FetchSnapshot response, whatever the request asks for: it is read into memory."""
+    observer_response_max_bytes: int = 1024 * 1024
+    """The same for observers, of which hundreds may catch up at once."""
+    replicas_max: int = 10_000
+    """How many replicas a leader tracks: clients that invent replica ids must not fill its memory."""
+    suspicion_interval_ms: int = 250
+    suspects_in_order: bool = False
+    """Whether the voter after a lost leader, by id, asks for pre-votes first (`fetching`). Nodes set it.
+    The simulator draws from the whole range of delays, which includes theirs."""
+    suspicion_delay_ms: tuple[int, int] = (10, 150)
+
+
+@value_class
+class Outstanding:
+    """A request without a response yet."""
+
+    peer: Peer
+    request: Request
+    sent_ms: int
+    deadline_ms: int
+
+
+@attrs.define(eq=False)
+class KnownAddresses:
+    """The known addresses of one replica, in the order in which they are tried."""
+
+    replica: ReplicaKey
+    responded: Endpoint | None = None
+    """The replica responded there last."""
+    found: Endpoint | None = None
+    """The replica identified itself there; no other request was sent."""
+    advertised: Endpoint | None = None
+    """The replica advertises it."""
+    in_log: Endpoint | None = None
+    voters: VoterSet | None = None
+    """The voter set that `in_log` comes from."""
+    failures: int = 0
+    """Consecutive failures since the last response."""
+    current: Peer | None = None
+    just_found: bool = False
+    """A search has found the replica at `current`: an observer without a leader prefers it once."""
+
+
+@attrs.define(eq=False)
+class DuplicateSearch:
+    """The search for a second process that runs on a copy of this replica's directory (`duplicates`)."""
+
+    asked: Correlation | None = None
+    """The open request."""
+    until_ms: int = 0
+    """The end of the search; once a duplicate was found, the time of the next report to it."""
+    found_at: Endpoint | None = None
+    copy_at: Endpoint | None = None
+    """The address of a copy of this replica that reported itself."""
+    copy_heard_ms: int = 0
+    held: list[RequestReceived] = attrs.Factory(list)
+    """Vote requests received during the search: a rejection would cost the candidate an election timeout."""
+
+    @property
+    def is_passive(self) -> bool:
+        """Whether this process does not take part: a duplicate exists, or the search is not finished."""
+        return self.asked is not None or self.found_at is not None
+
+
+@attrs.define(eq=False)
+class Counters:
+    """For metrics, since the process started; they affect no decision."""
+
+    role_changes: Counter[tuple[RoleName, Why]] = attrs.Factory(Counter)
+    """By the previous role and the reason."""
+    batches_appended: int = 0
+    """To this replica's log: proposed and fetched batches."""
+    records_appended: int = 0
+
+
+@attrs.frozen
+class _VoterStatus:
+    """This replica's status in the current voter set."""
+
+    voters: VoterSet
+    is_voter: bool
+    entry_is_old: bool

@@ -55,7 +55,7 @@ def registration(
 
 
 class KafkaBroker:
-    """See the module's docstring. `port`: what it advertises; it does not listen."""
+    """Talks to the controllers as Kafka's broker does. It advertises `port`, but does not listen."""
 
     def __init__(
         self,

@@ -78,7 +78,7 @@ Deed = Callable[["Nemesis", float], Awaitable[None]]
 
 
 class Nemesis:
-    """See the module's docstring."""
+    """Chooses the faults of one run, and injects and heals each of them."""
 
     def __init__(
         self,
