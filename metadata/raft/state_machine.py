@@ -27,7 +27,7 @@ class StateMachine(Protocol):
     meanwhile. So long work is a generator: at each `yield` the replica may leave the rest for a later turn. An
     exception ends the process.
 
-    This interface is internal, and may change in any release.
+    This interface is internal, and may change in any release. examples/replicated_counter.py implements it.
     """
 
     def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> Iterator[None]:

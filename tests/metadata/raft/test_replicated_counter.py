@@ -1,0 +1,25 @@
+"""Runs examples/replicated_counter.py as its readers do: Raft over real sockets, with nothing of Kafka's state."""
+
+import pathlib
+import subprocess
+import sys
+
+PROGRAM = pathlib.Path(__file__).parents[3] / "examples" / "replicated_counter.py"
+
+
+def story(crashed):
+    return [
+        "Nodes 1 and 2 have counted to 10.",
+        "Node 3 has caught up to 10, from a snapshot.",
+        f"Node {crashed}, the leader, has crashed.",
+        *(f"Node {node_id} ends at {10 if node_id == crashed else 20}." for node_id in (1, 2, 3)),
+    ]
+
+
+def test_counter_survives_a_failover_and_reaches_a_new_node_by_snapshot():
+    done = subprocess.run(
+        [sys.executable, "-W", "error", PROGRAM], capture_output=True, text=True, timeout=100, check=False
+    )
+
+    assert (done.returncode, done.stderr) == (0, "")
+    assert done.stdout.splitlines() in [story(crashed) for crashed in (1, 2, 3)]
