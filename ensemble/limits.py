@@ -1,4 +1,4 @@
-"""What clients may cost a member; docs/ensemble.md has the table (pure).
+"""What clients may cost a member; docs/limits.md has the table (pure).
 
 The limits of ACLs and paths are in `metadata/zookeeper`. No limit applies to what is stored already.
 """

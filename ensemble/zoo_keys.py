@@ -31,7 +31,7 @@ IGNORED: Final[Mapping[str, str]] = {
     r"(db|datadir)\.autocreate": "an empty member fetches the log before it votes, and only empty ones found an "
     "ensemble",
     r"globalOutstandingLimit|(connection|request)_throttle.*|request_stale_.*|throttled_op_wait_time"
-    r"|largeRequest\w+": "under load requests wait, and are not refused; docs/ensemble.md has the limits",
+    r"|largeRequest\w+": "under load requests wait, and are not refused; docs/limits.md has the limits",
     r"extendedTypesEnabled|emulate353TTLNodes": "containers and TTL nodes are always offered",
     r"ssl\.(quorum\.)?(protocol|handshakeDetectionTimeoutMillis|sslProvider)|(client\.cert|sslQuorumReloadCertFiles)"
     r"(Reload)?|fips-mode": "OpenSSL negotiates TLS, and changed certificates are always read again",

@@ -35,7 +35,7 @@ class Upgrading(Members):
         self._source = source
 
     def restart(self, member: Server, *, is_upgraded: bool) -> None:
-        """By the steps of docs/ensemble.md."""
+        """By the steps of docs/upgrading.md."""
         self._wait_until_healthy(member)
         member.stop()
         config = member.log.with_name("zoo.cfg")

@@ -265,7 +265,7 @@ async def test_empty_path_reads_the_root(apache: int, tmp_path: pathlib.Path) ->
 
 class Difference(NamedTuple):
     documented: str
-    """Words of docs/ensemble.md."""
+    """Words of docs/ensemble.md or docs/limits.md."""
     requests: Callable[[str], Sequence[Any]]
     """Of a znode that exists. Only the response to the last one differs."""
     apache: int
@@ -281,13 +281,13 @@ DIFFERENCES: Final = (
         ErrorCode.UNIMPLEMENTED,
     ),
     Difference(
-        "the path of a new znode | 256 KiB",
+        "a new path | 256 KiB",
         lambda top: [create(f"{top}/{'n' * 256 * 1024}")],
         ErrorCode.OK,
         ErrorCode.BAD_ARGUMENTS,
     ),
     Difference(
-        "128 entries and 16 KiB",
+        "128 entries, 16 KiB",
         lambda top: [create(f"{top}/a", 0, _MANY_NETWORKS)],
         ErrorCode.OK,
         ErrorCode.INVALID_ACL,
@@ -326,7 +326,7 @@ DIFFERENCES: Final = (
 
 
 async def test_each_difference_is_real_and_documented(apache: int, tmp_path: pathlib.Path) -> None:
-    page = (ROOT / "docs" / "ensemble.md").read_text()
+    page = "".join((ROOT / "docs" / name).read_text() for name in ("ensemble.md", "limits.md"))
     async with paired(apache, tmp_path) as pair:
         for difference in DIFFERENCES:
             top = new_top()
