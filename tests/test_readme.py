@@ -1,4 +1,4 @@
-"""The README's commands and options exist, and the gate runs its first two command lines."""
+"""The gate runs the README's two command lines, the first pages' commands exist, and pages stay short."""
 
 import pathlib
 import re
@@ -12,6 +12,7 @@ from quorate.admin.entry import main
 
 ROOT: Final = pathlib.Path(__file__).parent.parent
 README: Final = (ROOT / "README.md").read_text()
+FIRST_PAGES: Final = README + (ROOT / "docs/getting-started.md").read_text()
 GATE: Final = (ROOT / ".ci" / "run").read_text()
 FIRST_SCREEN: Final = README.split("\n## ", 1)[0]
 _NEW_ENVIRONMENT: Final = "python3 -m venv"
@@ -68,14 +69,23 @@ def test_the_gate_runs_the_readmes_command_lines(number: int) -> None:
         assert installed[-1] in (install[-1], install[-1].replace("[test]", "[test,lint]"))
 
 
+@pytest.mark.parametrize(
+    ("page", "limit"), [("README.md", 750), ("docs/benchmarks.md", 2_000), ("CHANGELOG.md", 1_200)]
+)
+def test_a_page_keeps_to_its_word_limit(page: str, limit: int) -> None:
+    words = len((ROOT / page).read_text().split())
+
+    assert words <= limit
+
+
 def _quorate_commands() -> Iterator[list[str]]:
     """Every `quorate …` of the code blocks, at a prompt or not, and in the prose."""
     code = [
         command
-        for line in _indented(README)
+        for line in _indented(FIRST_PAGES)
         for command in re.findall(r"(?:^|\$ |; |\$\(|\.venv/bin/)(quorate [^;|)]*)", line)
     ]
-    prose = re.findall(r"`(quorate [^`]*)`", README)
+    prose = re.findall(r"`(quorate [^`]*)`", FIRST_PAGES)
     for command in (*code, *prose):
         yield shlex.split(command.split("$(")[0])[1:]
 
@@ -89,13 +99,13 @@ def _leaf(words: list[str]) -> tuple[str, ...]:
 COMMANDS: Final = sorted({_leaf(words) for words in _quorate_commands()})
 
 
-def test_the_readme_shows_the_demo_and_at_least_ten_commands() -> None:
+def test_the_first_pages_show_the_demo_and_at_least_ten_commands() -> None:
     assert len(COMMANDS) >= 10
     assert ("demo",) in COMMANDS
 
 
 @pytest.mark.parametrize("words", COMMANDS, ids=" ".join)
-def test_every_command_in_the_readme_exists(
+def test_every_command_of_the_first_pages_exists(
     words: tuple[str, ...], capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main([*words, "--help"]) == 0
@@ -105,7 +115,7 @@ def test_every_command_in_the_readme_exists(
 @pytest.mark.parametrize(
     "words", [words for words in _quorate_commands() if "--" in " ".join(words)], ids=" ".join
 )
-def test_every_option_in_the_readme_exists(words: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+def test_every_option_of_the_first_pages_exists(words: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     assert main([*_leaf(words), "--help"]) == 0
     said = capsys.readouterr().out
     for option in (word for word in words if word.startswith("--")):
