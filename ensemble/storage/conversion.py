@@ -59,7 +59,7 @@ ASIDE: Final = "before-conversion"
 """A complete directory of the former release. It gets this name once it has all files."""
 _MOVING: Final = f"{ASIDE}.incomplete"
 _FENCE_TEXT: Final = (
-    b"This file keeps the ZooKeeper server of Quorate 0.1 from starting here. See docs/ensemble.md.\n"
+    b"This file keeps the ZooKeeper server of Quorate 0.1 from starting here. See docs/upgrading.md.\n"
 )
 RECOVERING: Final = "recovering"
 """The old log, while `new_ensemble` replaces it."""

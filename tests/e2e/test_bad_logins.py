@@ -1,6 +1,6 @@
 """A real controller and broker reject invalid logins and keep serving valid ones.
 
-What each response says is tested in tests/metadata/network/security; docs/security.md has a table of the responses.
+What each response says is tested in tests/metadata/network/security.
 """
 
 import pathlib
