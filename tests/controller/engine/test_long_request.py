@@ -13,9 +13,12 @@ from quorate.controller.engine.requests import PendingRequest
 from quorate.controller.handlers.cost import LONG, cost_of
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.protocol.brokers import AlterPartitionRequest
 from quorate.metadata.protocol.topics import (
     CreatePartitionsRequest,
     CreatePartitionsTopic,
+    DeleteTopicsRequest,
+    DeleteTopicState,
     ElectLeadersRequest,
 )
 from quorate.metadata.records import TopicRecord
@@ -232,3 +235,18 @@ def test_queue_rejects_requests_above_its_memory_limit(node: SteppedController) 
 
     assert node.controller.queue_length == 2
     assert node.responses["c"].topics[0].error_code is ErrorCode.request_timed_out
+
+
+def test_only_large_isr_changes_and_deletions_are_long(node: SteppedController) -> None:
+    for name in "abcd":
+        ask_long(node, create(name, partitions=8_000))
+
+    def is_long(request: Any, size_bytes: int = 100) -> bool:
+        return cost_of(request, size_bytes, node.controller.newest_image, config()) > LONG
+
+    isrs = AlterPartitionRequest(broker_id=1, broker_epoch=0, topics=())
+    topics = tuple(DeleteTopicState(name=name) for name in "abcd")
+    assert not is_long(isrs, size_bytes=16_000)
+    assert is_long(isrs, size_bytes=40_000)
+    assert not is_long(DeleteTopicsRequest(topics=topics[:2], timeout_ms=1))
+    assert is_long(DeleteTopicsRequest(topics=topics, timeout_ms=1))

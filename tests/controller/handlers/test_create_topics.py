@@ -1,10 +1,11 @@
 """CreateTopics: every check in Kafka's order, with its code; the records and the response."""
 
+from itertools import product
 from typing import Any
 
 import pytest
 
-from quorate.controller.handlers.topics import create_topics
+from quorate.controller.handlers.topics import colliding_topic, create_topics
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.configs.keys import TOPIC_KEYS
@@ -106,6 +107,17 @@ def test_names_that_differ_only_in_dots_and_underscores_collide(cluster: Cluster
     for name in ("a_b_c", "a.b.c", "a_b.c"):
         assert code_of(cluster, topic(name)) is ErrorCode.invalid_topic_exception
     assert code_of(cluster, topic("a-b_c")) is ErrorCode.none
+
+
+def test_the_search_for_a_collision_agrees_with_comparing_all_names(cluster: ClusterState) -> None:
+    names = ["".join(letters) for length in range(1, 5) for letters in product("aA._", repeat=length)]
+    existing = cluster.rng.sample(names, 40)
+    for name in existing:
+        cluster.add_topic(name, (1,))
+
+    for name in names:
+        alike = {one for one in existing if one != name and one.replace(".", "_") == name.replace(".", "_")}
+        assert colliding_topic(cluster.image.topics, name) in (alike or {None})
 
 
 def test_names_collide_within_one_request(cluster: ClusterState) -> None:

@@ -271,3 +271,24 @@ def test_replay_rejects_a_list_that_no_snapshot_could_store():
     change = PartitionChangeRecord(topic_id=UUID(int=1_001), partition_id=0, isr=(1,) * (MAX_LIST + 1))
     with pytest.raises(ReplayError, match="lists more than 65535 brokers"):
         image_of([*created(1, 1), change])
+
+
+def test_a_topic_takes_the_rows_of_those_removed_in_the_same_batch():
+    image = image_of([*created(0, 2), *created(1, 3), *created(2, 1)])
+    removals = [RemoveTopicRecord(topic_id=UUID(int=1_000 + number)) for number in (0, 1)]
+
+    topics = image_of([*removals, *created(3, 5)], image).topics
+
+    assert [[*topic.rows] for topic in topics] == [[5], [0, 1, 2, 3, 4]]
+    assert equals_rebuild(topics)
+
+
+def test_clearing_all_elrs_skips_a_topic_removed_in_the_same_batch():
+    state = {"version": 2, "isr": (1,), "eligible_leader_replicas": (2,)}
+    image = image_of([*created(0, 1, **state), *created(1, 1, **state)])
+
+    (topic,) = image_of(
+        [RemoveTopicRecord(topic_id=UUID(int=1_000)), ClearElrRecord(topic_name="")], image
+    ).topics
+
+    assert topic.partition(0).eligible_leader_replicas == ()

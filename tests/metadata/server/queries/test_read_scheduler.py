@@ -14,6 +14,7 @@ import trio
 import trio.testing
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.ids import NodeId
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.cluster import (
     DescribeClusterRequest,
@@ -28,7 +29,9 @@ from quorate.metadata.protocol.topics import (
     ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsTopics,
 )
+from quorate.metadata.records import PartitionChangeRecord, RemoveTopicRecord
 from quorate.metadata.server.queries.cost import SLOW_PARTITIONS, SLOW_RESOURCES, cost_of
+from quorate.metadata.server.queries.metadata import metadata_response
 from quorate.metadata.server.queries.read_scheduler import (
     MAX_CACHED_BYTES,
     MAX_CACHED_RESPONSES,
@@ -37,6 +40,8 @@ from quorate.metadata.server.queries.read_scheduler import (
     Sources,
     sources_of,
 )
+from quorate.metadata.server.queries.viewpoint import AtBroker
+from tests.controller.cluster_state import ClusterState
 from tests.metadata.server.queries.small_clusters import Cluster, Partition
 
 ONE = Partition(replicas=(1,), isr=(1,), leader=1)
@@ -50,12 +55,14 @@ class ResponseSink:
 
     def __init__(self) -> None:
         self.values: list[Any] = []
+        self.frames: list[bytes] = []
         self.arrived = trio.Event()
 
     def deliver(self, call: Call, response: Any, data: bytes) -> None:
         correlation_id = int.from_bytes(data[4:8], "big", signed=True)
         assert correlation_id == call.correlation_id
         self.values.append(decode_response(call.api_key, call.api_version, data[4:]))
+        self.frames.append(bytes(data))
         self.arrived.set()
         self.arrived = trio.Event()
 
@@ -315,3 +322,38 @@ async def test_quick_reads_beyond_the_cost_of_a_turn_wait_for_later_turns(reads:
 
 def test_many_unknown_names_are_a_slow_read() -> None:
     assert is_slow(asking_for(*["nowhere"] * (SLOW_PARTITIONS + 1)), Cluster(brokers={}, topics={}).image())
+
+
+async def test_cached_metadata_has_the_bytes_of_a_new_response_after_each_change(
+    reads: ReadScheduler,
+) -> None:
+    cluster, sink, built = ClusterState(), ResponseSink(), []
+    viewpoint = AtBroker(cluster_id="c", node_id=NodeId(1), listener_name="PLAINTEXT")
+    cluster.add_broker(1)
+    topic_id = cluster.add_topic("t", (1, 2)).id
+    changes: list[Callable[[], object]] = [
+        lambda: cluster.add_topic("u", (2, 1)),
+        lambda: cluster.add_broker(2),
+        lambda: cluster.replay([PartitionChangeRecord(topic_id=topic_id, partition_id=0, isr=(1,))]),
+        lambda: cluster.add_broker(2, fenced=True),
+        lambda: cluster.replay([RemoveTopicRecord(topic_id=topic_id)]),
+        lambda: cluster.add_topic("t", (1, 2)),
+    ]
+
+    def work() -> MetadataResponse:
+        built.append(cluster.image)
+        return metadata_response(cluster.image, ALL, viewpoint, VERSION, cluster.permits)
+
+    for change in changes:
+        change()
+        sources = sources_of(ALL, cluster.image, viewpoint)
+        for correlation_id, known in (1, sources), (2, sources), (2, None):
+            arrived = sink.arrived
+            reads.submit_slow(sink.call(ALL, correlation_id), work, known)
+            with trio.fail_after(20):
+                await arrived.wait()
+
+    cached, uncached = sink.frames[1::3], sink.frames[2::3]
+    assert cached == uncached
+    assert len(set(uncached)) == len(changes)
+    assert len(built) == 2 * len(changes)
