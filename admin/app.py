@@ -19,7 +19,12 @@ def _group(name: str, summary: str) -> Entry:
 
 
 GROUPS: Final = (
-    _group("demo", "Start a cluster, kill its leader, check that no write is lost."),
+    Entry(
+        "demo",
+        "Start a cluster, kill its leader, check that no write is lost.",
+        "failover:app",
+        package="demos",
+    ),
     _group("dev", "Run a cluster on loopback for development until stopped."),
     _group("lab", "Explore Raft, Paxos and quorums interactively in a browser."),
     _group("storage", "Format, inspect, recover and restore metadata directories."),

@@ -23,12 +23,13 @@ class Entry:
     name: str
     summary: str
     where: str
-    """MODULE:NAME below quorate.admin.commands: of the command's function, or of a typer app."""
+    """MODULE:NAME below `package`: of the command's function, or of a typer app."""
+    package: str = attrs.field(default="commands", kw_only=True)
 
     def load(self) -> Any:
         """Imports the module, and converts its function or group for the parser."""
         module, _, name = self.where.partition(":")
-        found = getattr(importlib.import_module(f"quorate.admin.commands.{module}"), name)
+        found = getattr(importlib.import_module(f"quorate.admin.{self.package}.{module}"), name)
         if not isinstance(found, typer.Typer):
             app = typer.Typer(rich_markup_mode=None, add_completion=False)
             app.command(self.name)(found)

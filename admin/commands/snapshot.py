@@ -12,13 +12,13 @@ from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.make_command import make_command, offline_command
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Printer
+from quorate.admin.directories.backup import Backup, replay_backup, write_backup
 from quorate.admin.directories.backup_file import check_is_new, read_backup_file
 from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
 from quorate.admin.directories.live_log import LiveLog
-from quorate.admin.directories.member_backup import TreeBackup, replay_tree_backup, write_tree_backup
 from quorate.admin.directories.member_log import TreeBuilder, read_tree
 from quorate.admin.directories.offline_log import described_member
-from quorate.admin.directories.restore import Backup, replay_backup, write_backup
+from quorate.admin.recovery.member_backup import TreeBackup, replay_tree_backup, write_tree_backup
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.log.history import quorum_records

@@ -1,1 +1,1 @@
-"""Metadata logs of Quorate and of Kafka, on disk or from a leader: read, compared, repaired, converted."""
+"""Metadata logs of Quorate and of Kafka, on disk or from a leader: read, compared, backed up, converted."""

@@ -17,7 +17,7 @@ from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.output import plural
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.kraft_directory import KraftDirectory, read_kraft_directory
-from quorate.admin.directories.new_quorum import creating_directory
+from quorate.admin.directories.new_directory import creating_directory
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, OffsetAndEpoch, parse_cluster_id, uuid_to_text
 from quorate.metadata.image.delta import MetadataDelta
@@ -201,7 +201,7 @@ def import_kraft(
     """Creates the directory of one of the new voters, reads it again, and compares.
 
     Raises:
-        AlreadyFormatted, FormatRefused, StorageFailed: see `log.directory` and `new_quorum`.
+        AlreadyFormatted, FormatRefused, StorageFailed: see `log.directory` and `new_directory`.
         Refused: a voter has the id of a broker, or the result differs from the source.
     """
     plan = FormatPlan(

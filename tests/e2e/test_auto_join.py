@@ -9,7 +9,7 @@ import trio
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import NodeFiles, format_spare, with_spare_controller
-from quorate.admin.clusters.demo_parts import Writer, create_topics, replicated_to, values_in_log
+from quorate.admin.demos.failover_parts import Writer, create_topics, replicated_to, values_in_log
 from tests.e2e.conftest import WITHIN_S, MakeCluster
 from tests.e2e.test_failover import caught_up, progress
 from tests.e2e.test_membership import quorum, voters

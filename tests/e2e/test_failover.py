@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.admin.clusters.demo_parts import Writer, create_topics, replicated_to, values_in_log
+from quorate.admin.demos.failover_parts import Writer, create_topics, replicated_to, values_in_log
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.writer import digest

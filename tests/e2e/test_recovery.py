@@ -12,7 +12,7 @@ import trio
 
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import format_spare
-from quorate.admin.clusters.demo_parts import (
+from quorate.admin.demos.failover_parts import (
     TOPIC,
     TOPICS,
     Writer,

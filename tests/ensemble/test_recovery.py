@@ -11,11 +11,11 @@ import trio
 from kazoo.protocol import serialization as kazoo
 
 from quorate.admin.cli.errors import Refused
-from quorate.admin.directories import recover
-from quorate.admin.directories.member_backup import recover_member
+from quorate.admin.directories.backup import read_backup
 from quorate.admin.directories.member_log import read_state
-from quorate.admin.directories.recovery_text import loss_warnings
-from quorate.admin.directories.restore import read_backup
+from quorate.admin.recovery import recover
+from quorate.admin.recovery.member_backup import recover_member
+from quorate.admin.recovery.recovery_text import loss_warnings
 from quorate.ensemble.settings import LISTENER
 from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory

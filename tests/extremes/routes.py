@@ -5,10 +5,11 @@ import uuid
 
 import attrs
 
-from quorate.admin.directories import kraft_import, restore
+from quorate.admin.directories import kraft_import
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.kraft_export import export_dynamic, export_static
 from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.recovery import restore
 from quorate.metadata.ids import Endpoint, Epoch, NodeId
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage

@@ -12,7 +12,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.directories.new_quorum import first_batches
+from quorate.admin.recovery.new_quorum import first_batches
 from quorate.lab.sim.disk import SimLog
 from quorate.metadata.ids import (
     ZERO_UUID,

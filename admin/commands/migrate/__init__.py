@@ -20,7 +20,12 @@ app = lazy_group(
             "Move a stopped Apache Kafka cluster off ZooKeeper.",
             "migrate.offline:app",
         ),
-        Entry("demo", "Demo: migrates a cluster under load, and rolls one back.", "migrate.demo:demo"),
+        Entry(
+            "demo",
+            "Demo: migrates a cluster under load, and rolls one back.",
+            "migration:demo",
+            package="demos",
+        ),
     ),
     help="Migrate a cluster from ZooKeeper, verify it, or roll back.",
     add_completion=False,

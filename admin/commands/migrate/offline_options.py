@@ -8,9 +8,9 @@ import typer
 
 from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.parsing import one_pair_each
-from quorate.admin.offline.controller_config import OWN_KEYS, ControllerChoices
-from quorate.admin.offline.formats import ControllersOf
-from quorate.admin.offline.server_properties import Protocol
+from quorate.admin.offline_migration.controller_config import OWN_KEYS, ControllerChoices
+from quorate.admin.offline_migration.formats import ControllersOf
+from quorate.admin.offline_migration.server_properties import Protocol
 
 ManifestOption = Annotated[
     pathlib.Path, typer.Option("--manifest", metavar="FILE", help="The manifest that `convert` wrote.")

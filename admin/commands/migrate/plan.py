@@ -20,15 +20,19 @@ from quorate.admin.commands.migrate.offline_options import (
     controller_choices,
 )
 from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes, tree_command
-from quorate.admin.offline import log_dirs, server_properties
-from quorate.admin.offline.broker_rules import check_settings
-from quorate.admin.offline.brokers_zookeeper import secrets_of
-from quorate.admin.offline.controller_config import ControllerChoices, OldBroker, controller_settings
-from quorate.admin.offline.effective import UNSEEN
-from quorate.admin.offline.formats import ControllersOf, Target
-from quorate.admin.offline.issue_text import issue_lines, issues_document, raise_blockers
-from quorate.admin.offline.lost_brokers import check_absent, check_lost
-from quorate.admin.offline.survey import Survey, forecast, survey
+from quorate.admin.offline_migration import log_dirs, server_properties
+from quorate.admin.offline_migration.broker_rules import check_settings
+from quorate.admin.offline_migration.brokers_zookeeper import secrets_of
+from quorate.admin.offline_migration.controller_config import (
+    ControllerChoices,
+    OldBroker,
+    controller_settings,
+)
+from quorate.admin.offline_migration.effective import UNSEEN
+from quorate.admin.offline_migration.formats import ControllersOf, Target
+from quorate.admin.offline_migration.issue_text import issue_lines, issues_document, raise_blockers
+from quorate.admin.offline_migration.lost_brokers import check_absent, check_lost
+from quorate.admin.offline_migration.survey import Survey, forecast, survey
 from quorate.controller.migration.plan import Estimate, Plan, PlanOptions, Sample, planned
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, IssueCollector, Severity, in_order
 from quorate.metadata.zookeeper.kafka_znodes.reader import read

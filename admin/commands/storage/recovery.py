@@ -21,16 +21,16 @@ from quorate.admin.cli.node_files import load_controller
 from quorate.admin.cli.options import YesOption
 from quorate.admin.cli.output import Printer, Table
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption
-from quorate.admin.directories import recover, restore
 from quorate.admin.directories.backup_file import BackupFile, read_backup_file
 from quorate.admin.directories.kraft_import import check_levels
-from quorate.admin.directories.member_backup import (
+from quorate.admin.recovery import recover, restore
+from quorate.admin.recovery.member_backup import (
     peers_with_log,
     recover_member,
     replay_tree_backup,
     restore_member,
 )
-from quorate.admin.directories.recovery_text import choice_document, choice_lines, done_lines, loss_warnings
+from quorate.admin.recovery.recovery_text import choice_document, choice_lines, done_lines, loss_warnings
 from quorate.ensemble.zoo_cfg import read_zoo_cfg
 from quorate.metadata.zookeeper.state import ServerState
 
@@ -215,9 +215,9 @@ def _restore_member(
 
 def _require_current(printer: Printer, zookeeper: str, backup: restore.Backup) -> None:
     # Only a migration needs ZooKeeper's client.
-    from quorate.admin.offline.brokers_zookeeper import BrokersZooKeeper
-    from quorate.admin.offline.convert import is_converted
-    from quorate.admin.offline.way_back import read_claim, require_current
+    from quorate.admin.offline_migration.brokers_zookeeper import BrokersZooKeeper
+    from quorate.admin.offline_migration.convert import is_converted
+    from quorate.admin.offline_migration.way_back import read_claim, require_current
 
     unsure = "ZooKeeper cannot tell whether the backup is of the last attempt"
     if is_converted(backup) and (

@@ -11,7 +11,12 @@ app = lazy_group(
         Entry("ls", "Lists the children of a znode, with their stats.", "zookeeper.tree:ls"),
         Entry("get", "Prints a znode's data and stat.", "zookeeper.tree:get"),
         Entry("lock", "Runs a command while it holds a lock.", "zookeeper.lock:lock"),
-        Entry("demo", "Elects a leader among three workers, and kills leaders.", "zookeeper.demo:demo"),
+        Entry(
+            "demo",
+            "Elects a leader among three workers, and kills leaders.",
+            "election:demo",
+            package="demos",
+        ),
     ),
     help="Run a ZooKeeper server; browse, dump and load an ensemble.",
     add_completion=False,

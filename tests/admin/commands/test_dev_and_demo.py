@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from quorate.admin.cli.errors import TimedOut
-from quorate.admin.clusters.demo_runs import demo_failure
+from quorate.admin.demos.runs import demo_failure
 from tests.admin.command import Ran, environment, quorate
 from tests.e2e.caught_up import until_caught_up
 from tests.e2e.conftest import needs

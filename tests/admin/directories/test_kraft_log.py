@@ -14,14 +14,15 @@ import pytest
 from crc32c import crc32c
 
 from quorate.admin.cli.errors import Refused
-from quorate.admin.directories import kraft_log, recover
+from quorate.admin.directories import kraft_log
+from quorate.admin.directories.backup import write_backup
 from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
 from quorate.admin.directories.kraft_directory import KraftDirectoryRefused, read_kraft_directory
 from quorate.admin.directories.kraft_import import read_source
 from quorate.admin.directories.kraft_log import PARTITION
 from quorate.admin.directories.offline_log import LogFiles
-from quorate.admin.directories.restore import write_backup
 from quorate.admin.directories.stored_log import StoredLog
+from quorate.admin.recovery import recover
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.layout import segment_name
 from quorate.metadata.records import NoOpRecord

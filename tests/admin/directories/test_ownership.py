@@ -7,8 +7,8 @@ import stat
 import pytest
 
 from quorate.admin.commands.zookeeper.tree import _write as write_dump
+from quorate.admin.directories.backup import write_backup
 from quorate.admin.directories.offline_log import LogFiles
-from quorate.admin.directories.restore import write_backup
 from quorate.admin.entry import main
 from quorate.metadata.raft.log.files import RealFiles, replace_file
 from quorate.metadata.zookeeper.tree_dump import Dump

@@ -4,7 +4,7 @@ import json
 from typing import Any, Final
 
 from quorate.admin.clusters.moving_kafka import initial_controllers
-from quorate.admin.offline.formats import BACKUP_FILE, MANIFEST_FILE, read_manifest
+from quorate.admin.offline_migration.formats import BACKUP_FILE, MANIFEST_FILE, read_manifest
 from tests.e2e.offline.site import Site, release
 
 MANIFEST: Final = f"move/{MANIFEST_FILE}"

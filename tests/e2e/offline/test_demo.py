@@ -9,7 +9,7 @@ import pytest
 
 from quorate.admin.cli.errors import Refused
 from quorate.admin.clusters.cluster import QUORATE
-from quorate.admin.commands.migrate.kafka_demo import Order, check_orders
+from quorate.admin.demos.kafka_migration import Order, check_orders
 from tests.e2e.conftest import needs
 
 

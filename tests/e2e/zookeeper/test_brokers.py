@@ -7,7 +7,7 @@ import sys
 import pytest
 import trio
 
-from quorate.admin.clusters.demo_parts import Writer, create_topics
+from quorate.admin.demos.failover_parts import Writer, create_topics
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
 from quorate.metadata.zookeeper.kafka_znodes.issues import Severity

@@ -12,13 +12,13 @@ import trio
 
 from quorate.admin.cli.config_text import toml_text
 from quorate.admin.cli.ports import HeldPorts
-from quorate.admin.clusters import migrate_demo_parts as parts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterFiles
-from quorate.admin.clusters.demo_parts import KEY, TOPIC
 from quorate.admin.clusters.ensemble import Ensemble, member_files
-from quorate.admin.clusters.migrate_demo_parts import Deployment
 from quorate.admin.clusters.zookeeper_cluster import CHROOT, SESSION_MS, node_files
+from quorate.admin.demos import migration_parts as parts
+from quorate.admin.demos.failover_parts import KEY, TOPIC
+from quorate.admin.demos.migration_parts import Deployment
 from quorate.metadata.ids import NodeId
 from quorate.metadata.protocol import migration
 from quorate.metadata.zookeeper.client import connected

@@ -19,10 +19,10 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.clusters import migrate_demo_parts as parts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.clusters.migrate_demo_parts import Deployment
+from quorate.admin.demos import migration_parts as parts
+from quorate.admin.demos.migration_parts import Deployment
 from quorate.controller.migration.checks import Facts
 from quorate.controller.migration.verify import Phase, VerifyOptions
 from quorate.controller.migration.verify import verify as compare

@@ -30,10 +30,10 @@ from quorate.admin.directories.zookeeper_trees import (
     encoder_secrets,
     read_with_progress,
 )
-from quorate.admin.offline import controller_config, log_dirs
-from quorate.admin.offline.brokers_zookeeper import secrets_of
-from quorate.admin.offline.conversion import Order
-from quorate.admin.offline.convert import (
+from quorate.admin.offline_migration import controller_config, log_dirs
+from quorate.admin.offline_migration.brokers_zookeeper import secrets_of
+from quorate.admin.offline_migration.conversion import Order
+from quorate.admin.offline_migration.convert import (
     EXPORT_DIRECTORY,
     EXPORT_FILE,
     Converted,
@@ -41,7 +41,7 @@ from quorate.admin.offline.convert import (
     publish,
     write_controller_files,
 )
-from quorate.admin.offline.formats import (
+from quorate.admin.offline_migration.formats import (
     BACKUP_FILE,
     MANIFEST_FILE,
     Controller,
@@ -51,8 +51,8 @@ from quorate.admin.offline.formats import (
     Target,
     read_inventory,
 )
-from quorate.admin.offline.issue_text import issue_lines, issues_document, raise_blockers
-from quorate.admin.offline.survey import derived_id
+from quorate.admin.offline_migration.issue_text import issue_lines, issues_document, raise_blockers
+from quorate.admin.offline_migration.survey import derived_id
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.network.addresses import parse_server
 from quorate.metadata.server.config.settings import InvalidSettings

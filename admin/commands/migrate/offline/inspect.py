@@ -11,8 +11,8 @@ import typer
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Printer, Table, plural
-from quorate.admin.offline.formats import Inventory, write_inventory
-from quorate.admin.offline.inspection import inspect_broker
+from quorate.admin.offline_migration.formats import Inventory, write_inventory
+from quorate.admin.offline_migration.inspection import inspect_broker
 from quorate.metadata.clock import wall_ms
 
 

@@ -21,17 +21,17 @@ from quorate.admin.commands.migrate.offline_options import (
     ManifestOption,
 )
 from quorate.admin.directories.zookeeper_trees import ZooKeeperConfigOption, encoder_secrets
-from quorate.admin.offline.brokers_zookeeper import BrokersZooKeeper, secrets_of
-from quorate.admin.offline.effective import Configs
-from quorate.admin.offline.formats import BACKUP_FILE, Manifest, content_digest, read_manifest
-from quorate.admin.offline.preparation import (
+from quorate.admin.offline_migration.brokers_zookeeper import BrokersZooKeeper, secrets_of
+from quorate.admin.offline_migration.effective import Configs
+from quorate.admin.offline_migration.formats import BACKUP_FILE, Manifest, content_digest, read_manifest
+from quorate.admin.offline_migration.preparation import (
     Preparation,
     passwords_in_backup,
     passwords_in_zookeeper,
     prepare_broker,
 )
-from quorate.admin.offline.server_properties import FIXED_KEYS, Choices
-from quorate.admin.offline.way_back import read_claim, require_claim, withdraw_report
+from quorate.admin.offline_migration.server_properties import FIXED_KEYS, Choices
+from quorate.admin.offline_migration.way_back import read_claim, require_claim, withdraw_report
 
 _BackupOption = Annotated[
     pathlib.Path | None,

@@ -19,8 +19,8 @@ from quorate.admin.commands.migrate.offline.revert_disks import (
 from quorate.admin.commands.migrate.offline.revert_zookeeper import revert_zookeeper
 from quorate.admin.commands.migrate.offline_options import DryRunOption, LostBrokerOption
 from quorate.admin.directories.zookeeper_trees import ZooKeeperConfigOption
-from quorate.admin.offline.brokers_zookeeper import BrokersZooKeeper
-from quorate.admin.offline.disk_revert import parse_release
+from quorate.admin.offline_migration.brokers_zookeeper import BrokersZooKeeper
+from quorate.admin.offline_migration.disk_revert import parse_release
 
 _InventoriesOption = Annotated[
     list[pathlib.Path] | None,

@@ -8,9 +8,9 @@ from typing import Annotated, Final, TypeVar
 import typer
 
 from quorate.admin.cli.output import Printer, plural
-from quorate.admin.offline.brokers_zookeeper import BrokersZooKeeper
-from quorate.admin.offline.coordinator_logs import Release
-from quorate.admin.offline.disk_revert import Reversal, revert_broker
+from quorate.admin.offline_migration.brokers_zookeeper import BrokersZooKeeper
+from quorate.admin.offline_migration.coordinator_logs import Release
+from quorate.admin.offline_migration.disk_revert import Reversal, revert_broker
 from quorate.metadata.zookeeper.interface import ZooKeeper
 
 _UNREPORTED: Final = "ZooKeeper's claim does not learn of these disks"

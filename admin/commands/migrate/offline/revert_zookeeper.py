@@ -16,17 +16,17 @@ from quorate.admin.cli.output import Printer, Table, plural
 from quorate.admin.cli.quorum_view import IDENTITY_REQUEST, call_nodes
 from quorate.admin.cli.zookeeper_option import check_hosts
 from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
-from quorate.admin.directories.restore import read_backup
+from quorate.admin.directories.backup import read_backup
 from quorate.admin.directories.zookeeper_trees import encoder_secrets, read_with_progress
-from quorate.admin.offline import log_dirs
-from quorate.admin.offline.brokers_zookeeper import secrets_of
-from quorate.admin.offline.claims import Claim, claim_in
-from quorate.admin.offline.coordinator_logs import Release
-from quorate.admin.offline.formats import Manifest, read_inventory, read_manifest
-from quorate.admin.offline.inspection import inspect_broker, local_brokers
-from quorate.admin.offline.issue_text import issue_lines, issues_document, raise_blockers
-from quorate.admin.offline.way_back import Return, WayBack, go_back, plan_way_back, read_claim
-from quorate.admin.offline.way_back_rules import Disks
+from quorate.admin.offline_migration import log_dirs
+from quorate.admin.offline_migration.brokers_zookeeper import secrets_of
+from quorate.admin.offline_migration.claims import Claim, claim_in
+from quorate.admin.offline_migration.coordinator_logs import Release
+from quorate.admin.offline_migration.formats import Manifest, read_inventory, read_manifest
+from quorate.admin.offline_migration.inspection import inspect_broker, local_brokers
+from quorate.admin.offline_migration.issue_text import issue_lines, issues_document, raise_blockers
+from quorate.admin.offline_migration.way_back import Return, WayBack, go_back, plan_way_back, read_claim
+from quorate.admin.offline_migration.way_back_rules import Disks
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Failure

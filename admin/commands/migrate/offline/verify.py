@@ -16,16 +16,23 @@ from quorate.admin.cli.errors import Refused, Unhealthy
 from quorate.admin.cli.node_client import RequestOptions
 from quorate.admin.cli.output import Table, plural
 from quorate.admin.commands.migrate.offline_options import ManifestOption
-from quorate.admin.offline.effective import HOLD, UNSEEN
-from quorate.admin.offline.formats import Manifest, read_inventory, read_manifest
-from quorate.admin.offline.inspection import local_brokers
-from quorate.admin.offline.observation import (
+from quorate.admin.offline_migration.effective import HOLD, UNSEEN
+from quorate.admin.offline_migration.formats import Manifest, read_inventory, read_manifest
+from quorate.admin.offline_migration.inspection import local_brokers
+from quorate.admin.offline_migration.observation import (
     Placement,
     observe_controllers,
     observe_placement,
     observe_settings,
 )
-from quorate.admin.offline.verification import Finding, Strays, findings, holding, is_serving, risks_messages
+from quorate.admin.offline_migration.verification import (
+    Finding,
+    Strays,
+    findings,
+    holding,
+    is_serving,
+    risks_messages,
+)
 from quorate.controller.migration.checks import Outcome
 
 _IN_TEXT: Final = 10

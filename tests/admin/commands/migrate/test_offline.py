@@ -11,9 +11,9 @@ import trio
 
 from benchmarks.zookeeper import server
 from quorate.admin.clusters.cluster_files import ClusterSpec
-from quorate.admin.directories.restore import backup_bytes, read_backup
+from quorate.admin.directories.backup import backup_bytes, read_backup
 from quorate.admin.entry import main
-from quorate.admin.offline.formats import (
+from quorate.admin.offline_migration.formats import (
     Acl,
     BrokerPlan,
     Controller,
@@ -33,8 +33,8 @@ from quorate.metadata.zookeeper.znodes import Create, SetData
 from tests import ROOT
 from tests.admin.command import Ran, check_golden, dev_cluster
 from tests.admin.commands.test_documented_shapes import EXAMPLES, members
-from tests.admin.offline.hosts import FIRST, Host, batch
-from tests.admin.offline.stopped import (
+from tests.admin.offline_migration.hosts import FIRST, Host, batch
+from tests.admin.offline_migration.stopped import (
     CLUSTER,
     CONFIG,
     ORDERS,
@@ -337,7 +337,7 @@ def test_convert_withholds_controllers_files_that_lack_a_secret(run, convert, tm
 
 def test_every_command_that_a_remedy_names_exists(run):
     sources = [
-        *(ROOT / "admin" / "offline").glob("*.py"),
+        *(ROOT / "admin" / "offline_migration").glob("*.py"),
         *(ROOT / "admin/commands/migrate/offline").glob("*.py"),
     ]
     pattern = r"\bquorate ((?:migrate offline|[a-z]+) [a-z][a-z-]+)"

@@ -5,7 +5,7 @@ import uuid
 import attrs
 import pytest
 
-from quorate.admin.directories.new_quorum import first_batches
+from quorate.admin.recovery.new_quorum import first_batches
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey, quorum_name
 from quorate.metadata.raft.core.effects import Effects, RejectClusterId

@@ -14,7 +14,7 @@ from typing import Any
 import attrs
 import pytest
 
-from quorate.admin.directories.new_quorum import creating_directory
+from quorate.admin.directories.new_directory import creating_directory
 from quorate.metadata.ids import LOG_START, Endpoint, Epoch, NodeId, Offset, ReplicaKey
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.voters import VoterHistory

@@ -1,0 +1,98 @@
+"""The backups of a cluster's metadata: written by `snapshot save`, read by `storage restore`."""
+
+import pathlib
+from typing import Any
+
+import attrs
+
+from quorate.admin.cli.errors import belongs_to_ensemble
+from quorate.admin.cli.output import plural
+from quorate.admin.directories.backup_file import (
+    BackupFile,
+    backup_content,
+    check_digest,
+    read_backup_file,
+    replaying,
+    write_backup_file,
+)
+from quorate.admin.directories.new_directory import sealed
+from quorate.metadata.ids import (
+    Epoch,
+    Offset,
+    OffsetAndEpoch,
+)
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.loading import SnapshotLoad
+from quorate.metadata.image.writer import digest
+from quorate.metadata.records import VotersRecord
+
+
+@attrs.frozen(kw_only=True)
+class Backup(BackupFile):
+    """A backup, replayed."""
+
+    image: MetadataImage
+    records: int
+
+    def document(self) -> dict[str, Any]:
+        return {
+            "cluster_id": self.cluster_id,
+            "snapshot_id": str(self.snapshot_id),
+            "records": self.records,
+            "bytes": self.size,
+            "time_ms": self.image.provenance.append_time_ms,
+            "topics": self.image.topics.topic_count,
+            "partitions": self.image.topics.partition_count,
+            "sha256": self.sha256,
+            "image_digest": self.image_digest,
+        }
+
+    def lines(self) -> list[str]:
+        topics = self.image.topics
+        return [
+            f"Cluster       {self.cluster_id}",
+            f"Snapshot      {self.snapshot_id}: {plural(self.records, 'record')}, {self.size:,} bytes",
+            f"Topics        {topics.topic_count:,}, with {plural(topics.partition_count, 'partition')}",
+            f"SHA-256       {self.sha256}",
+            f"Image digest  {self.image_digest}",
+        ]
+
+
+def write_backup(
+    path: pathlib.Path, cluster_id: str, image: MetadataImage, voters: VotersRecord | None
+) -> Backup:
+    """Writes the backup of an image, reads it again, and compares.
+
+    Raises:
+        Refused: the file exists, or the written file differs from the image.
+    """
+    write_backup_file(path, backup_bytes(cluster_id, image, voters))
+    return read_backup(path)
+
+
+def backup_bytes(cluster_id: str, image: MetadataImage, voters: VotersRecord | None) -> bytes:
+    """The content of a backup file."""
+    snapshot_id = OffsetAndEpoch(Offset(image.offset + 1), Epoch(image.provenance.epoch))
+    return backup_content(cluster_id, snapshot_id, sealed(snapshot_id, image, voters), digest(image).hex())
+
+
+def read_backup(path: pathlib.Path) -> Backup:
+    """Reads all of it.
+
+    Raises:
+        Refused: it is not the backup of a cluster's metadata, or it is damaged.
+    """
+    return replay_backup(path, read_backup_file(path))
+
+
+def replay_backup(path: pathlib.Path, file: BackupFile) -> Backup:
+    """Raises as `read_backup`."""
+    if file.is_of_ensemble:
+        raise belongs_to_ensemble("This backup", path)
+    load = SnapshotLoad(file.snapshot_id)
+    with replaying(path):
+        for _ in load.steps(file.batches):
+            pass
+    image = load.image()
+    check_digest(path, file, digest(image).hex())
+    return Backup(**attrs.asdict(file, recurse=False), image=image, records=load.record_count)

@@ -1,0 +1,255 @@
+"""Whether the inventories are complete, current and of this cluster, and what the brokers' settings prevent (pure)."""
+
+import datetime
+import re
+from collections.abc import Collection, Sequence
+from typing import Final
+
+from quorate.admin.offline_migration.config_rules import VENDORS_TIERING, block_tiered_storage
+from quorate.admin.offline_migration.coordinator_logs import release_text
+from quorate.admin.offline_migration.effective import OldConfig, is_true, known
+from quorate.admin.offline_migration.formats import Inventory
+from quorate.admin.offline_migration.lost_brokers import check_lost, declare
+from quorate.admin.offline_migration.survey import Survey
+from quorate.metadata.acls.permissions import Operation, Pattern, Permission, Resource
+from quorate.metadata.configs.effective import NodeConfigs, effective_topic_value
+from quorate.metadata.configs.keys import TOPIC_KEYS
+from quorate.metadata.records.security import AccessControlEntryRecord
+from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
+from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
+from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
+from quorate.metadata.zookeeper.znodes import Tree
+
+_INSPECT: Final = "Run `quorate migrate offline inspect` on that broker's host, and add its file"
+_LATEST_MS: Final = 253_402_300_799_000
+_RELEASE: Final = re.compile(r"([0-9]{1,3})\.([0-9]{1,3})(?:\.([0-9]{1,3}))?(?:\.[0-9]{1,3})?(?:-IV[0-9])?")
+
+
+def check_brokers(
+    tree: Tree, found: Survey, inventories: Sequence[Inventory], lost: Collection[int], issues: IssueCollector
+) -> None:
+    """Adds the issues of all inventories."""
+    reading = found.reading
+    _check_complete(reading, inventories, lost, issues)
+    check_lost(reading, lost, {one.broker_id for one in inventories}, issues)
+    active_ms = last_activity_ms(tree)
+    for inventory in inventories:
+        _check_identity(inventory, reading, active_ms, issues)
+        old = found.old_config(inventory.broker_id, inventory.file)
+        where = place(inventory.broker_id, inventory.server_properties)
+        check_settings(where, old, reading, issues, knows_file=inventory.config is not None)
+        _check_directories(inventory, issues)
+    _check_directory_ids(inventories, issues)
+    if found.has_tokens and inventories:
+        _check_tokens(inventories, issues)
+
+
+def last_activity_ms(tree: Tree) -> int:
+    """When a controller was last elected, or a partition last changed."""
+    written = (
+        node for path, node in tree.items() if path.endswith("/state") or path == paths.CONTROLLER_EPOCH
+    )
+    return max((node.stat.mtime for node in written), default=0)
+
+
+def parse_release(text: str) -> tuple[int, int, int] | None:
+    """Of `2.8.2`, `2.8` or `2.8-IV1`."""
+    found = _RELEASE.fullmatch(text.strip())
+    return None if found is None else (int(found[1]), int(found[2]), int(found[3] or 0))
+
+
+def oldest_release(inventories: Sequence[Inventory]) -> str:
+    """The oldest release that any of the brokers can have run, judged by their files."""
+
+    def at_least(inventory: Inventory) -> tuple[int, int, int]:
+        protocol = parse_release(inventory.settings.get("inter.broker.protocol.version", "")) or (0, 0, 0)
+        if any(one.directory_id for one in inventory.directories):
+            return max(protocol, (3, 7, 0))
+        return max(protocol, (2, 0, 0) if inventory.cluster_id is None else (2, 4, 0))
+
+    return release_text(min(map(at_least, inventories), default=(0, 0, 0)))
+
+
+def place(broker_id: int, path: str) -> str:
+    return f"broker {broker_id}, {path}"
+
+
+def _check_complete(
+    reading: Reading, inventories: Sequence[Inventory], lost: Collection[int], issues: IssueCollector
+) -> None:
+    seen: dict[int, Inventory] = {}
+    for one in inventories:
+        if (first := seen.setdefault(one.broker_id, one)) is not one:
+            words = f"Two inventories are of this broker, from {first.host} and {one.host}"
+            where = place(one.broker_id, one.server_properties)
+            issues.block(Category.BROKERS, where, "inventory-twice", words, "Give one file for each broker")
+    for id in sorted(reading.assigned.keys() - seen.keys() - set(lost)):
+        words = f"Broker {id} has replicas ({reading.assigned[id]:,}), and its inventory is missing"
+        remedy = f"{_INSPECT}. {declare(id)}"
+        issues.block(Category.BROKERS, f"broker {id}", "inventory-missing", words, remedy)
+
+
+def _check_identity(inventory: Inventory, reading: Reading, active_ms: int, issues: IssueCollector) -> None:
+    where = place(inventory.broker_id, inventory.server_properties)
+    if inventory.cluster_id not in (None, reading.cluster_id):
+        words = f"Its disks belong to cluster {inventory.cluster_id}, and ZooKeeper has {reading.cluster_id}"
+        remedy = "Check --zookeeper with its chroot, and which inventories you gave"
+        issues.block(Category.BROKERS, where, "other-cluster", words, remedy)
+    if inventory.after_start:
+        words = "Its inventory was taken after a start in KRaft mode, so ZooKeeper's metadata is outdated"
+        issues.block(
+            Category.BROKERS, where, "already-started", words, "Go on with `verify`, or back with `revert`"
+        )
+    if inventory.taken_at_ms < active_ms:
+        words = (
+            f"Its inventory is of {_time(inventory.taken_at_ms)}, and brokers ran until {_time(active_ms)}"
+        )
+        remedy = (
+            "Inspect again, after the last broker has stopped. The clocks of brokers and ZooKeeper must agree"
+        )
+        issues.block(Category.BROKERS, where, "inventory-outdated", words, remedy)
+
+
+def check_settings(
+    where: str, old: OldConfig, reading: Reading, issues: IssueCollector, *, knows_file: bool = True
+) -> None:
+    """What one broker's configuration prevents. `plan` asks too."""
+    settings = old.values
+    if knows_file and "password.encoder.secret" not in old.file:
+        for key in filter(is_password, old.dynamic):
+            words = f"It has no password.encoder.secret, so it ignored its dynamic {key}; the new broker would use it"
+            remedy = (
+                "Remove that config from /config/brokers/ID with Kafka's zookeeper-shell. If it is meant to apply, "
+                "add the secret to the file, and inspect again"
+            )
+            issues.block(Category.BROKER_CONFIGS, where, "password-ignored", words, remedy)
+    _check_retention(where, old, issues)
+    if settings.get("authorizer.class.name"):
+        acls = [one for one in reading.records() if isinstance(one, AccessControlEntryRecord)]
+        _check_deletions(old, acls, issues)
+        _check_prefixes(old, acls, issues)
+    if settings.get("authorizer.zookeeper.url"):
+        words = "authorizer.zookeeper.url is set: the ACLs of that ZooKeeper would be missing"
+        remedy = "Add those ACLs to the cluster's own ZooKeeper, remove the key, and inspect again"
+        issues.block(Category.ACLS, where, "acls-elsewhere", words, remedy)
+    for key in filter(old.is_on, ("remote.log.storage.system.enable", VENDORS_TIERING)):
+        block_tiered_storage(issues, where, "The broker", key)
+    if not is_true(settings.get("delete.topic.enable", "true")):
+        for name in reading.pending_deletions:
+            words = (
+                f"The topic {name} is marked for deletion, which delete.topic.enable=false prevents ({where})"
+            )
+            remedy = "Delete this znode to keep the topic; or set delete.topic.enable=true, and inspect again"
+            issues.block(Category.TOPICS, f"{paths.DELETE_TOPICS}/{name}", "deletion-disabled", words, remedy)
+
+
+def _check_retention(where: str, old: OldConfig, issues: IssueCollector) -> None:
+    """An old broker may have kept more than its configs say, and no file or znode shows whether it did.
+
+    Before 3.7.2 and 3.8.1, a live change of any default of topics replaces `log.retention.hours` and
+    `log.retention.minutes` by Kafka's default, until the next start (KAFKA-17584).
+    """
+    retention = TOPIC_KEYS["retention.ms"]
+    of_topics = {one.name for key in TOPIC_KEYS.values() for one in key.synonyms}
+    if "log.retention.ms" in old.values or of_topics.isdisjoint(old.dynamic):
+        return
+    stated = effective_topic_value(retention.name, {}, NodeConfigs(static=known(old.file))) or ""
+    if stated.strip().isdecimal() and 0 < float(stated) < float(retention.default or 0):
+        words = (
+            "Its file keeps messages for less than 7 days. Kafka before 3.7.2 and 3.8.1 keeps 7 days instead after "
+            "a dynamic change, until it restarts (KAFKA-17584). The new broker deletes by the file"
+        )
+        remedy = "If clients need the older messages, set log.retention.ms with kafka-configs before the stop"
+        issues.warn(Category.BROKER_CONFIGS, where, "retention-in-doubt", words, remedy)
+
+
+def _check_prefixes(old: OldConfig, acls: Sequence[AccessControlEntryRecord], issues: IssueCollector) -> None:
+    """Only the authorizer's class hints at the release, so the warning reaches some releases that need none."""
+    if not (old.values.get("authorizer.class.name") or "").strip().endswith(".SimpleAclAuthorizer"):
+        return
+    short = sorted(
+        {
+            one.resource_name
+            for one in acls
+            if one.pattern_type == Pattern.PREFIXED and len(one.resource_name) == 1
+        }
+    )
+    if short:
+        words = f"Kafka 2.0 ignores prefixes of one character, and the new brokers obey them: {short!r:.200}"
+        remedy = "On Kafka 2.0, remove those ACLs unless they are meant to apply"
+        issues.warn(Category.ACLS, "the prefixed ACLs", "short-prefix", words, remedy)
+
+
+def _check_deletions(
+    old: OldConfig, acls: Sequence[AccessControlEntryRecord], issues: IssueCollector
+) -> None:
+    """In KRaft mode, DELETE on the cluster allows the deletion of every topic. In ZooKeeper mode it means nothing."""
+    of_cluster = [one for one in acls if one.resource_type == Resource.CLUSTER]
+    who = sorted(
+        {
+            one.principal
+            for one in of_cluster
+            if one.permission_type == Permission.ALLOW and one.operation in (Operation.ALL, Operation.DELETE)
+        }
+    )
+    if who:
+        words = f"{', '.join(who)!r:.200} may delete every topic in KRaft mode, by an ACL of the cluster"
+        remedy = "If that is too much, replace that ACL by one for each other operation"
+    elif not of_cluster and old.is_on("allow.everyone.if.no.acl.found"):
+        words = "Every user may delete every topic in KRaft mode, despite its ACLs: the cluster resource has no ACL"
+        remedy = "Add one with `kafka-acls --cluster`, since allow.everyone.if.no.acl.found is true"
+    else:
+        return
+    issues.warn(Category.ACLS, "the ACLs of the cluster", "deletes-all-topics", words, remedy)
+
+
+def _check_directories(inventory: Inventory, issues: IssueCollector) -> None:
+    for directory in inventory.directories:
+        where = place(inventory.broker_id, directory.path)
+        for name in directory.futures:
+            remedy = "Start the old cluster, let the move finish, stop it, and inspect again"
+            words = "A move between log directories is unfinished"
+            issues.block(Category.PARTITIONS, f"{where}/{name}", "future-replica", words, remedy)
+        if not directory.clean_shutdown and directory.replicas:
+            words = (
+                "The broker did not shut down cleanly: its first start recovers these logs, and takes longer"
+            )
+            issues.warn(Category.BROKERS, where, "unclean-stop", words, "")
+        old = sorted({one.topic for one in directory.replicas if one.message_format in (0, 1)})
+        if old:
+            words = (
+                f"Topics have messages in format v0 or v1 ({len(old):,}, first {old[0]}): new ones will be v2"
+            )
+            issues.warn(
+                Category.TOPICS, where, "old-format", words, "Upgrade clients that are older than 2.1"
+            )
+
+
+def _check_directory_ids(inventories: Sequence[Inventory], issues: IssueCollector) -> None:
+    seen: dict[str, str] = {}
+    for inventory in inventories:
+        for one in inventory.directories:
+            where = place(inventory.broker_id, one.path)
+            if one.directory_id is not None and (first := seen.setdefault(one.directory_id, where)) != where:
+                words = f"It has the same directory.id as {first}"
+                remedy = "Remove that line from one meta.properties, and inspect again"
+                issues.block(Category.BROKERS, where, "directory-id-twice", words, remedy)
+
+
+def _check_tokens(inventories: Sequence[Inventory], issues: IssueCollector) -> None:
+    first = inventories[0]
+    for one in inventories:
+        if one.token_secret != first.token_secret:
+            words = f"Its secret of delegation tokens differs from that of broker {first.broker_id}"
+            remedy = "Give all brokers the same secret, and inspect again"
+            issues.block(
+                Category.TOKENS, place(one.broker_id, one.server_properties), "token-secret", words, remedy
+            )
+    remedy = "Check that the controllers' files have the brokers' delegation.token.secret.key"
+    issues.warn(Category.TOKENS, paths.TOKENS, "tokens", "The cluster has delegation tokens", remedy)
+
+
+def _time(ms: int) -> str:
+    moment = datetime.datetime.fromtimestamp(min(ms, _LATEST_MS) / 1000, datetime.UTC)
+    return moment.isoformat(timespec="milliseconds")

@@ -1,0 +1,82 @@
+"""ZooKeeper as the steps on other hosts than that of `convert` ask it. It may be stopped, so they can go on."""
+
+import contextlib
+import pathlib
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeVar
+
+import attrs
+import trio
+
+from quorate.admin.cli.errors import Refused, WrongUsage
+from quorate.admin.cli.output import Printer
+from quorate.admin.cli.zookeeper_option import check_hosts
+from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.directories.zookeeper_trees import encoder_secrets
+from quorate.admin.offline_migration import log_dirs
+from quorate.admin.offline_migration.host_blockers import Blocked
+from quorate.metadata.server.config.settings import InvalidSettings
+from quorate.metadata.zookeeper.client import CannotConnect, connected
+from quorate.metadata.zookeeper.interface import ZooKeeper
+from quorate.metadata.zookeeper.znodes import ZooKeeperError
+
+_CONNECT_S: Final = 5.0
+_T = TypeVar("_T")
+
+
+@attrs.frozen
+class BrokersZooKeeper:
+    printer: Printer
+    config: pathlib.Path | None
+    """The broker's server.properties."""
+    hosts: str | None
+    """None: the file's zookeeper.connect."""
+    login: pathlib.Path | None
+    """The file with the settings of the connection. None: the broker's."""
+    timeout_s: float | None = None
+
+    def __attrs_post_init__(self) -> None:
+        if self.hosts:
+            check_hosts(self.hosts)
+
+    def ask(self, otherwise: str, work: Callable[[ZooKeeper], Awaitable[_T]]) -> _T | None:
+        """None: it has failed, and a warning that begins with `otherwise` has said why.
+
+        Raises:
+            Blocked: by `work`.
+        """
+        try:
+            return trio.run(self._in_session, work)
+        except Blocked:
+            raise
+        except (CannotConnect, ZooKeeperError, InvalidSettings, Refused, WrongUsage) as error:
+            self.printer.warn([f"{otherwise}: {error}"])
+            return None
+
+    async def _in_session(self, work: Callable[[ZooKeeper], Awaitable[_T]]) -> _T:
+        hosts = self.hosts
+        if not hosts and self.config is not None:
+            hosts = log_dirs.read_settings(self.config).get("zookeeper.connect", "").replace(" ", "")
+        if not hosts:
+            raise Refused("Neither --zookeeper nor zookeeper.connect is given.")
+        check_hosts(hosts)
+        settings = load_zookeeper_settings(hosts, self.login or self.config, self.timeout_s or _CONNECT_S)
+        async with connected(settings) as session:
+            return await work(session)
+
+
+def secrets_of(config: pathlib.Path) -> tuple[str, ...]:
+    """The secrets of a broker's passwords, the current one first. They may differ between the brokers.
+
+    Raises:
+        InvalidSettings
+    """
+    settings = log_dirs.read_settings(config)
+    found = tuple(
+        settings[key] for key in ("password.encoder.secret", "password.encoder.old.secret") if key in settings
+    )
+    if not any("${" in one for one in found):
+        return found
+    with contextlib.suppress(InvalidSettings):  # a config provider that only Kafka has
+        return encoder_secrets(config)
+    return ()

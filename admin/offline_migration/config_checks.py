@@ -1,0 +1,187 @@
+"""Compares the values that the new nodes run with to those that the old brokers ran with (pure)."""
+
+import functools
+from collections.abc import Collection, Iterator, Mapping
+from typing import Final
+
+import attrs
+
+from quorate.admin.offline_migration import controller_config, server_properties
+from quorate.admin.offline_migration.controller_config import (
+    AUTHORIZER,
+    DECISIVE,
+    POLICIES,
+    SUPER_USERS,
+    TOKEN_SECRET,
+    principals,
+)
+from quorate.admin.offline_migration.effective import CHOSEN, HOLD, HOLD_MS, LISTENER_KEYS, Configs, known
+from quorate.admin.offline_migration.formats import BrokerPlan, Manifest
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.configs.effective import NodeConfigs, effective_topic_value
+from quorate.metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, key_for
+from quorate.metadata.zookeeper.kafka_znodes.issues import IssueCollector
+
+_MAP: Final = "listener.security.protocol.map"
+_OF_KRAFT: Final = (*server_properties.FIXED_KEYS, "sasl.mechanism.controller.protocol")
+_RETENTION: Final = ("retention.ms", "retention.bytes")
+
+
+@attrs.frozen
+class Running:
+    """What a node describes as the effective configs of itself, or of a topic."""
+
+    values: Configs
+    given: frozenset[str] = frozenset()
+    """The keys whose value is not Kafka's default."""
+    hidden: frozenset[str] = frozenset()
+    """The keys whose value is not shown. Another key without a value is not in force."""
+
+
+class BrokerCheck:
+    """One broker. `accepted`: keys that the operator has changed on purpose."""
+
+    def __init__(
+        self, manifest: Manifest, plan: BrokerPlan, running: Running, accepted: Collection[str]
+    ) -> None:
+        self._id, self._running, self._knows_file = plan.id, running, plan.config is not None
+        self._old = manifest.old_config(plan)
+        carried = server_properties.carried(self._old, manifest.target)
+        # Without the file, only dynamic values are known.
+        self._wanted = (
+            carried
+            if self._knows_file
+            else {key: carried[key] for key in self._old.dynamic if key in carried}
+        )
+        self._node = NodeConfigs(static=known(self._wanted))
+        chosen = (key.removeprefix(CHOSEN) for key in running.values if key.startswith(CHOSEN))
+        self._skipped = {*accepted, *chosen, *self.held, *_OF_KRAFT}
+        self._skipped.update(
+            key
+            for key, value in self._wanted.items()
+            if value is None
+            or "${" in value
+            or not server_properties.is_accepted(key, value, manifest.target)
+        )
+        names = (running.values.get("controller.listener.names") or "CONTROLLER").upper().split(",")
+        self._controllers = {"CONTROLLER", *(name.strip() for name in names)}
+
+    @property
+    def held(self) -> list[str]:
+        """The keys that `prepare` has raised for `verify`."""
+        values = self._running.values
+        return [key for key in HOLD if values.get(key) == str(HOLD_MS) != self._wanted.get(key)]
+
+    @property
+    def hidden(self) -> list[str]:
+        """Dynamic values that cannot be compared."""
+        return [key for key, value in self._old.dynamic.items() if value is None]
+
+    @functools.cached_property
+    def changes_retention(self) -> bool:
+        return any(map(is_about_retention, self.compare(listeners=False)[1]))
+
+    def compare(self, *, listeners: bool) -> tuple[int, list[str]]:
+        """The number of values, and the differences: of the listeners, or of all else."""
+        # A dynamic value removes the synonyms that it overrides.
+        shadowed = {
+            one.name for key in self._old.dynamic if key in BROKER_KEYS for one in BROKER_KEYS[key].synonyms
+        }
+        prefixes = ("controller.", *(f"listener.name.{name.lower()}." for name in self._controllers))
+        keys = [
+            key
+            for key in sorted({*self._wanted, *(self._running.given if self._knows_file else ())})
+            if (key in LISTENER_KEYS) == listeners
+            and not (key in self._skipped or key.startswith(prefixes))
+            and (key in self._old.dynamic or key not in shadowed)
+            and key_for(ResourceType.BROKER, key) is not None
+        ]
+        differences = [words for key in keys for words in self._difference(key)]
+        lost = [] if listeners else [key for key in self.hidden if key not in self._running.values]
+        return len(keys), differences + [f"broker {self._id}: {key} is missing" for key in lost]
+
+    def inherited(self, topic: str, overrides: Mapping[str, str], running: Running) -> Iterator[str]:
+        """The differences in the values that a topic has from this broker."""
+        for name, value in known(running.values).items():
+            if name in overrides or name not in TOPIC_KEYS:
+                continue
+            synonyms = {one.name for one in TOPIC_KEYS[name].synonyms}
+            is_known = not synonyms.isdisjoint(self._wanted) or (
+                self._knows_file and bool(synonyms) and (name in running.given or name in _RETENTION)
+            )
+            wanted = effective_topic_value(name, {}, self._node) if is_known else None
+            if (
+                wanted is not None
+                and synonyms.isdisjoint(self._skipped)
+                and _of_topic(name, wanted) != _of_topic(name, value)
+            ):
+                yield f"topic {topic}: {name} is {value} on broker {self._id} instead of {wanted}"
+
+    def may_delete(self, overrides: Mapping[str, str]) -> bool:
+        """Whether the old broker's retention applied to a topic."""
+        policy, *limits = (
+            effective_topic_value(name, overrides, self._node) or ""
+            for name in ("cleanup.policy", *_RETENTION)
+        )
+        return "${" in policy or (
+            "delete" in policy and not all(one.strip().startswith("-") for one in limits)
+        )
+
+    def _difference(self, name: str) -> Iterator[str]:
+        key = key_for(ResourceType.BROKER, name)
+        assert key is not None
+        default = key.default if key.name == name else None
+        wanted, found = self._wanted.get(name, default), self._running.values.get(name, default)
+        if name in self._running.hidden:
+            return
+        if self._canonical(name, wanted) != self._canonical(name, found):
+            yield f"broker {self._id}: {name} is {found or 'not set'} instead of {wanted or 'not set'}"
+
+    def _canonical(self, name: str, value: str | None) -> object:
+        key = key_for(ResourceType.BROKER, name)
+        if name not in LISTENER_KEYS:
+            return key.canonical(value) if key and value else ""
+        entries = (one.replace(" ", "").upper() for one in (value or "").split(","))
+        return {one for one in entries if name != _MAP or one.partition(":")[0] not in self._controllers}
+
+
+def controller_differences(
+    manifest: Manifest, controllers: Mapping[int, Running], accepted: Collection[str]
+) -> tuple[int, list[str]]:
+    """The number of values, and the differences."""
+    olds = [manifest.old_config(one) for one in manifest.brokers if one.config is not None]
+    new = [server_properties.carried(one, manifest.target) for one in olds]
+    wanted = controller_config.shared(new, IssueCollector(frozenset()))
+    compared, differences = 0, list[str]()
+    # A policy may be another class there, and the secret is hidden.
+    needed = [key for key in POLICIES if wanted.get(key)]
+    needed += [TOKEN_SECRET] * bool(manifest.tokens and TOKEN_SECRET in wanted)
+    for id, running in controllers.items() if olds else ():
+        for name in (name for name in needed if name not in accepted):
+            compared += 1
+            differences += [f"controller {id}: {name} is missing"] * (name not in running.given)
+        for name in (*DECISIVE, SUPER_USERS):
+            key, found = BROKER_KEYS.get(name), running.values.get(name)
+            value = wanted.get(name) or ("false" if key is None else key.default) or ""
+            if (
+                name in accepted
+                or found is None
+                or "${" in value
+                or (key is None and not wanted.get(AUTHORIZER))
+            ):
+                continue
+            compared += 1
+            if name == SUPER_USERS:
+                lost = (one for one in principals(wanted.get(name)) if one not in principals(found))
+                differences += (f"controller {id}: {name} lacks {one}" for one in lost)
+            elif (value.lower() if key is None else key.canonical(value)) != found.lower():
+                differences.append(f"controller {id}: {name} is {found} instead of {value}")
+    return compared, differences
+
+
+def is_about_retention(difference: str) -> bool:
+    return difference.partition(": ")[2].removeprefix("log.").startswith(("retention.", "cleanup.policy"))
+
+
+def _of_topic(name: str, value: str) -> str:
+    return "-1" if name in _RETENTION and value.strip().startswith("-") else TOPIC_KEYS[name].canonical(value)

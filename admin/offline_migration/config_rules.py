@@ -1,0 +1,133 @@
+"""What the target release makes of the configs of topics and brokers in ZooKeeper (pure)."""
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from quorate.admin.offline_migration.effective import HOLD, LISTENER_KEYS, is_true
+from quorate.admin.offline_migration.formats import Target
+from quorate.metadata.configs.codes import ConfigType, ResourceType
+from quorate.metadata.configs.java_values import BLANKS
+from quorate.metadata.configs.keys import TOPIC_KEYS, key_for
+from quorate.metadata.configs.validation import validate_broker_configs, validate_topic_configs
+from quorate.metadata.errors import RequestRejected
+from quorate.metadata.image.configs import TOPIC
+from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
+
+VENDORS_TIERING: Final = "confluent.tier.enable"
+JMX_REPORTER: Final = "org.apache.kafka.common.metrics.JmxReporter"
+
+_DIFFERENCE: Final = "message.timestamp.difference.max.ms"
+_SUCCESSORS: Final = ("message.timestamp.before.max.ms", "message.timestamp.after.max.ms")
+_FORMAT: Final = "message.format.version"
+_REMOVED_IN_4: Final = (_DIFFERENCE, "message.downconversion.enable")
+_OF_ZOOKEEPER: Final = ("zookeeper.", "password.encoder.")
+_MINIMUM_IN_3: Final = {"segment.bytes": 14, "log.segment.bytes": 14}
+"""Kafka 4.0 raised these."""
+
+
+def is_for_the_file(name: str, key: str) -> bool:
+    """Whether a broker's dynamic config moves only into its file, because it would override what `prepare` writes.
+
+    A dynamic map of protocols lacks the controllers' listener, so the broker would reject all its dynamic configs.
+    """
+    return key in HOLD or (bool(name) and key in LISTENER_KEYS)
+
+
+def converted_configs(
+    kind: int, name: str, settings: Mapping[str, str], target: Target, issues: IssueCollector
+) -> dict[str, str]:
+    """The configs that a topic or broker gets. Each change is a warning, and each invalid value a blocker."""
+    category, path = (
+        (Category.TOPIC_CONFIGS, paths.topic_config(name))
+        if kind == TOPIC
+        else (Category.BROKER_CONFIGS, paths.broker_config(name))
+    )
+    prefix = "" if kind == TOPIC else "log."
+    kept = dict(settings)
+    for key in settings:
+        if not _is_dropped(kind, key, prefix, target):
+            continue
+        value = kept.pop(key)
+        heirs = [
+            prefix + one for one in _SUCCESSORS if key == prefix + _DIFFERENCE and prefix + one not in kept
+        ]
+        kept.update(dict.fromkeys(heirs, value))
+        if heirs:
+            issues.warn(category, path, "config-renamed", f"{key} becomes {' and '.join(heirs)}", "")
+        else:
+            words = f"{key} is dropped: Kafka {target} in KRaft mode does not use it"
+            issues.warn(category, path, "config-dropped", words, "")
+    if kind != TOPIC:
+        for key in [key for key in kept if is_for_the_file(name, key)]:
+            del kept[key]
+            issues.warn(category, path, "config-to-file", f"{key} moves into the brokers' new files", "")
+        if target is Target.KAFKA_4_4 and JMX_REPORTER not in kept.get("metric.reporters", JMX_REPORTER):
+            kept["metric.reporters"] = ",".join(
+                filter(None, (kept["metric.reporters"].strip(), JMX_REPORTER))
+            )
+            words = "metric.reporters gets JmxReporter: Kafka 4 has JMX only if it is listed"
+            issues.warn(category, path, "config-changed", words, "")
+    for why in _rejections(kind, name, kept, target):
+        remedy = (
+            "Change or delete the config with kafka-configs while the old cluster runs, or with "
+            "Kafka's zookeeper-shell. A broker's read-only key belongs in its server.properties"
+        )
+        issues.block(category, path, "invalid-config", f"Kafka {target} rejects it: {why}", remedy)
+    for key in ("remote.storage.enable", VENDORS_TIERING) if kind == TOPIC else ():
+        if is_true(settings.get(key)):
+            block_tiered_storage(issues, path, f"The topic {name}", key)
+    return kept
+
+
+def block_tiered_storage(issues: IssueCollector, where: str, who: str, key: str) -> None:
+    words = f"{who} uses tiered storage ({key}), and inventories do not cover remote segments"
+    issues.block(Category.TOPICS, where, "tiered-storage", words, "Use the migration of your own Kafka")
+
+
+def _is_dropped(kind: int, key: str, prefix: str, target: Target) -> bool:
+    """A broker's unknown keys stay: they may be a plugin's."""
+    if key in [prefix + one for one in _REMOVED_IN_4]:
+        return target is Target.KAFKA_4_4
+    if kind == TOPIC:
+        return key not in TOPIC_KEYS
+    return key == prefix + _FORMAT or key.startswith(_OF_ZOOKEEPER)
+
+
+def _rejections(kind: int, name: str, settings: Mapping[str, str], target: Target) -> Iterator[str]:
+    """Those of single values, or else that of their combination."""
+    checked = {
+        key: _without_repeats(key, value) if kind != TOPIC and target is Target.KAFKA_3_9 else value
+        for key, value in settings.items()
+        if key not in _REMOVED_IN_4
+        and key != "remote.storage.enable"
+        and not _is_valid_in_3(key, value, target)
+    }
+    singles = [why for key, value in checked.items() if (why := _rejection(kind, name, {key: value}))]
+    yield from singles or filter(None, [_rejection(kind, name, checked)])
+
+
+def _without_repeats(name: str, value: str) -> str:
+    """Kafka 3.9 allows them in a broker's lists."""
+    key = key_for(ResourceType.BROKER, name)
+    if key is None or key.type is not ConfigType.LIST:
+        return value
+    return ",".join(dict.fromkeys(entry.strip(BLANKS) for entry in value.split(",")))
+
+
+def _is_valid_in_3(key: str, value: str, target: Target) -> bool:
+    if target is not Target.KAFKA_3_9 or key not in _MINIMUM_IN_3:
+        return False
+    digits = value.strip()
+    return digits.isdecimal() and len(digits) < 10 and int(digits) >= _MINIMUM_IN_3[key]
+
+
+def _rejection(kind: int, name: str, settings: Mapping[str, str]) -> str | None:
+    try:
+        if kind == TOPIC:
+            validate_topic_configs(settings)
+        else:
+            validate_broker_configs(settings, per_broker=bool(name))
+    except RequestRejected as error:
+        return error.message
+    return None

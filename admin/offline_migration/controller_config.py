@@ -1,0 +1,357 @@
+"""The controllers' files: what moves there from the brokers, and what cannot (pure).
+
+In ZooKeeper mode a broker authorizes and checks the requests that change metadata. In KRaft mode it forwards them, and
+the active controller decides by its own file.
+"""
+
+import hashlib
+import hmac
+import re
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from quorate.admin.cli.config_text import properties_text
+from quorate.admin.offline_migration import server_properties
+from quorate.admin.offline_migration.effective import (
+    UNCLEAN_ELECTION,
+    Configs,
+    OldConfig,
+    is_true,
+    known,
+    without_secrets,
+)
+from quorate.admin.offline_migration.formats import Controller, ControllersOf, Inventory, Target, secret_mark
+from quorate.admin.offline_migration.server_properties import Choices, Protocol
+from quorate.admin.offline_migration.survey import Survey
+from quorate.metadata.configs.keys import BROKER_KEYS, base_name
+from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
+from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
+from quorate.metadata.server.config.node import inherited_keys
+from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
+
+AUTHORIZER: Final = "authorizer.class.name"
+SUPER_USERS: Final = "super.users"
+DECISIVE: Final = (
+    "allow.everyone.if.no.acl.found", "auto.leader.rebalance.enable", "default.replication.factor",
+    "delegation.token.expiry.time.ms", "delegation.token.max.lifetime.ms", "delete.topic.enable",
+    "leader.imbalance.check.interval.seconds", "min.insync.replicas", "num.partitions", UNCLEAN_ELECTION,
+)  # fmt: skip
+"""Plain values by which a controller decides for clients."""
+OWN_KEYS: Final = ("node.id", "process.roles", "listeners", "metadata.log.dir", "log.dirs")
+"""They differ between the controllers, so the operator cannot set them for all."""
+LISTENER_NAMES: Final = "controller.listener.names"
+DIRECTORY: Final = "/var/lib/quorate"
+INCOMPLETE: Final = ("controller-secret", "controller-login")
+"""The codes of blockers that concern only these files. An operator may have files of their own."""
+
+TOKEN_SECRET: Final = "delegation.token.secret.key"
+_BUILDER: Final = "principal.builder.class"
+POLICIES: Final = ("alter.config.policy.class.name", "create.topic.policy.class.name")
+_OTHERS: Final = (
+    "controller.quota.window.num", "controller.quota.window.size.seconds", "delegation.token.expiry.check.interval.ms",
+)  # fmt: skip
+_FALSE_IS_SAFE: Final = ("allow.everyone.if.no.acl.found", "delete.topic.enable", UNCLEAN_ELECTION)
+_DEFAULT_BUILDER: Final = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"
+_MAP: Final = "listener.security.protocol.map"
+_MECHANISM: Final = "sasl.mechanism.controller.protocol"
+_ANONYMOUS: Final = "User:ANONYMOUS"
+_USERNAME: Final = re.compile(r'\busername\s*=\s*"?([^"\s;]+)')
+_WHERE: Final = "the controllers' files"
+_GIVE_FILE: Final = "Add --server-properties with a copy of a broker's file, or --controller-set KEY=VALUE"
+
+
+@attrs.frozen(kw_only=True)
+class ControllerChoices:
+    """What the operator decides."""
+
+    security: Protocol | None = None
+    """None: as between brokers."""
+    settings: Mapping[str, str] = attrs.field(factory=dict, repr=False)
+    """These values are final, and settle a blocker of their key. An empty one leaves its key out."""
+
+    @property
+    def for_brokers(self) -> Choices:
+        """What `prepare` must be told."""
+        names = {key: value for key, value in self.settings.items() if key == LISTENER_NAMES and value}
+        return Choices(controller_security=self.security, settings=names)
+
+
+@attrs.frozen(kw_only=True)
+class OldBroker:
+    where: str
+    config: OldConfig
+    is_complete: bool = True
+    """False: its inventory is of a release that recorded only a few keys, and its file is not at hand."""
+
+
+def old_brokers(
+    found: Survey, inventories: Sequence[Inventory], files: Sequence[Mapping[str, str]]
+) -> list[OldBroker]:
+    """With secrets from the files that belong to the inventories. Brokers with such a file come first."""
+    secrets = (file.get(key, "") for file in files for key in (TOKEN_SECRET, "delegation.token.master.key"))
+    by_mark = {secret_mark(secret): secret for secret in secrets if secret}
+    with_file, without = list[OldBroker](), list[OldBroker]()
+    for one in inventories:
+        own = next((file for file in files if _is_of(file, one)), None)
+        file = {**(one.file if own is None else own)}
+        if one.token_secret is not None:
+            file[TOKEN_SECRET] = by_mark.get(one.token_secret)
+        (without if own is None else with_file).append(
+            OldBroker(
+                where=f"broker {one.broker_id}, {one.server_properties}",
+                config=found.old_config(one.broker_id, file),
+                is_complete=own is not None or one.config is not None,
+            )
+        )
+    return with_file + without
+
+
+def controller_settings(
+    brokers: Sequence[OldBroker],
+    target: Target,
+    of: ControllersOf,
+    choices: ControllerChoices,
+    count: int,
+    issues: IssueCollector,
+    *,
+    has_tokens: bool,
+) -> dict[str, str | None]:
+    """What the files of `count` controllers have in common. None: the value is missing."""
+    if not any(one.is_complete for one in brokers) and brokers:
+        words = (
+            "The inventories are of an earlier release, and lack the settings that move to the controllers"
+        )
+        issues.warn(Category.CLUSTER, _WHERE, "controller-settings", words, _GIVE_FILE)
+    brokers = [one for one in brokers if one.is_complete] or brokers
+    new = [server_properties.carried(one.config, target, choices.for_brokers) for one in brokers]
+    if of is ControllersOf.QUORATE:
+        for broker, values in zip(brokers, new, strict=True):
+            _check_plugins(broker.where, values, choices, issues)
+    settings: dict[str, str | None] = {**shared(new, issues)}
+    if of is ControllersOf.KAFKA and new:
+        settings |= _of_kafka(new[0], brokers[0].config, issues)
+    nodes = _listener(settings, {**(new[0] if new else {}), **choices.settings}, of, issues)
+    if has_tokens and new:
+        settings.setdefault(TOKEN_SECRET, None)
+    settings |= choices.settings
+    if settings.get(AUTHORIZER):
+        _super_users(settings, nodes if count > 1 and SUPER_USERS not in choices.settings else None, issues)
+    if any("${" in value for value in known(settings).values()) and new:
+        providers = {key: value for key, value in new[0].items() if key.startswith("config.providers")}
+        settings = providers | settings
+    _check_complete(settings, of, issues)
+    return {key: value for key, value in settings.items() if value != "" or key.endswith(".algorithm")}
+
+
+def shared(brokers: Sequence[Configs], issues: IssueCollector) -> dict[str, str | None]:
+    """One value for each key that moves. `brokers`: the values of their new files."""
+    moving = {*DECISIVE, *POLICIES, *_OTHERS, AUTHORIZER, SUPER_USERS, TOKEN_SECRET, *inherited_keys()}
+    settings: dict[str, str | None] = {}
+    for key in sorted(moving.intersection(key for one in brokers for key in one)):
+        if key == TOKEN_SECRET:  # the brokers' secrets are compared by their marks
+            settings[key] = next((one[key] for one in brokers if one.get(key) is not None), None)
+            continue
+        default = "false" if key == _FALSE_IS_SAFE[0] else key in BROKER_KEYS and BROKER_KEYS[key].default
+        values = [one.get(key) or default or "" for one in brokers]
+        value = settings[key] = _one_of(key, values)
+        if not server_properties.is_accepted(key, value, Target.KAFKA_4_4) or not value:
+            del settings[key]  # `prepare` refuses it, or only the brokers of 3.9 accept it
+        elif len({_one_of(key, [one]) for one in values}) > 1:
+            words = f"The brokers have different values of {key}; the controllers get {value!r:.200}"
+            remedy = "Choose another value with --controller-set KEY=VALUE"
+            issues.warn(Category.BROKER_CONFIGS, _WHERE, "brokers-differ", words, remedy)
+    return settings
+
+
+def principals(super_users: str | None) -> list[str]:
+    return [one.strip() for one in (super_users or "").split(";") if one.strip()]
+
+
+def file_name(controller: Controller) -> str:
+    return f"controller-{controller.id}.properties"
+
+
+def controller_file(own: Controller, voters: Sequence[Controller], directory: str, common: Configs) -> bytes:
+    """`directory`: its metadata.log.dir."""
+    name = common.get(LISTENER_NAMES) or "CONTROLLER"
+    identity = {
+        "process.roles": "controller",
+        "node.id": str(own.id),
+        "listeners": f"{name.partition(',')[0]}://{own.address}",
+        LISTENER_NAMES: name,
+        "controller.quorum.bootstrap.servers": ",".join(one.address for one in voters),
+        "metadata.log.dir": directory,
+        "log.dirs": directory,  # Kafka's controllers would look into /tmp/kafka-logs
+    }
+    others = {key: value for key, value in known(common).items() if key != LISTENER_NAMES}
+    lines = [
+        properties_text(identity),
+        "\n# From the brokers: the controllers now decide by these. The file may contain passwords.\n",
+        properties_text(others),
+        *(server_properties.comment(f"MISSING: {key!a}") for key, value in common.items() if value is None),
+    ]
+    return server_properties.with_checksum("".join(lines).encode(), "convert")
+
+
+def _check_complete(settings: Configs, of: ControllersOf, issues: IssueCollector) -> None:
+    missing = [key for key, value in settings.items() if value is None]
+    in_jaas_file = [key for key in missing if of is ControllersOf.KAFKA and key.endswith(".jaas.config")]
+    if in_jaas_file:
+        words, remedy = (
+            f"They lack {', '.join(in_jaas_file)}",
+            f"Start them with a JAAS file. Or: {_GIVE_FILE}",
+        )
+        issues.warn(Category.CLUSTER, _WHERE, "controller-jaas", words, remedy)
+    if lacking := [key for key in missing if key not in in_jaas_file]:
+        words = f"They lack {', '.join(lacking)}: secrets come only from a broker's file, not from JAAS or --override"
+        remedy = f"{_GIVE_FILE}. An empty value leaves a key out"
+        issues.block(Category.CLUSTER, _WHERE, "controller-secret", words, remedy)
+
+
+def _is_of(file: Mapping[str, str], inventory: Inventory) -> bool:
+    """A copy for --zookeeper-config may have a login to ZooKeeper besides."""
+    if inventory.config is None:
+        return (
+            file.get("broker.id") == str(inventory.broker_id) and inventory.settings.items() <= file.items()
+        )
+    shown = without_secrets({key: one for key, one in file.items() if not key.startswith("quorate.")})
+    return shown == {key: one for key, one in inventory.config.items() if not key.startswith("quorate.")}
+
+
+def _one_of(key: str, values: Sequence[str]) -> str:
+    if key == SUPER_USERS:
+        return ";".join(sorted({one for value in values for one in principals(value)}))
+    if key in _FALSE_IS_SAFE and not any("${" in value for value in values):
+        return str(all(map(is_true, values))).lower()
+    if key in (AUTHORIZER, *POLICIES):
+        return next(filter(None, values), "")
+    return Counter(values).most_common(1)[0][0]
+
+
+def _java_classes(values: Configs) -> Iterator[tuple[str, str]]:
+    for key, value in known(values).items():
+        is_plugin = key in (AUTHORIZER, *POLICIES) or base_name(key) == _BUILDER
+        if is_plugin and value not in ("", STANDARD_AUTHORIZER, _DEFAULT_BUILDER):
+            yield key, value
+
+
+def _check_plugins(where: str, values: Configs, choices: ControllerChoices, issues: IssueCollector) -> None:
+    for key, value in _java_classes(values):
+        if base_name(key) in choices.settings:
+            continue
+        if key in POLICIES:
+            other = f"a Python class, or none, with --controller-set {key}=CLASS"
+        elif key == AUTHORIZER:
+            other = (
+                f"a Python authorizer (quorate.metadata.acls.authorizers) with --controller-set {key}=MODULE:CLASS, "
+                f"or Kafka's ACLs with --controller-set {key}={STANDARD_AUTHORIZER}"
+            )
+        else:
+            other = f"Kafka's default principals, also on the brokers, with --controller-set {_BUILDER}="
+        words = f"{key} is {value!r:.200}, and Quorate's controllers cannot load Java classes"
+        remedy = f"Use Kafka's controllers with --controllers-of kafka; or choose {other}"
+        issues.block(Category.BROKER_CONFIGS, where, "java-plugin", words, remedy)
+
+
+def _of_kafka(values: Configs, old: OldConfig, issues: IssueCollector) -> Configs:
+    """Kafka's controllers apply the cluster's dynamic number of threads as a live change, like its brokers."""
+    plugins = dict(_java_classes(values))
+    if plugins:
+        words = f"They need the archives of {', '.join(sorted(set(plugins.values())))}, and the keys that these read"
+        issues.warn(
+            Category.CLUSTER, _WHERE, "java-plugin", words, "Add the keys with --controller-set KEY=VALUE"
+        )
+    threads = {
+        key: value for key, value in old.defaults.items() if key in ("num.io.threads", "num.network.threads")
+    }
+    builders = [value for key, value in plugins.items() if base_name(key) == _BUILDER]
+    return threads | ({_BUILDER: builders[0]} if builders else {})
+
+
+def _listener(
+    settings: dict[str, str | None], broker: Configs, of: ControllersOf, issues: IssueCollector
+) -> str | None:
+    """Adds the listener's security, as the brokers' new files expect it. Returns the nodes' principal, if known."""
+    own = (broker.get(LISTENER_NAMES) or "CONTROLLER").partition(",")[0].strip().upper()
+    prefix = f"listener.name.{own.lower()}."
+    entries = (one.strip().upper().partition(":") for one in (broker.get(_MAP) or "").split(","))
+    protocol = next((one.strip() for name, _, one in entries if name.strip() == own), "PLAINTEXT")
+    settings[_MAP] = f"{own}:{protocol}"
+    kinds = ("ssl.",) * protocol.endswith("SSL") + ("sasl.",) * protocol.startswith("SASL")
+    for key, value in broker.items():
+        base = base_name(key)
+        is_own = key.startswith(prefix) or (key == base and "inter.broker" not in key)
+        if is_own and base.startswith(kinds) and (of is ControllersOf.KAFKA or base in SECURITY_KEYS):
+            settings[key] = value
+    if protocol.endswith("SSL"):
+        words = (
+            "They name a broker's keystore. Each controller needs one at that path, with its own host's name"
+        )
+        words += ", as PKCS12 or PEM" * (of is ControllersOf.QUORATE)
+        issues.warn(Category.CLUSTER, _WHERE, "controller-tls", words, "Or name others with --controller-set")
+    if protocol.startswith("SASL"):
+        mechanism = broker.get(_MECHANISM) or "GSSAPI"
+        if of is ControllersOf.QUORATE:
+            _check_login(broker, prefix, mechanism, issues)
+        return _logins(settings, prefix, mechanism)
+    client_auth = settings.get(f"{prefix}ssl.client.auth") or settings.get("ssl.client.auth") or "none"
+    return _ANONYMOUS if client_auth.lower() == "none" else None
+
+
+def _has_users(mechanism: str) -> bool:
+    return mechanism == "PLAIN" or mechanism.startswith("SCRAM-")
+
+
+def _check_login(broker: Configs, prefix: str, mechanism: str, issues: IssueCollector) -> None:
+    handler = f"{prefix}{mechanism.lower()}.sasl.server.callback.handler.class"
+    if not _has_users(mechanism):
+        how = mechanism
+    elif broker.get(handler, "") != "":
+        how = f"a Java class ({handler})"
+    else:
+        return
+    words = f"The brokers log in to each other with {how}, which Quorate's controllers do not have"
+    remedy = (
+        "Use Kafka's controllers with --controllers-of kafka; or do without SASL: --controller-security SSL"
+    )
+    issues.block(Category.CLUSTER, _WHERE, "controller-login", words, remedy)
+
+
+def _logins(settings: dict[str, str | None], prefix: str, mechanism: str) -> str | None:
+    settings.pop(f"{prefix}sasl.enabled.mechanisms", None)
+    settings |= {"sasl.enabled.mechanisms": mechanism, _MECHANISM: mechanism}
+    if not _has_users(mechanism):
+        return None
+    login = settings.get(f"{prefix}{mechanism.lower()}.sasl.jaas.config")
+    if mechanism != "PLAIN":
+        # A controller knows SCRAM's users only once it is in the quorum. Every run derives the same login.
+        user, password = (
+            hmac.new((login or "").encode(), one, hashlib.sha256).hexdigest() for one in (b"u", b"p")
+        )
+        user = f"controller{user[:8]}"
+        login = login and (
+            "org.apache.kafka.common.security.plain.PlainLoginModule required "
+            f'username="{user}" password="{password}" user_{user}="{password}";'
+        )
+        settings |= {"sasl.enabled.mechanisms": f"PLAIN,{mechanism}", _MECHANISM: "PLAIN"}
+    settings[f"{prefix}plain.sasl.jaas.config"] = login
+    named = _USERNAME.search(login or "")
+    return None if named is None else f"User:{named[1]}"
+
+
+def _super_users(settings: dict[str, str | None], nodes: str | None, issues: IssueCollector) -> None:
+    """Controllers elect a leader before they know any ACL."""
+    users = principals(settings.get(SUPER_USERS))
+    is_new = nodes is not None and nodes not in users
+    if nodes is not None and is_new:
+        settings[SUPER_USERS] = ";".join([*users, nodes])
+    if _ANONYMOUS in principals(settings.get(SUPER_USERS)):
+        words = (
+            f"{_ANONYMOUS} {'becomes' if is_new and nodes == _ANONYMOUS else 'is'} a super user there: a client "
+            "without a login may change all metadata, also through a broker's listener without logins"
+        )
+        remedy = "Keep clients away from such listeners, or give the nodes logins: --controller-security"
+        issues.warn(Category.ACLS, _WHERE, "anonymous-super-user", words, remedy)

@@ -1,0 +1,407 @@
+"""Znodes and inventories become the first image of the new quorum, and a manifest (pure).
+
+The result depends on nothing else: every run gives the same bytes.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from quorate.admin.offline_migration import claims
+from quorate.admin.offline_migration.broker_rules import (
+    check_brokers,
+    last_activity_ms,
+    oldest_release,
+    place,
+)
+from quorate.admin.offline_migration.controller_config import (
+    INCOMPLETE,
+    ControllerChoices,
+    controller_settings,
+    old_brokers,
+)
+from quorate.admin.offline_migration.effective import UNCLEAN_ELECTION, is_true
+from quorate.admin.offline_migration.formats import (
+    NONE,
+    Acl,
+    BrokerPlan,
+    Controller,
+    ControllersOf,
+    DirectoryInventory,
+    DirectoryPlan,
+    Inventory,
+    Manifest,
+    Notice,
+    PartitionPlan,
+    Quota,
+    Target,
+    TopicPlan,
+)
+from quorate.admin.offline_migration.leaders import Choice, Copy, Undecided, choose
+from quorate.admin.offline_migration.lost_brokers import without_lost
+from quorate.admin.offline_migration.survey import (
+    FIRST_METADATA_VERSION,
+    Survey,
+    check_controller_ids,
+    derived_id,
+    survey,
+)
+from quorate.controller.migration.operations import try_copy
+from quorate.metadata.configs.keys import is_sensitive
+from quorate.metadata.ids import NodeId, uuid_to_text
+from quorate.metadata.image.configs import BROKER, TOPIC
+from quorate.metadata.image.image import MetadataImage, Provenance
+from quorate.metadata.records import (
+    NO_LEADER,
+    AnyDataRecord,
+    ConfigRecord,
+    PartitionRecord,
+    ProducerIdsRecord,
+    TopicRecord,
+)
+from quorate.metadata.records.features import format_records
+from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
+from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, IssueCollector, Severity, in_order
+from quorate.metadata.zookeeper.kafka_znodes.layout import BLOCK_SIZE
+from quorate.metadata.zookeeper.kafka_znodes.reading import Batch
+from quorate.metadata.zookeeper.znodes import Tree
+
+_MOVE_AWAY: Final = "Move the directory that is outdated out of log.dirs, and inspect again"
+
+
+@attrs.frozen(kw_only=True)
+class Order:
+    """What the operator asks for."""
+
+    target: Target
+    controllers_of: ControllersOf
+    controllers: tuple[Controller, ...]
+    inventories: Sequence[Inventory]
+    lost: Collection[int] = ()
+    """Brokers whose disks are gone for good."""
+    zookeeper: str = ""
+    """The connect string with which the tree was read."""
+    secrets: tuple[str, ...] = attrs.field(default=(), repr=False)
+    files: Sequence[Mapping[str, str]] = attrs.field(default=(), repr=False)
+    """The brokers' server.properties that are at hand: inventories have no secrets."""
+    choices: ControllerChoices = attrs.field(factory=ControllerChoices)
+
+
+@attrs.frozen(kw_only=True)
+class Conversion:
+    """`image` and `manifest` are None if there is a blocker. The manifest lacks the backup's digest."""
+
+    issues: tuple[Issue, ...]
+    image: MetadataImage | None = None
+    manifest: Manifest | None = None
+    of_controllers: Mapping[str, str | None] = attrs.field(factory=dict, repr=False)
+    """What their files have in common. None: the value is missing."""
+
+
+def convert(tree: Tree, order: Order) -> Conversion:
+    """Collects all issues, instead of failing at the first."""
+    order = attrs.evolve(order, inventories=sorted(order.inventories, key=lambda one: one.broker_id))
+    controller_ids = [one.id for one in order.controllers]
+    found = survey(tree, order.target, order.secrets, controller_ids, order.inventories)
+    issues = IssueCollector(frozenset(), list(found.issues))
+    claims.check_stopped(tree, issues)
+    check_brokers(tree, found, order.inventories, order.lost, issues)
+    check_controller_ids(issues, controller_ids, {one.broker_id for one in order.inventories})
+    converter = _Converter(found, order, issues)
+    image, rejected = try_copy(converter.batches(), MetadataImage.EMPTY)
+    issues.found += rejected
+    brokers = tuple(map(converter.broker_plan, order.inventories))
+    _check_tree(order, brokers, found.reading.pending_deletions, issues)
+    notices = in_order(dict.fromkeys(issues.found))  # the manifest does not depend on the controllers' files
+    of_controllers = controller_settings(
+        old_brokers(found, order.inventories, order.files),
+        order.target,
+        order.controllers_of,
+        order.choices,
+        len(order.controllers),
+        issues,
+        has_tokens=found.has_tokens,
+    )
+    ordered = in_order(dict.fromkeys(map(_after_the_stop, issues.found)))
+    if any(one.severity is Severity.BLOCKER for one in ordered):
+        return Conversion(issues=ordered)
+    image = attrs.evolve(
+        image, provenance=Provenance(offset=0, epoch=1, append_time_ms=last_activity_ms(tree))
+    )
+    manifest = Manifest(
+        cluster_id=found.reading.cluster_id or "",
+        target=order.target,
+        controllers_of=order.controllers_of,
+        controllers=order.controllers,
+        brokers=brokers,
+        topics=converter.topics,
+        features=dict(image.features.levels),
+        controller_epoch=found.reading.controller_epoch or 0,
+        oldest_release=oldest_release(order.inventories),
+        notices=tuple(Notice(code=one.code, where=one.path, words=one.words) for one in notices),
+        file_configs=found.file_configs or None,
+    )
+    return Conversion(
+        issues=ordered, image=image, manifest=_with_settings(manifest, image), of_controllers=of_controllers
+    )
+
+
+def _after_the_stop(issue: Issue) -> Issue:
+    """The metadata can move without the controllers' files, so only those are withheld."""
+    return attrs.evolve(issue, severity=Severity.WARNING) if issue.code in INCOMPLETE else issue
+
+
+def _check_tree(
+    order: Order, brokers: Sequence[BrokerPlan], deleted: Collection[str], issues: IssueCollector
+) -> None:
+    """Before Kafka 2.4 the disks have no cluster id, so only their replicas tell that the tree is another's."""
+    directories = [one for broker in brokers for one in broker.directories]
+    strays = sum(name.rpartition("-")[0] not in deleted for one in directories for name in one.strays)
+    unsure = [
+        one for one in order.inventories if one.cluster_id is None and "zookeeper.connect" in one.settings
+    ]
+    chroots = {_chroot(one.settings["zookeeper.connect"]) for one in unsure}
+    if strays and not any(one.replicas for one in directories):
+        words = f"It knows none of the brokers' replicas ({strays:,}): all would be set aside"
+    elif strays and order.zookeeper and chroots - {_chroot(order.zookeeper)}:
+        used = min(chroots - {_chroot(order.zookeeper)})
+        words = f"It lacks replicas ({strays:,}), and the brokers used the chroot /{used}"
+    else:
+        return
+    remedy = "Give --zookeeper the brokers' zookeeper.connect, with its chroot"
+    issues.block(Category.CLUSTER, paths.TOPICS, "other-tree", words, remedy)
+
+
+def _chroot(connect: str) -> str:
+    return connect.partition("/")[2].strip().strip("/")
+
+
+class _Converter:
+    def __init__(self, found: Survey, order: Order, issues: IssueCollector) -> None:
+        self.topics: dict[str, TopicPlan] = {}
+        self._found = found
+        self._order = order
+        self._issues = issues
+        self._stateless = set(found.reading.defaulted)
+        self._inspected = {one.broker_id for one in order.inventories}
+        self._unclean = [
+            one.broker_id
+            for one in order.inventories
+            if found.old_config(one.broker_id, one.file).is_on(UNCLEAN_ELECTION)
+        ]
+        self._knows_starts = all(one.config is not None for one in order.inventories)
+        self._sole: Counter[int] = Counter()
+        self._assigned: dict[tuple[str, int], tuple[int, ...]] = {}
+        self._copies: defaultdict[tuple[str, int], dict[int, Copy]] = defaultdict(dict)
+        for inventory in order.inventories:
+            for directory in inventory.directories:
+                self._add_copies(inventory.broker_id, directory)
+
+    def _add_copies(self, broker: int, directory: DirectoryInventory) -> None:
+        starts = directory.start_offsets or {}
+        for replica in directory.replicas:
+            copy = Copy(replica, directory.path, directory.clean_shutdown, starts.get(replica.name, 0))
+            first = self._copies[replica.topic, replica.partition].setdefault(broker, copy)
+            if first.directory != directory.path:
+                words = f"The broker has this replica in {first.directory} too"
+                self._issues.block(
+                    Category.PARTITIONS, _place(broker, copy), "replica-twice", words, _MOVE_AWAY
+                )
+
+    def batches(self) -> Iterator[Batch]:
+        yield Batch(
+            category=Category.CLUSTER, path=paths.FEATURE, records=format_records(FIRST_METADATA_VERSION)
+        )
+        for batch in self._found.reading.batches:
+            match batch.records[0]:
+                case TopicRecord() as topic:
+                    yield attrs.evolve(batch, records=tuple(self._topic(topic, batch.records)))
+                case ConfigRecord(resource_name=name):
+                    if records := tuple(self._configs(BROKER, name)):
+                        yield attrs.evolve(batch, records=records)
+                case ProducerIdsRecord():
+                    pass
+                case _:
+                    yield batch
+        yield from self._producer_ids()
+
+    def _configs(self, kind: int, name: str) -> Iterator[ConfigRecord]:
+        for key, value in sorted(self._found.configs.get((kind, name), {}).items()):
+            yield ConfigRecord(resource_type=kind, resource_name=name, name=key, value=value)
+
+    def _topic(self, topic: TopicRecord, records: Sequence[AnyDataRecord]) -> Iterator[AnyDataRecord]:
+        yield topic
+        yield from self._configs(TOPIC, topic.name)
+        id, plans, starts = uuid_to_text(topic.topic_id), [], []
+        for stored in records:
+            if not isinstance(stored, PartitionRecord):
+                continue
+            key = topic.name, stored.partition_id
+            state = self._without_lost(key, stored)
+            self._assigned[key] = state.replicas
+            copies = {broker: copy for broker, copy in self._copies[key].items() if broker in state.replicas}
+            self._check_topic_id(id, copies)
+            choice = self._choice(key, state, copies)
+            plans.append(PartitionPlan(choice.isr[0] if choice.isr else NONE, choice.end_offset))
+            starts.append(max((copies[one].start for one in choice.isr if one in copies), default=0))
+            if len(choice.isr) == 1:
+                self._sole[choice.isr[0]] += 1
+            # A leader that never registers has no session that could expire.
+            yield attrs.evolve(
+                state,
+                leader=NO_LEADER,
+                isr=choice.isr,
+                leader_epoch=max([state.leader_epoch, *(one.replica.leader_epoch for one in copies.values())])
+                + 1,
+                partition_epoch=state.partition_epoch + 1,
+            )
+        configs = self._found.configs.get((TOPIC, topic.name), {})
+        self.topics[topic.name] = TopicPlan(
+            id=id,
+            partitions=tuple(plans),
+            configs=configs,
+            start_offsets=tuple(starts) if self._knows_starts else None,
+        )
+
+    def _without_lost(self, key: tuple[str, int], state: PartitionRecord) -> PartitionRecord:
+        lost = self._order.lost
+        if not lost:
+            return state
+        if all(id in lost for id in state.isr) and not self._copies[key].keys() & {*state.replicas}:
+            self._stateless.add(key)  # it may begin without a directory
+        return without_lost(state, lost, self._copies[key], sorted(self._inspected))
+
+    def _check_topic_id(self, id: str, copies: Mapping[int, Copy]) -> None:
+        for broker, copy in copies.items():
+            if copy.replica.topic_id not in (None, id):
+                words = (
+                    f"Its partition.metadata has the topic id {copy.replica.topic_id}, and the topic has {id}"
+                )
+                remedy = "If it has this topic's messages, delete its partition.metadata, and inspect again"
+                if any(one.replica.topic_id == id and one.end for one in copies.values()):
+                    remedy += (
+                        ". If it is of an earlier topic, move it out of log.dirs: another broker has this one"
+                    )
+                self._issues.block(Category.TOPICS, _place(broker, copy), "topic-id-differs", words, remedy)
+
+    def _choice(self, key: tuple[str, int], state: PartitionRecord, copies: Mapping[int, Copy]) -> Choice:
+        if not self._inspected.issuperset(state.replicas):
+            return Choice(state.isr, 0)  # the missing inventory is a blocker
+        only_one = self._order.controllers_of is ControllersOf.KAFKA
+        try:
+            choice = choose(state, copies, has_state=key not in self._stateless, only_one=only_one)
+        except Undecided as error:
+            self._issues.block(Category.PARTITIONS, paths.state(*key), error.code, error.words, error.remedy)
+            return Choice(state.isr, 0)
+        for broker in state.replicas:
+            end = copies[broker].end if broker in copies else 0
+            if end > choice.end_offset:
+                words = (
+                    f"It ends at offset {end}, and will follow broker {choice.isr[0]}, at {choice.end_offset}"
+                )
+                remedy = (
+                    "Copy the directory first if you need these messages: the old cluster would drop them too"
+                )
+                self._issues.warn(
+                    Category.PARTITIONS, _place(broker, copies[broker]), "truncated", words, remedy
+                )
+            if end < choice.end_offset and (source := self._unclean_source(key[0])):
+                words = f"Broker {broker} is behind, and would lead if it started first: {source}"
+                remedy = (
+                    "Set it to false until all brokers have started: in ZooKeeper with Kafka's zookeeper-shell; in "
+                    "server.properties on every broker, and inspect again"
+                )
+                self._issues.block(Category.PARTITIONS, paths.state(*key), "unclean-election", words, remedy)
+        return choice
+
+    def _unclean_source(self, topic: str) -> str | None:
+        """Any broker could be the old controller, and elect by its own value."""
+        own = self._found.configs.get((TOPIC, topic), {}).get(UNCLEAN_ELECTION)
+        if own is not None:
+            return f"the topic has {UNCLEAN_ELECTION}=true" if is_true(own) else None
+        return f"broker {self._unclean[0]} ran with {UNCLEAN_ELECTION}=true" if self._unclean else None
+
+    def _producer_ids(self) -> Iterator[Batch]:
+        """An id that is given twice makes brokers drop new messages as duplicates (KAFKA-15552)."""
+        records = self._found.reading.records()
+        following = max(
+            (one.next_producer_id for one in records if isinstance(one, ProducerIdsRecord)), default=0
+        )
+        copies = (copy for copies in self._copies.values() for copy in copies.values())
+        used = max((copy.replica.producer_id for copy in copies), default=NONE)
+        if used >= following:
+            words = f"The logs have producer id {used}, and ZooKeeper would give {following} next: ids go above both"
+            self._issues.warn(Category.PRODUCER_IDS, paths.PRODUCER_IDS, "producer-ids-raised", words, "")
+            following = used + BLOCK_SIZE
+        if following:
+            record = ProducerIdsRecord(broker_id=NodeId(NONE), broker_epoch=NONE, next_producer_id=following)
+            yield Batch(category=Category.PRODUCER_IDS, path=paths.PRODUCER_IDS, records=(record,))
+
+    def broker_plan(self, inventory: Inventory) -> BrokerPlan:
+        """After `batches`."""
+        return BrokerPlan(
+            id=inventory.broker_id,
+            host=inventory.host,
+            server_properties=inventory.server_properties,
+            settings=inventory.settings,
+            config=inventory.config,
+            sole_copies=self._sole[inventory.broker_id],
+            directories=tuple(
+                self._directory_plan(inventory.broker_id, one) for one in inventory.directories
+            ),
+        )
+
+    def _directory_plan(self, broker: int, directory: DirectoryInventory) -> DirectoryPlan:
+        staying: defaultdict[str, list[int]] = defaultdict(list)
+        strays = []
+        for replica in directory.replicas:
+            if broker in self._assigned.get((replica.topic, replica.partition), ()):
+                staying[replica.topic].append(replica.partition)
+                continue
+            strays.append(replica.name)
+            words = (
+                f"It is not assigned there, and will be renamed to …-stray (end offset {replica.end_offset})"
+            )
+            where = place(broker, f"{directory.path}/{replica.name}")
+            self._issues.warn(Category.PARTITIONS, where, "stray", words, "Delete it once you are sure")
+        drawn = derived_id(self._found.reading.cluster_id, broker, directory.path, directory.fingerprint)
+        return DirectoryPlan(
+            path=directory.path,
+            directory_id=directory.directory_id or uuid_to_text(drawn),
+            fingerprint=directory.fingerprint,
+            replicas={topic: tuple(sorted(indexes)) for topic, indexes in staying.items()},
+            strays=tuple(sorted(strays)),
+            earlier_strays=directory.strays,
+        )
+
+
+def _place(broker: int, copy: Copy) -> str:
+    return place(broker, f"{copy.directory}/{copy.replica.name}")
+
+
+def _with_settings(manifest: Manifest, image: MetadataImage) -> Manifest:
+    """Adds what `verify` compares, without secrets. An unknown key may be a plugin's password."""
+    users = image.credentials
+    return attrs.evolve(
+        manifest,
+        broker_configs={
+            name: {key: None if is_sensitive(BROKER, key) else value for key, value in settings.items()}
+            for (kind, name), settings in image.configs.resources()
+            if kind == BROKER
+        },
+        acls=tuple(sorted(Acl(*attrs.astuple(acl)) for acl in image.acls.by_id.values())),
+        users={
+            user: {
+                SCRAM_MECHANISMS[number]: one.iterations for number, one in users.mechanisms_of(user).items()
+            }
+            for user in users.users()
+        },
+        quotas=tuple(
+            Quota(entity=dict(entity), values={key: repr(value) for key, value in values.items()})
+            for entity, values in image.quotas.entities()
+        ),
+        tokens=len(image.tokens.by_id),
+    )

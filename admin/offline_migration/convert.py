@@ -1,0 +1,214 @@
+"""`convert`: writes the backup, the manifest and the controllers' files, and claims the cluster (shell).
+
+Both files get their names only once the claim is made, the manifest last. After an interruption anywhere, another run
+writes the same bytes and finds its own claim.
+"""
+
+import hashlib
+import os
+import pathlib
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+import attrs
+
+from quorate.admin.cli.errors import Refused
+from quorate.admin.directories.backup import Backup, backup_bytes, read_backup
+from quorate.admin.offline_migration import controller_config, conversion, server_properties
+from quorate.admin.offline_migration.claims import Claim, claim_in
+from quorate.admin.offline_migration.formats import (
+    BACKUP_FILE,
+    MANIFEST_FILE,
+    ControllersOf,
+    Manifest,
+    content_digest,
+    read_manifest,
+    write_manifest,
+)
+from quorate.metadata import system
+from quorate.metadata.raft.log.files import RealFiles
+from quorate.metadata.zookeeper.interface import ZooKeeper
+from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.issues import Issue
+from quorate.metadata.zookeeper.live_tree import ROOTS, differences
+from quorate.metadata.zookeeper.znodes import Check, Create, Delete, ErrorCode, MultiFailed, Tree
+
+EXPORT_FILE: Final = "export.properties"
+"""For Kafka's controllers: the configuration with which the backup is restored, to be exported."""
+EXPORT_DIRECTORY: Final = "restored"
+
+WITHHELD: Final = ".incomplete"
+"""The end of the names of controllers' files that lack something: no step finds them under their usual names."""
+
+_PENDING: Final = ".pending"
+_OWNER_ONLY: Final = 0o600
+
+
+@attrs.frozen(kw_only=True)
+class Converted:
+    """What `publish` writes. `manifest` is None if there is a blocker."""
+
+    issues: tuple[Issue, ...]
+    manifest: Manifest | None = None
+    backup: bytes = attrs.field(default=b"", repr=False)
+    files: Mapping[str, bytes] = attrs.field(factory=dict, repr=False)
+    """The controllers' configurations, by name."""
+
+    @property
+    def suffix(self) -> str:
+        """Of the names of the controllers' files."""
+        return WITHHELD * any(one.code in controller_config.INCOMPLETE for one in self.issues)
+
+
+def converted(
+    tree: Tree,
+    order: conversion.Order,
+    directory: pathlib.Path,
+    metadata_dir: str = controller_config.DIRECTORY,
+) -> Converted:
+    """Changes nothing. `metadata_dir` has a directory for each controller, on its host.
+
+    Raises:
+        Refused: another conversion has claimed the cluster, or has its files in the directory.
+    """
+    made = conversion.convert(tree, order)
+    if made.manifest is None or made.image is None:
+        return Converted(issues=made.issues)
+    backup = backup_bytes(made.manifest.cluster_id, made.image, None)
+    manifest = attrs.evolve(
+        made.manifest, backup_sha256=hashlib.sha256(backup.partition(b"\n")[2]).hexdigest()
+    )
+    manifest = _earlier_form(directory / MANIFEST_FILE, manifest)
+    if claim_in(tree) not in (None, Claim(content_digest(manifest))):
+        raise Refused(
+            "Another conversion has claimed the cluster.",
+            where=paths.CONTROLLER,
+            why="it had other options, inventories or znodes, or its `revert` is unfinished",
+            remedy="undo it with `quorate migrate offline revert --zookeeper CONNECT --manifest FILE`; the manifest "
+            f"of an interrupted run is {MANIFEST_FILE}{_PENDING}",
+        )
+    if (path := directory / MANIFEST_FILE).exists() and read_manifest(path) != manifest:
+        raise _occupied(path)
+    if (path := directory / BACKUP_FILE).exists() and path.read_bytes() != backup:
+        raise _occupied(path)
+    done = Converted(issues=made.issues, manifest=manifest, backup=backup)
+    files = _controller_files(manifest, made.of_controllers, directory, metadata_dir, done.suffix)
+    return attrs.evolve(done, files=dict(files))
+
+
+def is_converted(backup: Backup) -> bool:
+    """Whether `convert` wrote it. The snapshot of a quorum is past the first offset of its log."""
+    return backup.image.offset == 0 and not backup.image.recoveries
+
+
+def write_controller_files(files: Mapping[str, bytes], directory: pathlib.Path) -> list[pathlib.Path]:
+    """Returns those that were edited since an earlier run, and stay as they are."""
+    edited = []
+    for name, content in files.items():
+        path = directory / name
+        if path.exists() and not server_properties.is_unedited(path.read_bytes(), "convert"):
+            edited.append(path)
+            continue
+        _write_secret(directory / (name + _PENDING), content)
+        os.replace(directory / (name + _PENDING), path)
+        (directory / (name + WITHHELD)).unlink(missing_ok=True)
+    RealFiles().sync_directory(directory)
+    return edited
+
+
+def _earlier_form(path: pathlib.Path, manifest: Manifest) -> Manifest:
+    """An earlier release may have made this conversion, with other notices. Its manifest has the claim."""
+    if not path.exists():
+        return manifest
+    found = read_manifest(path)
+    is_earlier = all(one.config is None for one in found.brokers)
+    return found if is_earlier and attrs.evolve(found, notices=manifest.notices) == manifest else manifest
+
+
+def _controller_files(
+    manifest: Manifest, common: Mapping[str, str | None], out: pathlib.Path, metadata_dir: str, suffix: str
+) -> Iterator[tuple[str, bytes]]:
+    voters = manifest.controllers
+    for one in voters:
+        directory = os.path.join(metadata_dir, f"controller-{one.id}")
+        yield (
+            controller_config.file_name(one) + suffix,
+            controller_config.controller_file(one, voters, directory, common),
+        )
+    if manifest.controllers_of is ControllersOf.KAFKA:
+        restored = os.path.abspath(out / EXPORT_DIRECTORY)
+        yield EXPORT_FILE, controller_config.controller_file(voters[0], voters, restored, {})
+
+
+async def publish(
+    zookeeper: ZooKeeper, tree: Tree, manifest: Manifest, backup: bytes, directory: pathlib.Path
+) -> None:
+    """`tree`: the input of `converted`.
+
+    Raises:
+        Refused: ZooKeeper has changed since the tree was read.
+        ZooKeeperError, OSError
+    """
+    files = RealFiles()
+    files.make_directory(directory)
+    _write_secret(directory / (BACKUP_FILE + _PENDING), backup)
+    read_backup(directory / (BACKUP_FILE + _PENDING))
+    write_manifest(directory / (MANIFEST_FILE + _PENDING), manifest)
+    is_new = claim_in(tree) is None
+    if is_new:
+        claim = Claim(content_digest(manifest), backup_sha256=manifest.backup_sha256)
+        data = claim.encode(manifest.controllers[0].id)
+        fence = Check(paths.CONTROLLER_EPOCH, tree[paths.CONTROLLER_EPOCH].stat.version)
+        try:
+            await zookeeper.multi([fence, Create(paths.CONTROLLER, data)])
+        except MultiFailed as error:
+            if error.code not in (ErrorCode.BAD_VERSION, ErrorCode.NODE_EXISTS):
+                raise
+            raise _changed(error.path) from None
+    for path in await _changes(zookeeper, tree):
+        if is_new:
+            await zookeeper.multi([Delete(paths.CONTROLLER, 0)])
+        raise _changed(path)
+    for name in (BACKUP_FILE, MANIFEST_FILE):
+        os.replace(directory / (name + _PENDING), directory / name)
+        files.sync_directory(directory)
+
+
+async def _changes(zookeeper: ZooKeeper, tree: Tree) -> tuple[str, ...]:
+    """Reads all again but the partitions: only brokers write those, and a broker shows in /brokers/ids."""
+
+    def is_watched(path: str) -> bool:
+        is_partition = path.startswith(f"{paths.TOPICS}/") and path.count("/") > 3
+        return not is_partition and path not in ("/", paths.CONTROLLER, paths.CONSUMERS)
+
+    watched = sorted(filter(is_watched, {*tree, *ROOTS}))
+    await zookeeper.sync()
+    now = {node.path: node for node in await zookeeper.get_many(watched) if node is not None}
+    return differences({path: tree[path] for path in watched if path in tree}, now)
+
+
+def _write_secret(path: pathlib.Path, content: bytes) -> None:
+    """The backup and the controllers' files have passwords in clear text."""
+    path.unlink(missing_ok=True)
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, _OWNER_ONLY), "wb") as file:
+        file.write(content)
+        file.flush()
+        system.fsync(file.fileno())
+
+
+def _occupied(path: pathlib.Path) -> Refused:
+    return Refused(
+        "The directory has the result of another conversion.",
+        where=str(path),
+        why="existing files are never overwritten",
+        remedy="name another --out, or move the directory away",
+    )
+
+
+def _changed(path: str) -> Refused:
+    return Refused(
+        "ZooKeeper changed during the conversion.",
+        where=path,
+        why="a broker or a tool is still at work",
+        remedy="stop it, and run this command again",
+    )

@@ -1,0 +1,111 @@
+"""Finds records in __consumer_offsets and __transaction_state that an older release of Kafka cannot read.
+
+A coordinator that meets one gives up loading the partition: all of its groups or transactions are lost. From 3.4.1 on
+it reads newer values, and skips unknown keys (KIP-915).
+"""
+
+import os
+import zlib
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from quorate.admin.offline_migration import segments
+from quorate.admin.offline_migration.segments import Batch, Unreadable
+
+Release = tuple[int, int, int]
+
+TOLERANT: Final[Release] = (3, 4, 1)
+OFFSETS: Final = "__consumer_offsets"
+TRANSACTIONS: Final = "__transaction_state"
+
+_ALWAYS: Final[Release] = (0, 0, 0)
+_OFFSET_VALUES: Final = (_ALWAYS, _ALWAYS, (2, 1, 0), (2, 1, 0))
+_GROUP_VALUES: Final = (_ALWAYS, _ALWAYS, (2, 1, 0), (2, 3, 0))
+_KINDS: Final[dict[tuple[str, int], tuple[str, tuple[Release, ...]]]] = {
+    (OFFSETS, 0): ("a group's offset", _OFFSET_VALUES),
+    (OFFSETS, 1): ("a group's offset", _OFFSET_VALUES),
+    (OFFSETS, 2): ("a group's members", _GROUP_VALUES),
+    (TRANSACTIONS, 0): ("a transaction's state", (_ALWAYS,)),
+}
+"""By topic and version of the key: what the record is, and the first release that reads each version of its value."""
+_CONTROL: Final = 0x20
+_CODEC: Final = 0x07
+_GZIP: Final = 1
+_MAX_BATCH_BYTES: Final = 128 * 1024 * 1024
+
+
+class TooNew(NamedTuple):
+    segment: str
+    what: str
+    needs: Release
+
+
+def too_new(replica: str, topic: str, release: Release) -> TooNew | None:
+    """Of the records that the release cannot read, one that needs the newest release.
+
+    Raises:
+        Unreadable
+    """
+    worst = None
+    for base in segments.numbered(os.listdir(replica), ".log"):
+        path = segments.segment_path(replica, base)
+        for key, value in _versions_in(path):
+            what, readers = _KINDS.get((topic, key), (f"a record with key version {key}", ()))
+            if value is None and readers:  # a tombstone
+                continue
+            needs = readers[value] if value is not None and value < len(readers) else TOLERANT
+            if needs > (release if worst is None else worst.needs):
+                worst = TooNew(path, f"{what} in value version {value}" if readers else what, needs)
+                if needs == TOLERANT:
+                    return worst
+    return worst
+
+
+def _versions_in(path: str) -> Iterator[tuple[int, int | None]]:
+    with open(path, "rb") as file:
+        for batch in segments.pieces(file, path):
+            # Kafka cuts off a torn end, and only the old release wrote the formats v0 and v1.
+            if isinstance(batch, Batch) and batch.magic == 2 and not batch.attributes & _CONTROL:
+                try:
+                    if batch.size > _MAX_BATCH_BYTES:
+                        raise ValueError("it is too large")
+                    yield from _versions(_plain(segments.batch_records(file, batch), batch), batch.records)
+                except (ValueError, IndexError, zlib.error) as error:
+                    raise Unreadable(path, f"the batch at byte {batch.position}: {error}") from error
+
+
+def _plain(data: bytes, batch: Batch) -> bytes:
+    codec = batch.attributes & _CODEC
+    if codec > _GZIP:
+        raise ValueError("it is compressed, and not with gzip")
+    return zlib.decompressobj(31).decompress(data, _MAX_BATCH_BYTES) if codec else data
+
+
+def _versions(data: bytes, count: int) -> Iterator[tuple[int, int | None]]:
+    """The first two bytes of each record's key and value."""
+    end = 0
+    for _ in range(count):
+        size, at = _varint(data, end)
+        end = at + size
+        _, at = _varint(data, at + 1)  # attributes, then the time
+        _, at = _varint(data, at)  # the offset
+        key_size, key = _varint(data, at)
+        value_size, value = _varint(data, key + max(key_size, 0))
+        if key_size < 2 or value_size in (0, 1) or not value + max(value_size, 0) <= end <= len(data):
+            raise ValueError("a record is not a coordinator's")
+        yield data[key] << 8 | data[key + 1], None if value_size < 0 else data[value] << 8 | data[value + 1]
+
+
+def _varint(data: bytes, at: int) -> tuple[int, int]:
+    """A signed one, and the position after it."""
+    value = 0
+    for shift in range(0, 70, 7):
+        value |= (data[at] & 0x7F) << shift
+        at += 1
+        if data[at - 1] < 0x80:
+            return (value >> 1) ^ -(value & 1), at
+    raise ValueError("a number does not end")
+
+
+def release_text(release: Release) -> str:
+    return ".".join(map(str, release))

@@ -1,0 +1,321 @@
+"""`revert` on a broker's host: makes its disks those of ZooKeeper mode again. All is checked before the first write.
+
+Before the first start it undoes `prepare`, byte for byte. Afterwards the replicas stay as the new broker left them,
+with their topic ids; only the broker's copy of the metadata log is deleted. The journal stays under another name, so
+that `prepare` can undo this step if ZooKeeper's step refuses.
+
+The disks are compared with ZooKeeper first, and reported to its claim last (`way_back`). If ZooKeeper does not answer,
+the step goes on: the claim then stays, and no old broker serves.
+
+The new server.properties goes first, and meta.properties returns last: in between no broker starts in either mode.
+"""
+
+import contextlib
+import os
+import pathlib
+import re
+import shutil
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from typing import Protocol, TypeVar
+
+import attrs
+
+from quorate.admin.offline_migration import (
+    coordinator_logs,
+    host_files,
+    log_dirs,
+    segments,
+    server_properties,
+)
+from quorate.admin.offline_migration.claims import Claim
+from quorate.admin.offline_migration.coordinator_logs import (
+    OFFSETS,
+    TOLERANT,
+    TRANSACTIONS,
+    Release,
+    release_text,
+)
+from quorate.admin.offline_migration.effective import CHOSEN
+from quorate.admin.offline_migration.host_blockers import Blocker, raise_if_any
+from quorate.admin.offline_migration.inspection import started_unprepared
+from quorate.admin.offline_migration.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
+from quorate.admin.offline_migration.log_dirs import META, METADATA_LOG, Broker, Progress
+from quorate.admin.offline_migration.segments import TOPIC_ID_FILE, Unreadable
+from quorate.admin.offline_migration.way_back import compare_disks, report_reverted
+from quorate.admin.offline_migration.way_back_rules import OwnDisks, unfit
+from quorate.metadata.zookeeper.interface import ZooKeeper
+
+_RELEASE = re.compile(r"([0-9]{1,2})\.([0-9]{1,2})(?:\.([0-9]{1,2}))?")
+_OLDEST: Release = (2, 0, 0)
+_WRITES_CLUSTER_ID: Release = (2, 4, 0)
+_WRITES_DIRECTORY_ID: Release = (3, 7, 0)
+_KNOWS_STRAYS: Release = (3, 7, 0)
+"""An older broker does not start with a directory of such a name."""
+_T = TypeVar("_T")
+
+
+class Ask(Protocol):
+    """Runs a function in a session of the broker's ZooKeeper. None: that has failed."""
+
+    def __call__(self, work: Callable[[ZooKeeper], Awaitable[_T]], /) -> _T | None: ...
+
+
+@attrs.frozen(kw_only=True)
+class Reversal:
+    broker_id: int
+    journals: Mapping[str, Journal]
+    """By log directory; none if nothing was prepared."""
+    after_start: bool
+    release: Release
+    """The given one, or the oldest that can have written the directories."""
+    renames: Mapping[str, str]
+    """Strays that get their names back."""
+    config_path: pathlib.Path
+    kept_config: pathlib.Path | None
+    """Where the new server.properties goes if it was edited, or has values of --set that were in force."""
+    has_reported: bool = False
+    """ZooKeeper was compared with the disks, and its claim knows of them."""
+    claim: Claim | None = None
+    """As this step has left it."""
+
+
+def parse_release(text: str) -> Release:
+    """Raises: ValueError"""
+    found = _RELEASE.fullmatch(text)
+    release = (0, 0, 0) if found is None else (int(found[1]), int(found[2]), int(found[3] or 0))
+    if not _OLDEST <= release < (4, 0, 0):
+        raise ValueError(f"{text!r} is not a release of Kafka from 2.0 to 3.9, such as 2.8.2")
+    return release
+
+
+def revert_broker(
+    config: pathlib.Path, release: Release | None, *, ask: Ask, dry_run: bool, progress: Progress
+) -> Reversal:
+    """`release`: the one that the broker will run in ZooKeeper mode.
+
+    Raises:
+        Blocked, InvalidSettings
+    """
+    settings = log_dirs.read_settings(config)
+    log_dirs.require_old_config(config, settings)
+    with host_files.locked(log_dirs.read_broker(config, settings), dry_run=dry_run):
+        broker = log_dirs.read_broker(config, settings)
+        reversal = _decide(broker, release, progress)
+        compared = ask(lambda session: compare_disks(session, _own_disks(broker, reversal)))
+        if not dry_run:
+            _apply(broker, reversal, progress)
+    if compared is None:
+        return reversal
+    claim, report = compared
+    if claim is None or dry_run:
+        return attrs.evolve(reversal, has_reported=claim is None, claim=claim)
+
+    async def reported(session: ZooKeeper) -> Reversal:
+        left = await report_reverted(session, claim.conversion, broker.id, report)
+        return attrs.evolve(reversal, has_reported=True, claim=left)
+
+    return ask(reported) or attrs.evolve(reversal, claim=claim)
+
+
+def _own_disks(broker: Broker, reversal: Reversal) -> OwnDisks:
+    epochs: dict[str, int] = {}
+    for one in broker.directories if reversal.after_start or not reversal.journals else ():
+        kept = one.journal or one.reverted
+        for name in sorted(set(one.replicas).difference(kept.strays if kept else ())):
+            with contextlib.suppress(Unreadable):  # the old broker reports it
+                found = segments.read_epochs(f"{one.path}/{name}")
+                epochs[f"{one.path}/{name}"] = max((epoch for epoch, _ in found), default=-1)
+    return OwnDisks(
+        broker_id=broker.id,
+        cluster_id=broker.cluster_id,
+        has_started=broker.has_started,
+        reverted_from=broker.reverted_from,
+        metadata_end=log_dirs.metadata_end(broker),
+        epochs=epochs,
+    )
+
+
+def _decide(broker: Broker, given: Release | None, progress: Progress) -> Reversal:
+    raise_if_any(broker.id, started_unprepared(broker))
+    journals = {one.path: one.journal for one in broker.directories if one.journal is not None}
+    after_start = broker.has_started or any(
+        one.journal is not None and not log_dirs.is_unchanged(one, one.journal.fingerprint, progress)
+        for one in broker.directories
+    )
+    path = log_dirs.kraft_config_path(broker.config)
+    path = next((pathlib.Path(journal.kraft_config) for journal in journals.values()), path)
+    has_config = bool(journals) and path.exists()
+    release = given or _oldest_possible(broker)
+    blockers = list(_other_directories(broker, path)) if has_config else []
+    for words, change in () if given is None else unfit(broker.settings, given):
+        blockers.append(Blocker(code="old-config", path=str(broker.config), words=words, remedy=change))
+    renames: dict[str, str] = {}
+    if after_start:
+        blockers += log_dirs.unexpected_directories(broker)
+        blockers += _lost_records(broker, release, given is not None, progress) if release < TOLERANT else ()
+        renames = _stray_renames(broker, blockers) if release < _KNOWS_STRAYS else {}
+    else:
+        blockers += log_dirs.falsely_clean(broker)
+    raise_if_any(broker.id, blockers)
+    return Reversal(
+        broker_id=broker.id,
+        journals=journals,
+        after_start=after_start,
+        release=release,
+        renames=renames,
+        config_path=path,
+        kept_config=_free_name(path) if has_config and _has_own_values(path, after_start) else None,
+    )
+
+
+def _has_own_values(path: pathlib.Path, after_start: bool) -> bool:
+    content = path.read_bytes()
+    return not server_properties.is_unedited(content) or (after_start and f"\n{CHOSEN}".encode() in content)
+
+
+def _oldest_possible(broker: Broker) -> Release:
+    """From what the old broker wrote, and from the protocol that it spoke."""
+    bounds = [_OLDEST]
+    if broker.cluster_id is not None:
+        bounds.append(_WRITES_CLUSTER_ID)
+    if any(one.meta.directory_id for one in broker.directories):
+        bounds.append(_WRITES_DIRECTORY_ID)
+    if protocol := _RELEASE.match(broker.settings.get("inter.broker.protocol.version", "")):
+        bounds.append((int(protocol[1]), int(protocol[2]), 0))
+    return max(bounds)
+
+
+def _free_name(path: pathlib.Path) -> pathlib.Path:
+    while os.path.lexists(path):
+        path = path.with_name(f"{path.name}.reverted")
+    return path
+
+
+def _other_directories(broker: Broker, kraft_config: pathlib.Path) -> Iterator[Blocker]:
+    known = {one.path for one in broker.directories}
+    for path in log_dirs.configured_paths(kraft_config, log_dirs.read_settings(kraft_config)):
+        if path not in known:
+            words = f"only {kraft_config} has this log directory: the old broker would not see its replicas"
+            remedy = "move them to the other directories in KRaft mode, then take it out of log.dirs"
+            yield Blocker(code="added-directory", path=path, words=words, remedy=remedy)
+
+
+def _lost_records(broker: Broker, release: Release, is_given: bool, progress: Progress) -> Iterator[Blocker]:
+    replicas = [
+        (f"{one.path}/{name}", topic)
+        for one in broker.directories
+        for name in one.replicas
+        if (topic := name.rpartition("-")[0]) in (OFFSETS, TRANSACTIONS)
+    ]
+    old = f"Kafka {release_text(release)}" + ("" if is_given else ", which this broker may have run,")
+    with progress("Reading group offsets and transactions", len(replicas)) as advance:
+        for done, (path, topic) in enumerate(replicas):
+            try:
+                found = coordinator_logs.too_new(path, topic, release)
+            except Unreadable as error:
+                words = f"{error.why}. So it is unknown whether {old} can read it"
+                yield Blocker(
+                    code="unchecked-records", path=error.path, words=words, remedy=_upgrade(TOLERANT)
+                )
+                continue
+            if found is not None:
+                lost = "the offsets of every group" if topic == OFFSETS else "every transaction"
+                words = (
+                    f"it has {found.what}. {old} cannot read that, and would lose {lost} in this partition"
+                )
+                yield Blocker(code="too-new", path=found.segment, words=words, remedy=_upgrade(found.needs))
+            advance(done)
+
+
+def _upgrade(needed: Release) -> str:
+    return f"return to Kafka {release_text(needed)} or newer in ZooKeeper mode, and name it: --release 3.9.2"
+
+
+def _stray_renames(broker: Broker, blockers: list[Blocker]) -> dict[str, str]:
+    """An announced stray was a replica of the old broker, and becomes one again if its name is free."""
+    taken, renames = {name for one in broker.directories for name in one.replicas}, {}
+    for one in broker.directories:
+        announced = set(one.journal.strays if one.journal else ())
+        for stray in one.strays:
+            name = log_dirs.replica_of(stray)
+            if name in announced and name not in taken:
+                taken.add(name)
+                renames[f"{one.path}/{stray}"] = f"{one.path}/{name}"
+            else:
+                words = f"Kafka before {release_text(_KNOWS_STRAYS)} does not start with a stray directory"
+                remedy = "move it out of the log directory, or name a newer release with --release"
+                blockers.append(Blocker(code="stray", path=f"{one.path}/{stray}", words=words, remedy=remedy))
+    return renames
+
+
+def _apply(broker: Broker, reversal: Reversal, progress: Progress) -> None:
+    if reversal.journals:
+        _withdraw_config(reversal)
+    if reversal.after_start:
+        _remove_traces(broker, reversal, progress)
+    else:
+        _remove_topic_ids(reversal, progress)
+    for path, journal in reversal.journals.items():
+        meta = f"{path}/{META}"
+        host_files.replace_durably(meta, journal.old_meta.encode("latin-1"), os.stat(meta))
+    for one in broker.directories:
+        host_files.remove_temporary(f"{one.path}/{JOURNAL}")
+        host_files.remove(f"{one.path}/{JOURNAL}")
+        host_files.flush(one.path)
+
+
+def _withdraw_config(reversal: Reversal) -> None:
+    """Kafka 4 accepts the old meta.properties, so a start with this file would set replicas aside."""
+    path = reversal.config_path
+    host_files.remove_temporary(str(path))
+    if reversal.kept_config is None:
+        host_files.remove(str(path))
+    else:
+        os.rename(path, reversal.kept_config)
+    if path.parent.exists():
+        host_files.flush(str(path.parent))
+
+
+def _remove_traces(broker: Broker, reversal: Reversal, progress: Progress) -> None:
+    def write(directory: str, name: str, journal: Journal) -> None:
+        host_files.replace_durably(
+            f"{directory}/{name}", journal_bytes(journal), os.stat(f"{directory}/{META}")
+        )
+
+    end = log_dirs.metadata_end(broker)
+    journals = {
+        path: attrs.evolve(one, started=broker.has_started, metadata_end=end)
+        for path, one in reversal.journals.items()
+    }
+    for path, journal in journals.items():
+        write(path, JOURNAL, journal)
+    for stray, name in reversal.renames.items():
+        os.rename(stray, name)
+    for one in log_dirs.read_broker(broker.config, broker.settings).directories:
+        # Without a start, only the logs' content has changed, and some may lack their topic ids.
+        if one.path in journals and broker.has_started:
+            fingerprint = log_dirs.fingerprint_of(one, progress)
+            write(
+                one.path,
+                REVERTED,
+                attrs.evolve(journals[one.path], fingerprint=fingerprint, topic_id_files={}),
+            )
+        if one.has_metadata_log:
+            shutil.rmtree(f"{one.path}/{METADATA_LOG}")
+        host_files.flush(one.path)
+
+
+def _remove_topic_ids(reversal: Reversal, progress: Progress) -> None:
+    for path, journal in reversal.journals.items():
+        with progress(f"Removing topic ids in {path}", len(journal.topic_id_files)) as advance:
+            for done, (name, size) in enumerate(journal.topic_id_files.items()):
+                file = f"{path}/{name}/{TOPIC_ID_FILE}"
+                if size == ABSENT:
+                    host_files.remove(file)
+                else:
+                    host_files.write_file(file, bytes(size), os.stat(file))
+                advance(done)
+    changed = (
+        f"{path}/{name}" for path, journal in reversal.journals.items() for name in journal.topic_id_files
+    )
+    host_files.flush_all(changed, TOPIC_ID_FILE)

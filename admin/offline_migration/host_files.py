@@ -1,0 +1,140 @@
+"""How `prepare` and `revert` write on a broker's host: under Kafka's locks, with the owners and modes that were there.
+
+A process may be killed between any two calls. What it leaves has a fixed name, and the next run removes it.
+"""
+
+import contextlib
+import os
+import stat
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from quorate.admin.offline_migration.host_blockers import Blocked, Blocker, raise_if_any
+from quorate.admin.offline_migration.log_dirs import LOCK, Broker, in_use, read_only, running
+from quorate.metadata import system
+
+_TEMPORARY: Final = ".quorate-tmp"
+_OWN_LOCK: Final = "quorate-offline.lock"
+_READ_WRITE: Final = 0o666
+
+
+def write_file(path: str, data: bytes, like: os.stat_result, *, durable: bool = False) -> None:
+    """Writes in place. `like`: the file or directory whose owner and permissions it gets."""
+    fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600)
+    try:
+        _adopt(fd, like)
+        while data:
+            data = data[os.write(fd, data) :]
+        if durable:
+            system.fsync(fd)
+    finally:
+        os.close(fd)
+
+
+def replace_durably(path: str, data: bytes, like: os.stat_result) -> None:
+    """The file has its old content or the new one at any time."""
+    remove_temporary(path)
+    write_file(path + _TEMPORARY, data, like, durable=True)
+    os.replace(path + _TEMPORARY, path)
+    flush(os.path.dirname(path))
+
+
+def remove_temporary(path: str) -> None:
+    remove(path + _TEMPORARY)
+
+
+def remove(path: str) -> None:
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink(path)
+
+
+def flush(path: str) -> None:
+    fd = os.open(path, os.O_RDONLY)
+    try:
+        system.fsync(fd)
+    finally:
+        os.close(fd)
+
+
+def flush_all(directories: Iterable[str], name: str) -> None:
+    """Makes the file of this name, or its absence, durable in each directory: one call for each file system."""
+    flushed: set[int] = set()
+    for directory in directories:
+        device = os.stat(directory).st_dev
+        if device in flushed:
+            continue
+        fd = os.open(directory, os.O_RDONLY)
+        try:
+            if system.sync_file_system(fd):
+                flushed.add(device)
+            else:
+                with contextlib.suppress(FileNotFoundError):
+                    flush(f"{directory}/{name}")
+                system.fsync(fd)
+        finally:
+            os.close(fd)
+
+
+def not_owned(paths: Iterable[str]) -> Iterator[Blocker]:
+    """Only root and the owner can write files that the broker's user will own."""
+    user = os.geteuid()
+    for path in paths:
+        if user not in (0, owner := os.stat(path).st_uid):
+            words = f"it belongs to user {owner}, and this command runs as user {user}"
+            yield Blocker(
+                code="owner", path=path, words=words, remedy="run it as the broker's user, or as root"
+            )
+
+
+@contextlib.contextmanager
+def locked(broker: Broker, *, dry_run: bool) -> Iterator[None]:
+    """No broker starts on these directories during the block. A dry run only checks that none is running.
+
+    Raises:
+        Blocked
+    """
+    paths: Sequence[str] = [one.path for one in broker.directories]
+    raise_if_any(broker.id, [*running(broker), *not_owned(paths), *read_only(paths)])
+    with contextlib.ExitStack() as stack:
+        for path in () if dry_run else paths:
+            stack.enter_context(_lock(broker.id, path))
+        yield
+
+
+@contextlib.contextmanager
+def _lock(broker: int, directory: str) -> Iterator[None]:
+    """Kafka removes its lock file at a clean stop. One that is made here has a second name, which marks it as ours."""
+    path, own = f"{directory}/{LOCK}", f"{directory}/{_OWN_LOCK}"
+    if not os.path.lexists(path):
+        write_file(own, b"", os.stat(directory))
+        with contextlib.suppress(FileExistsError):
+            os.link(own, path)
+    fd = os.open(path, os.O_RDWR | os.O_NOFOLLOW)
+    try:
+        if not system.try_lock(fd, shared=False) or not _is_file(fd, path):
+            raise Blocked(broker, [in_use(directory, system.lock_holder(fd))])
+        try:
+            yield
+        finally:
+            if _is_file(fd, own):
+                remove(path)
+            remove(own)
+    finally:
+        os.close(fd)
+
+
+def _is_file(fd: int, path: str) -> bool:
+    try:
+        return os.path.samestat(os.fstat(fd), os.stat(path))
+    except FileNotFoundError:
+        return False
+
+
+def _adopt(fd: int, like: os.stat_result) -> None:
+    if os.geteuid() == 0:
+        os.fchown(fd, like.st_uid, like.st_gid)
+    else:
+        with contextlib.suppress(PermissionError):  # not a member of that group
+            os.fchown(fd, -1, like.st_gid)
+    mode = stat.S_IMODE(like.st_mode)
+    os.fchmod(fd, mode & _READ_WRITE if stat.S_ISDIR(like.st_mode) else mode)

@@ -1,0 +1,69 @@
+"""The journal of `prepare` in a log directory: all that `revert` needs. Kafka ignores files that it does not know.
+
+It is durable before the first change, and it is removed after the last one was undone. After a start in KRaft mode,
+`revert` leaves it under another name: the disk still tells that it ran, and `prepare` can undo the revert.
+"""
+
+import hashlib
+import json
+from collections.abc import Mapping
+from typing import Annotated, Final
+
+import attrs
+
+from quorate.admin.offline_migration.formats import FileName, Id, Int64
+from quorate.admin.offline_migration.segments import Unreadable, read_small
+from quorate.admin.offline_migration.typed_json import ADDED, Rule, decoder, plain
+
+JOURNAL: Final = "quorate-offline.journal"
+REVERTED: Final = "quorate-offline.reverted"
+ABSENT: Final = -1
+
+_HEAD: Final = b"quorate-offline-journal 1 "
+_Size = Annotated[int, Rule("a small file's size", lambda size: ABSENT <= size < 2**31)]
+
+
+@attrs.frozen(kw_only=True)
+class Journal:
+    manifest: str
+    """Its digest."""
+    fingerprint: str
+    kraft_config: str
+    """The path of the new server.properties."""
+    old_meta: str
+    """The bytes of meta.properties, as Latin-1."""
+    topic_id_files: Mapping[FileName, _Size]
+    """The replicas that get a partition.metadata, with what they had: `ABSENT`, or so many zeros."""
+    strays: tuple[FileName, ...]
+    """The replicas that the new broker was expected to set aside."""
+    started: bool = False
+    """Set by `revert` before it removes the traces of a start. In `REVERTED`, `fingerprint` is of that moment."""
+    directory_id: Id | None = attrs.field(default=None, metadata=ADDED)
+    """The one under which the broker has run in KRaft mode, if it is not the manifest's."""
+    metadata_end: Int64 | None = attrs.field(default=None, metadata=ADDED)
+    """Of the metadata log that `revert` has removed."""
+
+
+def journal_bytes(journal: Journal) -> bytes:
+    content = json.dumps(journal, default=plain, sort_keys=True).encode() + b"\n"
+    return _first_line(content) + b"\n" + content
+
+
+def read_journal(directory: str, name: str = JOURNAL) -> Journal | None:
+    """Raises: Unreadable"""
+    path = f"{directory}/{name}"
+    data = read_small(path)
+    if data is None:
+        return None
+    first, _, content = data.partition(b"\n")
+    if first != _first_line(content):
+        raise Unreadable(path, "it is damaged, or another release of Quorate wrote it")
+    try:
+        journal: Journal = decoder(Journal)(json.loads(content))
+    except (ValueError, RecursionError) as error:
+        raise Unreadable(path, str(error)) from error
+    return journal
+
+
+def _first_line(content: bytes) -> bytes:
+    return _HEAD + hashlib.sha256(content).hexdigest().encode()

@@ -1,0 +1,93 @@
+"""Which replicas may lead a partition after the stop, judged by its state and by what the disks hold (pure)."""
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from quorate.admin.offline_migration.formats import Replica
+from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.records import PartitionRecord
+
+_DECIDE: Final = (
+    "Keep a copy of both directories. Then put the one that you trust in place of the other, or start the old cluster "
+    "and stop it cleanly once the replicas are in sync. Inspect again"
+)
+
+
+class Copy(NamedTuple):
+    """A replica on a broker's disk."""
+
+    replica: Replica
+    directory: str
+    is_clean: bool
+    """The broker shut down cleanly."""
+    start: int = 0
+
+    @property
+    def position(self) -> tuple[int, int]:
+        return self.replica.leader_epoch, self.replica.end_offset
+
+    @property
+    def end(self) -> int:
+        return self.replica.end_offset
+
+
+class Choice(NamedTuple):
+    """The ISR begins with the expected leader."""
+
+    isr: tuple[int, ...]
+    end_offset: int
+
+
+class Undecided(Exception):
+    """Every choice could lose acknowledged messages."""
+
+    def __init__(self, code: str, words: str, remedy: str) -> None:
+        super().__init__(words)
+        self.code = code
+        self.words = words
+        self.remedy = remedy
+
+
+def choose(
+    state: PartitionRecord | PartitionRegistration,
+    copies: Mapping[int, Copy],
+    *,
+    has_state: bool,
+    only_one: bool,
+) -> Choice:
+    """The members of the ISR with the most complete log. An ISR is never widened.
+
+    `only_one`: Kafka's controllers take a first registration for an unclean restart and remove that broker from
+    shared ISRs, so that its partitions wait for the other members.
+
+    Raises:
+        Undecided
+    """
+    if not has_state and not any(copy.end for copy in copies.values()):
+        return Choice(state.replicas[:1] if only_one else state.replicas, 0)
+    members = [id for id in state.isr if id in copies]
+    if not members:
+        raise Undecided(
+            "replica-missing",
+            f"No broker of its ISR {list(state.isr)} has its directory, so it would be served empty",
+            "Mount the disk or complete log.dirs, and inspect again. If the messages are lost for good, create the "
+            "directory on such a broker: empty, or as a copy of another replica",
+        )
+    best = max(members, key=lambda id: (copies[id].position, id == state.leader))
+    chosen = copies[best]
+    for id, other in copies.items():
+        if other.position > chosen.position:
+            words = f"In its ISR {_held(best, chosen)}, but outside it {_held(id, other)}"
+            raise Undecided("state-outdated", words, f"Check that ZooKeeper has its newest data. {_DECIDE}")
+        if other.end > chosen.end and not (has_state and chosen.is_clean):
+            words = f"Either may have acknowledged messages: {_held(best, chosen)}, and {_held(id, other)}"
+            raise Undecided("replicas-disagree", words, _DECIDE)
+    equal = (
+        () if only_one else (id for id in members if id != best and copies[id].position == chosen.position)
+    )
+    return Choice((best, *equal), chosen.end)
+
+
+def _held(id: int, copy: Copy) -> str:
+    epoch, end = copy.position
+    return f"broker {id} ends at offset {end} in epoch {epoch} ({copy.directory}/{copy.replica.name})"

@@ -1,0 +1,392 @@
+"""A broker's host as Apache Kafka left it: server.properties and the log directories. Nothing is written.
+
+meta.properties          the broker's id; version 0 in ZooKeeper mode, 1 in KRaft mode
+.lock                    a running broker holds an fcntl lock on it
+.kafka_cleanshutdown     the broker stopped in order
+TOPIC-N                  a replica
+TOPIC-N.HEX-future       a replica that is being copied from another log directory
+TOPIC-N.HEX-delete       a deleted replica; the next start removes it
+TOPIC-N.HEX-stray        a replica that the broker set aside
+"""
+
+import contextlib
+import hashlib
+import os
+import pathlib
+import re
+import stat
+from collections.abc import Callable, Iterable, Mapping
+from typing import Final, NoReturn
+
+import attrs
+
+from quorate.admin.offline_migration import segments
+from quorate.admin.offline_migration.host_blockers import Blocked, Blocker
+from quorate.admin.offline_migration.journal import REVERTED, Journal, read_journal
+from quorate.admin.offline_migration.segments import EPOCHS_FILE, Unreadable, read_small
+from quorate.metadata import system
+from quorate.metadata.configs.java_values import BLANKS
+from quorate.metadata.ids import METADATA_TOPIC, is_uuid_text
+from quorate.metadata.server.config import files as config_files
+from quorate.metadata.server.config.settings import InvalidSettings
+
+META: Final = "meta.properties"
+METADATA_LOG: Final = f"{METADATA_TOPIC}-0"
+LOCK: Final = ".lock"
+CLEAN_SHUTDOWN: Final = ".kafka_cleanshutdown"
+RECOVERY_POINTS: Final = "recovery-point-offset-checkpoint"
+START_OFFSETS: Final = "log-start-offset-checkpoint"
+
+Progress = Callable[[str, int], contextlib.AbstractContextManager[Callable[[int], None]]]
+"""Takes a title and a total; the block reports how much is done."""
+
+_REPLICA: Final = re.compile(r"(?!\.\.?-[0-9]+$)[A-Za-z0-9._-]{1,249}-(0|[1-9][0-9]{0,8})")
+_SET_ASIDE: Final = re.compile(r"[A-Za-z0-9._-]+-[0-9]+\.[0-9a-f]+-(future|delete|stray)")
+_NOT_REPLICAS: Final = (METADATA_LOG, "remote-log-index-cache")
+_NUMBER: Final = re.compile(r"[0-9]{1,10}")
+
+
+@attrs.frozen(kw_only=True)
+class Meta:
+    """A meta.properties."""
+
+    version: int
+    broker_id: int
+    cluster_id: str | None
+    directory_id: str | None
+
+
+@attrs.frozen(kw_only=True)
+class LogDir:
+    """One of log.dirs. Names are sorted."""
+
+    path: str
+    meta: Meta
+    """As in ZooKeeper mode, also after `prepare`."""
+    journal: Journal | None
+    reverted: Journal | None
+    """The journal that `revert` has left after a start in KRaft mode."""
+    clean_shutdown: bool
+    has_metadata_log: bool
+    replicas: tuple[str, ...]
+    futures: tuple[str, ...]
+    deleted: tuple[str, ...]
+    strays: tuple[str, ...]
+    unknown: tuple[str, ...]
+
+
+@attrs.frozen(kw_only=True)
+class Broker:
+    config: pathlib.Path
+    settings: Mapping[str, str]
+    id: int
+    cluster_id: str | None
+    directories: tuple[LogDir, ...]
+
+    @property
+    def replicas(self) -> int:
+        return sum(len(one.replicas) for one in self.directories)
+
+    @property
+    def has_started(self) -> bool:
+        """Whether a broker in KRaft mode has used the directories."""
+        return any(one.has_metadata_log or (one.journal and one.journal.started) for one in self.directories)
+
+    @property
+    def reverted_from(self) -> str | None:
+        """The digest of a manifest under which it ran in KRaft mode before `revert`."""
+        return next((one.reverted.manifest for one in self.directories if one.reverted), None)
+
+
+def kraft_config_path(config: pathlib.Path) -> pathlib.Path:
+    return config.with_name(config.name.removesuffix(".properties") + ".kraft.properties")
+
+
+def read_settings(config: pathlib.Path) -> dict[str, str]:
+    """The values as Kafka takes them: a `#` or a quotation mark in a value is part of it."""
+    return {key: text.value.strip(BLANKS) for key, text in config_files.read_as_kafka(config).items()}
+
+
+def configured_id(settings: Mapping[str, str]) -> int | None:
+    """None: the id is generated."""
+    given = settings.get("broker.id", settings.get("node.id", ""))
+    return int(given) if _NUMBER.fullmatch(given) else None
+
+
+def configured_paths(config: pathlib.Path, settings: Mapping[str, str]) -> list[str]:
+    """Raises: Blocked: they cannot be told from this file."""
+    key = "log.dirs" if "log.dirs" in settings else "log.dir"
+    paths = [os.path.normpath(one.strip()) for one in settings.get(key, "").split(",") if one.strip()]
+    why = None
+    if not paths:
+        why = "it sets neither log.dirs nor log.dir"
+    elif unclear := [one for one in paths if not os.path.isabs(one) or "${" in one or "\0" in one]:
+        why = f"{key} has {unclear[0]!r}, which is not an absolute path"
+    elif len(set(map(os.path.realpath, paths))) < len(paths):
+        why = f"{key} names one directory twice"
+    if why is not None:
+        remedy = "name the broker's server.properties, with the absolute path of each directory in log.dirs"
+        _block(None, "log-dirs", str(config), why, remedy)
+    return paths
+
+
+def require_old_config(config: pathlib.Path, settings: Mapping[str, str]) -> None:
+    if settings.get("process.roles"):
+        why = "it has process.roles: it is a configuration for KRaft mode"
+        _block(None, "kraft-config", str(config), why, "name the server.properties of ZooKeeper mode")
+
+
+def read_broker(config: pathlib.Path, settings: Mapping[str, str]) -> Broker:
+    """Lists the log directories.
+
+    Raises:
+        Blocked: one is missing, or they are not those of one broker in ZooKeeper mode.
+    """
+    configured = configured_id(settings)
+    directories = tuple(_read_directory(path, configured) for path in configured_paths(config, settings))
+    id = directories[0].meta.broker_id if configured is None else configured
+    cluster_id = next((one.meta.cluster_id for one in directories if one.meta.cluster_id), None)
+    directory_ids = [one.meta.directory_id for one in directories]
+    for one in directories:
+        meta, why = one.meta, None
+        if meta.broker_id != id:
+            why = f"the directory belongs to broker {meta.broker_id}"
+        elif meta.cluster_id not in (None, cluster_id):
+            why = f"the directory belongs to cluster {meta.cluster_id}, and another one to {cluster_id}"
+        elif meta.directory_id is not None and directory_ids.count(meta.directory_id) > 1:
+            why = f"another directory has the id {meta.directory_id} too"
+        if why is not None:
+            _block(id, "identity", f"{one.path}/{META}", why, f"check log.dirs in {config}, and the mounts")
+    return Broker(config=config, settings=settings, id=id, cluster_id=cluster_id, directories=directories)
+
+
+def running(broker: Broker) -> Iterable[Blocker]:
+    """Only queries the locks: Kafka does not start if another process holds one for a moment."""
+    for one in broker.directories:
+        with contextlib.suppress(FileNotFoundError), open(f"{one.path}/{LOCK}", "rb") as file:
+            if (holder := system.lock_holder(file.fileno())) is not None:
+                yield in_use(one.path, holder)
+
+
+def read_only(paths: Iterable[str]) -> Iterable[Blocker]:
+    """Root may write despite the mode, but the broker may not."""
+    for path in paths:
+        if os.statvfs(path).f_flag & os.ST_RDONLY or not os.stat(path).st_mode & stat.S_IWUSR:
+            words, remedy = (
+                "it is read-only",
+                "mount it for writing, and give its owner the permission to write",
+            )
+            yield Blocker(code="read-only", path=path, words=words, remedy=remedy)
+
+
+def in_use(directory: str, holder: int | None) -> Blocker:
+    return Blocker(
+        code="running",
+        path=f"{directory}/{LOCK}",
+        words=f"the broker is running: {f'process {holder}' if holder else 'another process'} holds this lock",
+        remedy="stop the broker, and keep its service manager from starting it again",
+    )
+
+
+def unexpected_directories(broker: Broker) -> Iterable[Blocker]:
+    """Directories with which a broker would not start, or whose fate in the other mode is unknown."""
+    homes: dict[str, str] = {}
+    for one in broker.directories:
+        for name in one.replicas:
+            if homes.setdefault(name, one.path) != one.path:
+                words = f"{homes[name]} has this replica too, and Kafka does not start with both"
+                remedy = "move the outdated one out of the log directories"
+                yield Blocker(code="duplicate", path=f"{one.path}/{name}", words=words, remedy=remedy)
+    for one in broker.directories:
+        for name in one.unknown:
+            words, remedy = "it is not the directory of a replica", "move it out of the log directory"
+            yield Blocker(code="unknown-directory", path=f"{one.path}/{name}", words=words, remedy=remedy)
+        for name in one.futures:
+            remedy = "start the broker as it last ran until the move has ended"
+            if (home := homes.get(replica_of(name))) is not None:
+                remedy += f", or move this partial copy out of the log directory: the replica is in {home}"
+            words = "a move of this replica between log directories has not ended"
+            yield Blocker(code="future", path=f"{one.path}/{name}", words=words, remedy=remedy)
+    yield from falsely_clean(broker)
+
+
+def falsely_clean(broker: Broker) -> Iterable[Blocker]:
+    """Kafka trusts the indexes after a clean stop. It does not close a stray, and a copy may be of a killed broker."""
+    for one in broker.directories:
+        replicas = one.replicas if one.clean_shutdown else ()
+        if name := next(
+            (name for name in replicas if segments.has_untrimmed_index(f"{one.path}/{name}")), None
+        ):
+            words = (
+                f"it claims a clean stop, but {name} was not closed: Kafka would date its messages to 1970, and "
+                "retention would delete them"
+            )
+            remedy = "delete this file, so that the broker rebuilds its indexes at the next start"
+            yield Blocker(code="not-closed", path=f"{one.path}/{CLEAN_SHUTDOWN}", words=words, remedy=remedy)
+
+
+def unreadable(error: Unreadable) -> Blocker:
+    remedy = (
+        f"let the old broker repair it: remove {CLEAN_SHUTDOWN}, start it and stop it. If it cannot and another "
+        "broker has this partition in sync, move the replica's directory out of the log directory"
+    )
+    return Blocker(code="unreadable", path=error.path, words=error.why, remedy=remedy)
+
+
+def checkpoint(directory: LogDir, name: str) -> dict[str, int]:
+    """Offsets by replica. Kafka takes them for 0 if it cannot read the file."""
+    try:
+        rows = segments.read_checkpoint(f"{directory.path}/{name}", 3)
+    except Unreadable:
+        return {}
+    return {f"{topic}-{partition}": int(offset) for topic, partition, offset in rows}
+
+
+def replica_of(set_aside: str) -> str:
+    """TOPIC-N of TOPIC-N.HEX-stray and the like."""
+    return set_aside.rpartition(".")[0]
+
+
+class Fingerprint:
+    """Covers the names and the content of a log directory's replicas: `DIGEST:EPOCHS`.
+
+    EPOCHS is the sum of their last leader epochs. It may fall, because a start forgets epochs without messages.
+    """
+
+    def __init__(self, directory: LogDir) -> None:
+        self._path = directory.path
+        self._hash = hashlib.sha256()
+        self._epochs = 0
+
+    def add(self, replica: str) -> tuple[list[str], int]:
+        """Returns the names of the replica's files, and its last epoch in the checkpoint, or -1.
+
+        Raises:
+            Unreadable
+        """
+        path = f"{self._path}/{replica}"
+        names = os.listdir(path)
+        epoch = max([-1, *(epoch for epoch, _ in segments.read_epochs(path))])
+        self._hash.update(ascii((replica, segments.content_mark(path, names))).encode())
+        self._epochs += epoch + 1
+        return names, epoch
+
+    def text(self) -> str:
+        return f"{self._hash.hexdigest()[:32]}:{self._epochs}"
+
+
+def fingerprint_of(directory: LogDir, progress: Progress) -> str:
+    """Empty if a replica cannot be read."""
+    fingerprint = Fingerprint(directory)
+    with progress(f"Checking {directory.path}", len(directory.replicas)) as advance:
+        for done, name in enumerate(directory.replicas):
+            try:
+                fingerprint.add(name)
+            except Unreadable:
+                return ""
+            advance(done)
+    return fingerprint.text()
+
+
+def is_unchanged(directory: LogDir, fingerprint: str, progress: Progress) -> bool:
+    if is_of_times(fingerprint):
+        return fingerprint == _fingerprint_of_times(directory)
+    digest, _, epochs = fingerprint.partition(":")
+    now, _, epochs_now = fingerprint_of(directory, progress).partition(":")
+    return bool(now) and now == digest and (len(epochs_now), epochs_now) <= (len(epochs), epochs)
+
+
+def is_of_times(fingerprint: str) -> bool:
+    return bool(fingerprint) and ":" not in fingerprint
+
+
+def metadata_end(broker: Broker) -> int | None:
+    """How far the broker has fetched the metadata log; None if that is unknown."""
+    ends = []
+    for one in broker.directories:
+        if one.has_metadata_log:
+            path = f"{one.path}/{METADATA_LOG}"
+            for last in segments.numbered(os.listdir(path), ".log")[-1:]:
+                with contextlib.suppress(Unreadable):
+                    ends.append(segments.read_log_end(path, [f"{last:020}.log"], last).end_offset)
+        ends += (kept.metadata_end for kept in (one.journal, one.reverted) if kept and kept.metadata_end)
+    return max(ends, default=None)
+
+
+def _fingerprint_of_times(directory: LogDir) -> str:
+    """As in the inventories of release 0.2.0."""
+    digest = hashlib.sha256(repr((directory.clean_shutdown, directory.futures)).encode())
+    for replica in directory.replicas:
+        path = f"{directory.path}/{replica}"
+        names = sorted(name for name in os.listdir(path) if name.endswith((".log", EPOCHS_FILE)))
+        stats = [(name, os.stat(f"{path}/{name}")) for name in names]
+        digest.update(
+            ascii((replica, [(name, one.st_size, one.st_mtime_ns) for name, one in stats])).encode()
+        )
+    return digest.hexdigest()[:32]
+
+
+def _read_directory(path: str, broker: int | None) -> LogDir:
+    try:
+        data, journal, reverted = (
+            read_small(f"{path}/{META}"),
+            read_journal(path),
+            read_journal(path, REVERTED),
+        )
+        if data is None:
+            remedy = "mount the disk. If the broker never used this directory, take it out of log.dirs"
+            _block(broker, "no-identity", f"{path}/{META}", "the file is missing", remedy)
+        meta = _parse_meta(f"{path}/{META}", data if journal is None else journal.old_meta.encode("latin-1"))
+    except Unreadable as error:
+        _block(broker, "unreadable", error.path, error.why, "restore the file from a copy")
+    if meta.version != 0:
+        why = "it has version 1, and there is no journal of `prepare`: the directory is of a KRaft node"
+        _block(meta.broker_id, "kraft-directory", f"{path}/{META}", why, "check log.dirs and the mounts")
+    kinds: dict[str, list[str]] = {kind: [] for kind in ("replica", "future", "delete", "stray", "unknown")}
+    with os.scandir(path) as entries:
+        names = sorted(entry.name for entry in entries if entry.is_dir())
+    for name in names:
+        if name not in _NOT_REPLICAS:
+            aside = None if name[-1].isdigit() else _SET_ASIDE.fullmatch(name)
+            kinds[aside[1] if aside else "replica" if _REPLICA.fullmatch(name) else "unknown"].append(name)
+    return LogDir(
+        path=path,
+        meta=meta,
+        journal=journal,
+        reverted=reverted,
+        clean_shutdown=os.path.exists(f"{path}/{CLEAN_SHUTDOWN}"),
+        has_metadata_log=METADATA_LOG in names,
+        replicas=tuple(kinds["replica"]),
+        futures=tuple(kinds["future"]),
+        deleted=tuple(kinds["delete"]),
+        strays=tuple(kinds["stray"]),
+        unknown=tuple(kinds["unknown"]),
+    )
+
+
+def _parse_meta(path: str, data: bytes) -> Meta:
+    try:
+        texts = config_files.parse_properties(data.decode("latin-1"), path).texts
+    except InvalidSettings as error:
+        raise Unreadable(path, "it is not a .properties file as Kafka writes it") from error
+    values = {key: text.value for key, text in texts.items()}
+    version = values.get("version")
+    if version not in ("0", "1"):
+        raise Unreadable(path, f"its version is {version!r:.30}, not 0 or 1")
+    key = "broker.id" if version == "0" else "node.id"
+    if not _NUMBER.fullmatch(values.get(key, "")) or int(values[key]) >= 2**31:
+        raise Unreadable(path, f"its {key} is {values.get(key)!r:.30}, not a broker's id")
+    if extra := sorted(values.keys() - {"version", key, "cluster.id", "directory.id"}):
+        raise Unreadable(path, f"it has the unknown key {extra[0]!r:.60}")
+    directory_id, cluster_id = values.get("directory.id"), values.get("cluster.id")
+    if directory_id is not None and not is_uuid_text(directory_id):
+        raise Unreadable(path, f"its directory.id {directory_id!r:.60} is not an id")
+    if cluster_id is not None and (not cluster_id or cluster_id != cluster_id.strip()):
+        raise Unreadable(path, f"its cluster.id {cluster_id!r:.60} is empty or has blanks around it")
+    return Meta(
+        version=int(version), broker_id=int(values[key]), cluster_id=cluster_id, directory_id=directory_id
+    )
+
+
+def _block(broker: int | None, code: str, path: str, words: str, remedy: str) -> NoReturn:
+    raise Blocked(broker, [Blocker(code=code, path=path, words=words, remedy=remedy)])

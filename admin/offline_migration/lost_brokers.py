@@ -1,0 +1,105 @@
+"""Brokers whose disks are gone for good, as the operator declares them, and what that costs (pure).
+
+A partition without a leader cannot be reassigned in either mode, so a lost broker leaves its partitions here.
+"""
+
+from collections import Counter
+from collections.abc import Collection, Mapping
+from typing import Final
+
+import attrs
+
+from quorate.admin.offline_migration.coordinator_logs import OFFSETS, TRANSACTIONS
+from quorate.admin.offline_migration.leaders import Copy
+from quorate.metadata.records import PartitionRecord, TopicRecord
+from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
+from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
+
+_CONTENTS: Final = {OFFSETS: "offsets of groups", TRANSACTIONS: "states of transactions"}
+
+
+def declare(id: int) -> str:
+    return f"If its disks are gone for good, add --lost-broker {id}, which lists what that costs"
+
+
+def check_lost(
+    reading: Reading, lost: Collection[int], alive: Collection[int], issues: IssueCollector
+) -> None:
+    """Lists the costs. `alive`: the brokers that run, or that have an inventory."""
+    for id in sorted(lost):
+        if id in alive or id not in reading.assigned:
+            words = f"It is declared lost, but it {'is there' if id in alive else 'has no replicas'}"
+            issues.block(Category.BROKERS, f"broker {id}", "not-lost", words, "Check --lost-broker")
+        else:
+            words = (
+                f"Its replicas ({reading.assigned[id]:,}) are removed, and their partitions have one fewer"
+            )
+            remedy = "Add replicas after the move: below min.insync.replicas, producers fail. Never start that broker"
+            issues.warn(Category.BROKERS, f"broker {id}", "lost-broker", words, remedy)
+    for topic, state in _partitions(reading) if lost else ():
+        where, what = paths.state(topic, state.partition_id), _CONTENTS.get(topic, "messages")
+        if all(id in lost for id in state.replicas):
+            words = f"All its {what} are lost: it begins again at offset 0, on another broker"
+            issues.warn(
+                Category.PARTITIONS, where, "lost-partition", words, "Reset the offsets of its consumers"
+            )
+        elif all(id in lost for id in state.isr):
+            words = f"Its newest {what} are lost: it continues from the best replica that was out of sync"
+            issues.warn(Category.PARTITIONS, where, "lost-tail", words, "Reset the offsets of its consumers")
+
+
+def check_absent(reading: Reading, lost: Collection[int], issues: IssueCollector) -> None:
+    """For a cluster that runs. The stop must not begin while a partition depends on a broker that does not."""
+    absent = reading.assigned.keys() - reading.brokers.keys() - set(lost) if reading.brokers else set[int]()
+    needed: Counter[int] = Counter()
+    for _, state in _partitions(reading) if absent else ():
+        if reading.brokers.keys().isdisjoint(state.isr):
+            needed.update(state.isr)
+    for id in sorted(absent):
+        path = f"{paths.BROKER_IDS}/{id}"
+        if needed[id]:
+            words = f"Broker {id} does not run, and no running broker is in sync for {needed[id]:,} of its partitions"
+            remedy = (
+                f"Start it, or make sure before the stop that `inspect` can read its disks. {declare(id)}"
+            )
+            issues.block(Category.BROKERS, path, "missing-broker", words, remedy)
+        else:
+            words = f"Broker {id} has replicas and does not run: `convert` needs its inventory too"
+            issues.warn(Category.BROKERS, path, "missing-broker", words, declare(id))
+
+
+def without_lost(
+    state: PartitionRecord, lost: Collection[int], copies: Mapping[int, Copy], others: list[int]
+) -> PartitionRecord:
+    """`copies`: on any disk, also unassigned ones. `others`: the brokers that remain; at least one.
+
+    A reassignment ends, and keeps all its replicas: its target may have had a lost broker.
+    """
+    replicas = tuple(id for id in state.replicas if id not in lost)
+    if replicas == state.replicas:
+        return state
+    isr = tuple(id for id in state.isr if id not in lost)
+    if not isr:
+        holders = [id for id in replicas or others if id in copies]
+        fallback = replicas[0] if replicas else others[state.partition_id % len(others)]
+        isr = (max(holders, key=lambda id: copies[id].position, default=fallback),)
+    replicas = replicas or isr
+    return attrs.evolve(
+        state,
+        replicas=replicas,
+        isr=isr,
+        adding_replicas=(),
+        removing_replicas=(),
+        directories=state.directories[: len(replicas)],
+    )
+
+
+def _partitions(reading: Reading) -> list[tuple[str, PartitionRecord]]:
+    return [
+        (first.name, one)
+        for batch in reading.batches
+        if isinstance(first := batch.records[0], TopicRecord)
+        for one in batch.records
+        if isinstance(one, PartitionRecord)
+    ]

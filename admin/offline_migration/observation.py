@@ -1,0 +1,286 @@
+"""What a client sees of the new cluster, for `verify` (shell). It only reads."""
+
+import uuid
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any, Final, TypeVar
+
+import attrs
+
+from quorate.admin.cli.command import Session
+from quorate.admin.cli.errors import Refused
+from quorate.admin.cli.node_client import RequestOptions
+from quorate.admin.cli.quorum_view import call_nodes
+from quorate.admin.cli.results import check_response
+from quorate.admin.offline_migration.config_checks import Running
+from quorate.admin.offline_migration.effective import Configs
+from quorate.admin.offline_migration.formats import Acl, Manifest
+from quorate.metadata.configs.codes import ConfigSource, ResourceType
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.ids import uuid_to_text
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.connection import Failure
+from quorate.metadata.protocol.acls import DeleteAclsFilter, DeleteAclsRequest, DescribeAclsRequest
+from quorate.metadata.protocol.cluster import MetadataRequest
+from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
+from quorate.metadata.protocol.credentials import DescribeUserScramCredentialsRequest
+from quorate.metadata.protocol.offsets import (
+    DEBUGGING_REPLICA,
+    EARLIEST,
+    LATEST,
+    ListOffsetsPartition,
+    ListOffsetsRequest,
+    ListOffsetsTopic,
+)
+from quorate.metadata.protocol.quotas import DescribeClientQuotasRequest
+from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
+
+_T = TypeVar("_T")
+_ANY: Final = 1
+_ALL_ACLS: Final = DescribeAclsRequest(
+    resource_type_filter=_ANY, pattern_type_filter=_ANY, operation=_ANY, permission_type=_ANY
+)
+_PARTITIONS_PER_REQUEST: Final = 5000
+_TOPICS_PER_REQUEST: Final = 200
+_LOGIN: Final = "log in as a super user, with --command-config"
+
+Partition = tuple[str, int]
+Entity = frozenset[tuple[str, str | None]]
+
+
+@attrs.frozen(kw_only=True)
+class Placement:
+    """Brokers, topics and logs."""
+
+    brokers: Mapping[int, Address]
+    topic_ids: Mapping[str, str]
+    leaders: Mapping[Partition, int]
+    """Of the partitions that have one."""
+    end_offsets: Mapping[Partition, int | ErrorCode]
+    start_offsets: Mapping[Partition, int | ErrorCode]
+
+
+@attrs.frozen(kw_only=True)
+class Settings:
+    """Configs and access."""
+
+    topic_configs: Mapping[str, Configs | ErrorCode]
+    """As they are stored, like those of the brokers."""
+    broker_configs: Mapping[str, Configs | ErrorCode]
+    brokers: Mapping[int, Running]
+    topics: Mapping[str, tuple[int, Running]]
+    """With the broker that was asked."""
+    acls: frozenset[Acl] | None
+    """None: the broker has no authorizer."""
+    users: Mapping[str, Mapping[str, int]]
+    quotas: Mapping[Entity, Mapping[str, float]]
+
+
+@attrs.frozen(kw_only=True)
+class Controllers:
+    """What the controllers say, by id. One that did not answer is missing."""
+
+    has_authorizer: Mapping[int, bool]
+    configs: Mapping[int, Running]
+    active_has_authorizer: bool | None = None
+    """Asked through a broker, if a controller did not answer."""
+
+
+async def observe_placement(
+    session: Session, manifest: Manifest, progress: Callable[[int], None]
+) -> Placement:
+    """Asks each leader for the starts and ends of the manifest's partitions.
+
+    Raises:
+        Refused: it is another cluster.
+    """
+    view = await session.read(MetadataRequest(topics=None, allow_auto_topic_creation=False))
+    if view.cluster_id != manifest.cluster_id:
+        raise Refused(
+            f"This is cluster {view.cluster_id}, and the manifest is of {manifest.cluster_id}.",
+            remedy="check --bootstrap and --manifest",
+        )
+    brokers = {one.node_id: Address(one.host, one.port) for one in view.brokers}
+    leaders = {
+        (topic.name, one.partition_index): one.leader_id
+        for topic in view.topics
+        for one in topic.partitions
+        if one.leader_id in brokers and topic.name in manifest.topics
+    }
+    led: defaultdict[int, list[Partition]] = defaultdict(list)
+    for partition, leader in leaders.items():
+        led[leader].append(partition)
+    ends: dict[Partition, int | ErrorCode] = {}
+    starts: dict[Partition, int | ErrorCode] = {}
+    for leader, partitions in led.items():
+        for piece in _pieces(partitions, _PARTITIONS_PER_REQUEST):
+            for offsets, which in ((ends, LATEST), (starts, EARLIEST)):
+                request = _offsets_request(piece, which)
+                response = await session.client.call_at(brokers[leader], request, session.timeout_ms)
+                for topic in response.topics:
+                    for one in topic.partitions:
+                        is_given = one.error_code is ErrorCode.none
+                        offsets[topic.name, one.partition_index] = one.offset if is_given else one.error_code
+            progress(len(ends))
+    return Placement(
+        brokers=brokers,
+        topic_ids={topic.name: uuid_to_text(topic.topic_id) for topic in view.topics},
+        leaders=leaders,
+        end_offsets=ends,
+        start_offsets=starts,
+    )
+
+
+async def observe_settings(session: Session, manifest: Manifest, placement: Placement) -> Settings:
+    """
+    Raises:
+        Refused: the client may not see them.
+    """
+    topics: dict[str, Configs | ErrorCode] = {}
+    of_topics: dict[str, tuple[int, Running]] = {}
+    of_brokers: dict[int, Running] = {}
+    asked: defaultdict[int, list[str]] = defaultdict(list)
+    for name in sorted(manifest.topics.keys() & placement.topic_ids.keys()) if placement.brokers else ():
+        asked[placement.leaders.get((name, 0), min(placement.brokers))].append(name)
+    for id, all_names in asked.items():
+        for names in _pieces(all_names, _TOPICS_PER_REQUEST):
+            request = _configs_request(ResourceType.TOPIC, names)
+            for one in (
+                await session.client.call_at(placement.brokers[id], request, session.timeout_ms)
+            ).results:
+                topics[one.resource_name] = _configs(one, ConfigSource.TOPIC)
+                of_topics[one.resource_name] = id, _running(one)
+    defaults = await session.read(_configs_request(ResourceType.BROKER, [""]))
+    brokers = {"": _configs(defaults.results[0], ConfigSource.DYNAMIC_DEFAULT_BROKER)}
+    for id, address in placement.brokers.items():
+        request = _configs_request(ResourceType.BROKER, [str(id)])
+        response = await session.client.call_at(address, request, session.timeout_ms)
+        brokers[str(id)] = _configs(response.results[0], ConfigSource.DYNAMIC_BROKER)
+        if response.results[0].error_code is ErrorCode.none:
+            of_brokers[id] = _running(response.results[0])
+    users = await session.read(DescribeUserScramCredentialsRequest(users=None))
+    check_response("Could not describe the users.", users.error_code, users.error_message, _LOGIN)
+    quotas = await session.read(DescribeClientQuotasRequest())
+    check_response("Could not describe the quotas.", quotas.error_code, quotas.error_message, _LOGIN)
+    return Settings(
+        topic_configs=topics,
+        broker_configs=brokers,
+        brokers=of_brokers,
+        topics=of_topics,
+        acls=await _acls(session),
+        users={
+            one.user: {
+                SCRAM_MECHANISMS.get(info.mechanism, "?"): info.iterations for info in one.credential_infos
+            }
+            for one in users.results
+        },
+        quotas={
+            frozenset((part.entity_type, part.entity_name) for part in entry.entity): {
+                one.key: one.value for one in entry.values
+            }
+            for entry in quotas.entries or ()
+        },
+    )
+
+
+async def observe_controllers(
+    session: Session, manifest: Manifest, ways: Sequence[RequestOptions]
+) -> Controllers:
+    """`ways`: how to connect to their listener; each is tried on those that have not answered."""
+    has_authorizer: dict[int, bool] = {}
+    configs: dict[int, Running] = {}
+    for options in ways:
+        left = {
+            one.id: Address(one.host, one.port)
+            for one in manifest.controllers
+            if one.id not in has_authorizer
+        }
+        answers = await call_nodes({id: (address, _ALL_ACLS) for id, address in left.items()}, options)
+        for id, answer in answers.items():
+            if not isinstance(answer, Failure) and (has := _has_authorizer(answer.error_code)) is not None:
+                has_authorizer[id] = has
+        requests = {
+            id: (address, _configs_request(ResourceType.BROKER, [str(id)]))
+            for id, address in left.items()
+            if id in has_authorizer
+        }
+        for id, answer in (await call_nodes(requests, options)).items():
+            if not isinstance(answer, Failure) and answer.results[0].error_code is ErrorCode.none:
+                configs[id] = _running(answer.results[0])
+    active = None
+    if manifest.had_authorizer and len(has_authorizer) < len(manifest.controllers):
+        # Brokers answer all reads themselves. This is forwarded, and no ACL has that principal.
+        nothing = DeleteAclsFilter(
+            resource_type_filter=_ANY,
+            pattern_type_filter=_ANY,
+            principal_filter=f"User:{uuid.uuid4()}",
+            operation=_ANY,
+            permission_type=_ANY,
+        )
+        code = (await session.write(DeleteAclsRequest(filters=(nothing,)))).filter_results[0].error_code
+        active = _has_authorizer(code)
+    return Controllers(has_authorizer=has_authorizer, configs=configs, active_has_authorizer=active)
+
+
+def _has_authorizer(code: ErrorCode) -> bool | None:
+    if code is ErrorCode.security_disabled:
+        return False
+    return True if code in (ErrorCode.none, ErrorCode.cluster_authorization_failed) else None
+
+
+async def _acls(session: Session) -> frozenset[Acl] | None:
+    response = await session.read(_ALL_ACLS)
+    if response.error_code is ErrorCode.security_disabled:
+        return None
+    check_response("Could not describe the ACLs.", response.error_code, response.error_message, _LOGIN)
+    return frozenset(
+        Acl(of.resource_type, of.resource_name, of.pattern_type, *attrs.astuple(one))
+        for of in response.resources
+        for one in of.acls
+    )
+
+
+def _pieces(items: Sequence[_T], size: int) -> Iterator[Sequence[_T]]:
+    return (items[first : first + size] for first in range(0, len(items), size))
+
+
+def _offsets_request(partitions: Sequence[Partition], which: int) -> ListOffsetsRequest:
+    """The high watermark lags until the followers are back, so it asks for the log's end."""
+    topics: defaultdict[str, list[ListOffsetsPartition]] = defaultdict(list)
+    for name, index in partitions:
+        topics[name].append(ListOffsetsPartition(partition_index=index, timestamp=which))
+    return ListOffsetsRequest(
+        replica_id=DEBUGGING_REPLICA,
+        topics=tuple(
+            ListOffsetsTopic(name=name, partitions=tuple(wanted)) for name, wanted in topics.items()
+        ),
+    )
+
+
+def _configs_request(kind: ResourceType, names: Sequence[str]) -> DescribeConfigsRequest:
+    return DescribeConfigsRequest(
+        resources=tuple(DescribeConfigsResource(resource_type=kind, resource_name=name) for name in names),
+        include_synonyms=kind is ResourceType.BROKER,
+    )
+
+
+def _running(result: Any) -> Running:
+    """The values that are in force. A rejected dynamic value is only among the synonyms."""
+    return Running(
+        {one.name: one.value for one in result.configs},
+        frozenset(one.name for one in result.configs if one.config_source != ConfigSource.DEFAULT),
+        frozenset(one.name for one in result.configs if one.is_sensitive),
+    )
+
+
+def _configs(result: Any, source: ConfigSource) -> Configs | ErrorCode:
+    """A broker's key has the source of its first synonym, so the synonyms name the keys that are set."""
+    if result.error_code is not ErrorCode.none:
+        code: ErrorCode = result.error_code
+        return code
+    found = {}
+    for config in result.configs:
+        if config.config_source == source and not config.synonyms:
+            found[config.name] = config.value
+        found |= {one.name: one.value for one in config.synonyms if one.source == source}
+    return found

@@ -1,0 +1,389 @@
+"""`prepare`: makes a broker's disks those of a KRaft broker. All is checked before the first write.
+
+    1. a journal in each log directory
+    2. meta.properties of version 1: a broker in ZooKeeper mode no longer starts
+    3. the missing partition.metadata files, and one flush for all of them
+    4. the new server.properties: only now can the new broker be started
+
+Each stage is durable before the next begins. A disk that was reverted after a start is prepared again as it is.
+"""
+
+import os
+import pathlib
+import stat
+from collections.abc import Callable, Iterator, Mapping
+
+import attrs
+
+from quorate.admin.cli.errors import Refused
+from quorate.admin.directories.backup import read_backup
+from quorate.admin.offline_migration import host_files, log_dirs, segments, server_properties
+from quorate.admin.offline_migration.effective import HOLD, Configs, OldConfig, ran_with
+from quorate.admin.offline_migration.formats import (
+    BACKUP_FILE,
+    BrokerPlan,
+    DirectoryPlan,
+    Manifest,
+    content_digest,
+)
+from quorate.admin.offline_migration.host_blockers import Blocked, Blocker, raise_if_any
+from quorate.admin.offline_migration.inspection import relevant, started_unprepared
+from quorate.admin.offline_migration.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
+from quorate.admin.offline_migration.log_dirs import META, Broker, LogDir, Progress
+from quorate.admin.offline_migration.segments import TOPIC_ID_FILE, Unreadable
+from quorate.admin.offline_migration.server_properties import Choices, NewConfig
+from quorate.admin.offline_migration.survey import survey
+from quorate.admin.offline_migration.way_back import read_claim, require_claim
+from quorate.metadata.ids import uuid_from_text
+from quorate.metadata.image.configs import BROKER
+from quorate.metadata.server.config import files as config_files
+from quorate.metadata.zookeeper.interface import ZooKeeper
+from quorate.metadata.zookeeper.kafka_znodes import paths
+
+Passwords = Callable[[int], Configs | None]
+"""The dynamic values of a broker, with those that the manifest hides. None: they cannot be read."""
+
+_AGAIN = (
+    "put back what the inventory saw. Or release this conversion with `revert --zookeeper`, and begin again with "
+    "`inspect`; once a broker has started in KRaft mode, that is the whole way back, with --backup"
+)
+
+
+@attrs.frozen(kw_only=True)
+class DirectoryWork:
+    directory: LogDir
+    plan: DirectoryPlan
+    """With the id that the directory gets."""
+    journal: Journal
+    contents: Mapping[str, bytes]
+    """The partition.metadata of each replica in the journal."""
+
+
+@attrs.frozen(kw_only=True)
+class Preparation:
+    broker_id: int
+    directories: tuple[DirectoryWork, ...]
+    config_path: pathlib.Path
+    config: NewConfig
+    keeps_edited_config: bool
+    """An earlier run wrote the file, and it was edited since."""
+
+
+def prepare_broker(
+    config: pathlib.Path,
+    manifest: Manifest,
+    choices: Choices,
+    *,
+    passwords: Passwords,
+    dry_run: bool,
+    progress: Progress,
+) -> Preparation:
+    """`passwords` is called only if the broker has dynamic passwords.
+
+    Raises:
+        Blocked, InvalidSettings, Refused
+    """
+    settings = log_dirs.read_settings(config)
+    log_dirs.require_old_config(config, settings)
+    with host_files.locked(log_dirs.read_broker(config, settings), dry_run=dry_run):
+        preparation = _decide(log_dirs.read_broker(config, settings), manifest, choices, passwords, progress)
+        if not dry_run:
+            _apply(preparation, manifest.cluster_id, config, progress)
+    return preparation
+
+
+def passwords_in_backup(backup: pathlib.Path, manifest: Manifest, broker_id: int) -> Configs:
+    """Raises: Refused"""
+    read = read_backup(backup)
+    if read.sha256 != manifest.backup_sha256:
+        remedy = f"use the {BACKUP_FILE} that `convert` wrote beside this manifest"
+        raise Refused("The backup is not the manifest's.", where=str(backup), remedy=remedy)
+    stored = {name: read.image.configs.of(BROKER, name) for name in ("", str(broker_id))}
+    return ran_with(broker_id, {}, stored).dynamic
+
+
+async def passwords_in_zookeeper(
+    zookeeper: ZooKeeper, manifest: Manifest, broker_id: int, secrets: tuple[str, ...]
+) -> Configs:
+    """Those that `convert` has read, and that `secrets` decrypt.
+
+    Raises:
+        Refused, ZooKeeperError
+    """
+    wanted = [paths.broker_config(name) for name in ("", str(broker_id))]
+    tree = await read_claim(zookeeper, paths.parent(wanted[0]), *wanted)
+    require_claim(tree, manifest)
+    for path in wanted:
+        if path in tree and tree[path].stat.mzxid > tree[paths.CONTROLLER].stat.czxid:
+            raise Refused(f"{path} has changed since `convert`.")
+    return survey(tree, manifest.target, secrets, ()).old_config(broker_id, {}).dynamic
+
+
+def _decide(
+    broker: Broker, manifest: Manifest, choices: Choices, passwords: Passwords, progress: Progress
+) -> Preparation:
+    plan, digest = manifest.broker(broker.id), content_digest(manifest)
+    raise_if_any(broker.id, started_unprepared(broker))
+    raise_if_any(broker.id, _other_conversion(broker, manifest, plan, digest))
+    assert plan is not None
+    blockers = list(log_dirs.unexpected_directories(broker))
+    path, plans = log_dirs.kraft_config_path(broker.config), {one.path: one for one in plan.directories}
+    found = (
+        _work(one, plans[one.path], manifest, digest, path, blockers, progress) for one in broker.directories
+    )
+    works = [one for one in found if one is not None]
+    statements = config_files.read_statements(broker.config)
+    old = _old_config(broker, plan, manifest, choices, passwords)
+    new = server_properties.rewrite(str(broker.config), statements, old, broker.id, manifest, choices)
+    existing = path.read_bytes() if path.exists() else None
+    is_edited = existing is not None and not server_properties.is_unedited(existing)
+    blockers += [*new.blockers, *_config_in_the_way(broker, path, existing)]
+    if is_edited and not blockers:
+        blockers += _lacks_dynamic_values(path, new)
+    raise_if_any(broker.id, blockers)
+    return Preparation(
+        broker_id=broker.id,
+        directories=tuple(works),
+        config_path=path,
+        config=new,
+        keeps_edited_config=is_edited,
+    )
+
+
+def _work(
+    directory: LogDir,
+    plan: DirectoryPlan,
+    manifest: Manifest,
+    digest: str,
+    config: pathlib.Path,
+    blockers: list[Blocker],
+    progress: Progress,
+) -> DirectoryWork | None:
+    ran = directory.reverted if directory.reverted and directory.reverted.manifest == digest else None
+    fingerprint = plan.fingerprint if ran is None else ran.fingerprint
+    if not log_dirs.is_unchanged(directory, fingerprint, progress) and not _is_complete(
+        directory, fingerprint, manifest
+    ):
+        words = f"the logs have changed since {'the inventory' if ran is None else '`revert`'}"
+        blockers.append(Blocker(code="changed", path=directory.path, words=words, remedy=_AGAIN))
+        return None
+    # A broker that was started too early has drawn an id, and the controllers may know it.
+    own_id = (ran and ran.directory_id) or directory.meta.directory_id or plan.directory_id
+    contents, missing = ({}, {}) if ran else _topic_id_files(directory, plan, manifest, blockers, progress)
+    journal = directory.journal or Journal(
+        manifest=digest,
+        fingerprint=fingerprint,
+        kraft_config=str(config),
+        old_meta=pathlib.Path(directory.path, META).read_bytes().decode("latin-1"),
+        topic_id_files=missing,
+        strays=plan.strays,
+        started=ran is not None,
+        metadata_end=None if ran is None else ran.metadata_end,
+        directory_id=None if own_id == plan.directory_id else own_id,
+    )
+    journal = attrs.evolve(journal, topic_id_files={**missing, **journal.topic_id_files})
+    contents = {name: contents[name] for name in journal.topic_id_files if name in contents}
+    replicas = [f"{directory.path}/{name}" for name in contents]
+    blockers += [*host_files.not_owned(replicas), *log_dirs.read_only(replicas)]
+    return DirectoryWork(
+        directory=directory, plan=attrs.evolve(plan, directory_id=own_id), journal=journal, contents=contents
+    )
+
+
+def _is_complete(directory: LogDir, fingerprint: str, manifest: Manifest) -> bool:
+    """Release 0.2.0 recorded times, which any start changes. Logs that all end where their leaders did lack nothing."""
+    if not log_dirs.is_of_times(fingerprint) or not directory.clean_shutdown:
+        return False
+    for name in directory.replicas:
+        topic, _, index = name.rpartition("-")
+        plans, path = (
+            manifest.topics[topic].partitions if topic in manifest.topics else (),
+            f"{directory.path}/{name}",
+        )
+        try:
+            if (
+                int(index) < len(plans)
+                and segments.read_log_end(path, os.listdir(path), None).end_offset
+                != plans[int(index)].end_offset
+            ):
+                return False
+        except Unreadable:
+            return False
+    return True
+
+
+def _old_config(
+    broker: Broker, plan: BrokerPlan, manifest: Manifest, choices: Choices, passwords: Passwords
+) -> OldConfig:
+    """The manifest hides passwords, and the values of plugins."""
+    old = manifest.old_config(plan, broker.settings)
+    hidden = [key for key, value in old.dynamic.items() if value is None and key not in choices.settings]
+    if not hidden:
+        return old
+    clear = passwords(broker.id) or {}
+    if lacking := [key for key in hidden if clear.get(key) is None]:
+        words = f"the broker ran with dynamic values that the manifest hides: {', '.join(lacking)}"
+        remedy = f"copy {BACKUP_FILE} of `convert` beside the manifest, or name it with --backup; delete it afterwards"
+        raise Blocked(
+            broker.id, [Blocker(code="dynamic-password", path=str(broker.config), words=words, remedy=remedy)]
+        )
+    return ran_with(broker.id, broker.settings, {"": {**old.dynamic, **{key: clear[key] for key in hidden}}})
+
+
+def _lacks_dynamic_values(path: pathlib.Path, new: NewConfig) -> Iterator[Blocker]:
+    edited = log_dirs.read_settings(path)
+    if keys := [
+        key for key, value in new.from_dynamic.items() if key not in HOLD and edited.get(key) != value.strip()
+    ]:
+        words = (
+            f"the file was edited, and lacks the dynamic values of {', '.join(keys)}: Kafka may reject all"
+        )
+        remedy = "move it away, and run this command again with your changes as --set KEY=VALUE"
+        yield Blocker(code="config-outdated", path=str(path), words=words, remedy=remedy)
+
+
+def _other_conversion(
+    broker: Broker, manifest: Manifest, plan: BrokerPlan | None, digest: str
+) -> Iterator[Blocker]:
+    """Whether the manifest is for this broker, as it is now."""
+    config = str(broker.config)
+    if broker.has_started and not all(
+        one.reverted and one.reverted.manifest == digest and not one.has_metadata_log
+        for one in broker.directories
+    ):
+        words = "the broker has already run in KRaft mode"
+        remedy = f"start it with {log_dirs.kraft_config_path(broker.config)}, or go back with `revert`"
+        yield Blocker(code="started", path=config, words=words, remedy=remedy)
+    elif broker.cluster_id not in (None, manifest.cluster_id):
+        words = f"the broker is of cluster {broker.cluster_id}, and the manifest of {manifest.cluster_id}"
+        yield Blocker(code="other-cluster", path=config, words=words, remedy="use this cluster's manifest")
+    elif plan is None:
+        yield Blocker(code="no-inventory", path=config, words="the manifest lacks this broker", remedy=_AGAIN)
+    elif any(controller.id == broker.id for controller in manifest.controllers):
+        words, remedy = (
+            "a controller has this broker's id",
+            "run `convert` with other ids for the controllers",
+        )
+        yield Blocker(code="controller-id", path=config, words=words, remedy=remedy)
+    elif {one.path for one in plan.directories} != {one.path for one in broker.directories}:
+        words = f"the inventory had the log directories {', '.join(one.path for one in plan.directories)}"
+        yield Blocker(code="changed", path=config, words=words, remedy=_AGAIN)
+    elif changed := _changed_settings(broker, plan):
+        words = f"{', '.join(changed)} changed since the inventory"
+        yield Blocker(code="changed", path=config, words=words, remedy=_AGAIN)
+    else:
+        ids = {one.path: one.directory_id for one in plan.directories}
+        others = {one.directory_id for each in manifest.brokers for one in each.directories}
+        for one in broker.directories:
+            if one.journal is not None and one.journal.manifest != digest:
+                words, remedy = "it was prepared with another manifest", f"run `revert {config}` first"
+                yield Blocker(code="other-manifest", path=one.path, words=words, remedy=remedy)
+                return
+            elif one.journal is not None and one.journal.kraft_config != str(
+                log_dirs.kraft_config_path(broker.config)
+            ):
+                words, remedy = (
+                    f"it was prepared for {one.journal.kraft_config}",
+                    f"run `revert {config}` first",
+                )
+                yield Blocker(code="other-config", path=one.path, words=words, remedy=remedy)
+            elif one.meta.directory_id not in (None, ids[one.path]) and one.meta.directory_id in others:
+                words = f"its directory.id {one.meta.directory_id} is that of another directory"
+                yield Blocker(
+                    code="directory-id", path=f"{one.path}/{META}", words=words, remedy="check the mounts"
+                )
+
+
+def _changed_settings(broker: Broker, plan: BrokerPlan) -> list[str]:
+    """Release 0.2.0 read the file as UTF-8."""
+    now = relevant(broker.settings)
+    return sorted(
+        key
+        for key in {key for key, _ in now.items() ^ plan.settings.items()}
+        if key not in plan.settings
+        or now.get(key) != plan.settings[key].encode(errors="replace").decode("latin-1")
+    )
+
+
+def _topic_id_files(
+    directory: LogDir, plan: DirectoryPlan, manifest: Manifest, blockers: list[Blocker], progress: Progress
+) -> tuple[dict[str, bytes], dict[str, int]]:
+    """What each replica's partition.metadata must contain, and the sizes of those that have no id."""
+    contents: dict[str, bytes] = {}
+    missing: dict[str, int] = {}
+    present = set(directory.replicas)
+    with progress(f"Reading topic ids in {directory.path}", len(present)) as advance:
+        for topic, partitions in plan.replicas.items():
+            wanted = uuid_from_text(manifest.topics[topic].id)
+            content = segments.topic_id_bytes(wanted)
+            for partition in partitions:
+                name = f"{topic}-{partition}"
+                path, contents[name] = f"{directory.path}/{name}/{TOPIC_ID_FILE}", content
+                try:
+                    found = segments.read_topic_id(f"{directory.path}/{name}")
+                except Unreadable as error:
+                    blockers.append(log_dirs.unreadable(error))
+                    continue
+                if found is None and name in present:
+                    missing[name] = os.path.getsize(path) if os.path.lexists(path) else ABSENT
+                elif found not in (None, wanted):
+                    words = (
+                        f"its topic id is not {manifest.topics[topic].id}: the replica would be served empty"
+                    )
+                    remedy = "if the directory has this topic's messages, delete this file, and run this command again"
+                    blockers.append(Blocker(code="topic-id", path=path, words=words, remedy=remedy))
+            advance(len(contents))
+    for name in sorted(present.difference(plan.strays) ^ contents.keys()):
+        words = "the manifest lacks this replica" if name in present else "the manifest's replica is missing"
+        blockers.append(Blocker(code="replicas", path=f"{directory.path}/{name}", words=words, remedy=_AGAIN))
+    return contents, missing
+
+
+def _config_in_the_way(broker: Broker, path: pathlib.Path, existing: bytes | None) -> Iterator[Blocker]:
+    if existing is not None and not all(one.journal for one in broker.directories):
+        words = "the file exists, and a broker that is started with it too early serves its partitions empty"
+        yield Blocker(code="config-exists", path=str(path), words=words, remedy="move it away")
+    if not os.access(path.parent, os.W_OK):
+        remedy = (
+            "run the command as root, or on a copy of server.properties in a directory that it can write to"
+        )
+        yield Blocker(code="owner", path=str(path), words="the file cannot be created", remedy=remedy)
+
+
+def _apply(preparation: Preparation, cluster_id: str, old_config: pathlib.Path, progress: Progress) -> None:
+    for work in preparation.directories:
+        path = work.directory.path
+        host_files.replace_durably(
+            f"{path}/{JOURNAL}", journal_bytes(work.journal), os.stat(f"{path}/{META}")
+        )
+    for work in preparation.directories:
+        lines = (
+            "version=1",
+            f"cluster.id={config_files.escaped(cluster_id)}",
+            f"node.id={preparation.broker_id}",
+            f"directory.id={work.plan.directory_id}",
+        )
+        path = f"{work.directory.path}/{META}"
+        host_files.replace_durably(path, "".join(f"{line}\n" for line in lines).encode(), os.stat(path))
+    for work in preparation.directories:
+        with progress(f"Writing topic ids in {work.directory.path}", len(work.contents)) as advance:
+            for done, (name, content) in enumerate(work.contents.items()):
+                _write_topic_id(f"{work.directory.path}/{name}", content, work.journal.topic_id_files[name])
+                advance(done)
+    written = (f"{work.directory.path}/{name}" for work in preparation.directories for name in work.contents)
+    host_files.flush_all(written, TOPIC_ID_FILE)
+    if not preparation.keeps_edited_config:
+        like = old_config.stat()
+        if preparation.config.secrets:  # the old file may be root's, and readable by all
+            _, *rest = os.stat(f"{preparation.directories[0].directory.path}/{META}")
+            like = os.stat_result((stat.S_IFREG | stat.S_IRUSR | stat.S_IWUSR, *rest))
+        host_files.replace_durably(str(preparation.config_path), preparation.config.content, like)
+    for work in preparation.directories:
+        if work.directory.reverted is not None:
+            host_files.remove(f"{work.directory.path}/{REVERTED}")
+
+
+def _write_topic_id(replica: str, content: bytes, old_size: int) -> None:
+    path = f"{replica}/{TOPIC_ID_FILE}"
+    if segments.read_small(path) != content:
+        host_files.write_file(path, content, os.stat(replica if old_size == ABSENT else path))

@@ -1,0 +1,495 @@
+"""The server.properties of a KRaft broker, made from the one of ZooKeeper mode (pure).
+
+It has the values that the old broker ran with, the dynamic ones too (`effective`). The operator's lines and comments
+stay as they are. A comment explains each removed, renamed, changed or added key.
+"""
+
+import enum
+import hashlib
+import re
+import textwrap
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from quorate.admin.cli.config_text import properties_text
+from quorate.admin.offline_migration.config_rules import JMX_REPORTER
+from quorate.admin.offline_migration.effective import (
+    CHOSEN,
+    HOLD,
+    HOLD_MS,
+    LISTENER_KEYS,
+    OldConfig,
+    is_too_far,
+    known,
+    without_secrets,
+)
+from quorate.admin.offline_migration.formats import Manifest, Target
+from quorate.admin.offline_migration.host_blockers import Blocker
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.configs.keys import InvalidConfigValue, base_name, key_for
+from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity
+
+FIXED_KEYS: Final = ("broker.id", "log.dir", "log.dirs", "metadata.log.dir", "node.id", "process.roles")
+"""The prepared directories depend on them, so the operator cannot set them."""
+
+_OF_IDENTITY: Final = (
+    "broker.id",
+    "node.id",
+    "controller.quorum.voters",
+    "controller.quorum.bootstrap.servers",
+)
+"""`_identity` replaces their values."""
+_SETTLED_BY_SET: Final = ("authorizer", "invalid-value", "listener-name")
+_HEAD: Final = "# For KRaft mode, by `quorate migrate offline {step}`. Checksum as written: "
+_HIDDEN: Final = "${hidden}"
+_MAP: Final = "listener.security.protocol.map"
+_AUTHORIZER: Final = "authorizer.class.name"
+_STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+_ZOOKEEPER_AUTHORIZERS: Final = (
+    "kafka.security.auth.SimpleAclAuthorizer",
+    "kafka.security.authorizer.AclAuthorizer",
+)
+_AHEAD: Final = "log.message.timestamp.after.max.ms"
+_OLD_FORMAT: Final = re.compile(r"0\.(8|9|10)\b")
+
+_NO_ZOOKEEPER: Final = "a KRaft broker does not use ZooKeeper"
+_NO_GENERATED_IDS: Final = "KRaft does not generate ids"
+_BY_HEARTBEATS: Final = "a KRaft broker shuts down through its heartbeats"
+_NO_DEFAULT_QUOTA: Final = "Kafka 3.0 removed it; set a default quota for clients with kafka-configs instead"
+_REMOVED_PREFIXES: Final = {
+    "zookeeper.": _NO_ZOOKEEPER,
+    "authorizer.zookeeper.": _NO_ZOOKEEPER,
+    "password.encoder.": "KRaft stores dynamic passwords unencrypted in the metadata log",
+}
+_REMOVED: Final = {
+    "broker.id.generation.enable": _NO_GENERATED_IDS,
+    "reserved.broker.max.id": _NO_GENERATED_IDS,
+    "inter.broker.protocol.version": "the feature metadata.version replaces it",
+    "log.message.format.version": "new messages always get format v2",
+    "controlled.shutdown.max.retries": _BY_HEARTBEATS,
+    "controlled.shutdown.retry.backoff.ms": _BY_HEARTBEATS,
+    "leader.imbalance.per.broker.percentage": "KRaft's controller moves leadership back at any imbalance",
+    "quota.producer.default": _NO_DEFAULT_QUOTA,
+    "quota.consumer.default": _NO_DEFAULT_QUOTA,
+    "metadata.log.dir": "the broker keeps its copy of the metadata log in its first log directory",
+}
+_REMOVED_IN_4: Final = {
+    "log.message.downconversion.enable": "Kafka 4 never converts messages to older formats",
+    "offsets.commit.required.acks": "Kafka 4 always waits for all replicas in sync",
+    "auto.include.jmx.reporter": "Kafka 4 has JmxReporter in metric.reporters",
+}
+_RENAMED: Final = {
+    "delegation.token.master.key": "delegation.token.secret.key",
+    "metrics.jmx.blacklist": "metrics.jmx.exclude",
+    "metrics.jmx.whitelist": "metrics.jmx.include",
+}
+
+
+class Protocol(enum.StrEnum):
+    PLAINTEXT = "PLAINTEXT"
+    SSL = "SSL"
+    SASL_PLAINTEXT = "SASL_PLAINTEXT"
+    SASL_SSL = "SASL_SSL"
+
+
+@attrs.frozen(kw_only=True)
+class Choices:
+    """What the operator decides."""
+
+    controller_security: Protocol | None = None
+    """None: as the old file maps the controllers' listener, or else as between brokers."""
+    settings: Mapping[str, str] = attrs.field(factory=dict)
+    """These values are final. They also settle a blocker of their key."""
+
+
+@attrs.frozen(kw_only=True)
+class Change:
+    """`action`: removed, renamed, changed or added. It has no value, which may be a password."""
+
+    action: str
+    key: str
+    why: str
+    new_key: str | None = None
+
+
+@attrs.frozen(kw_only=True)
+class NewConfig:
+    content: bytes
+    changes: tuple[Change, ...]
+    notices: tuple[str, ...]
+    """What clients and operators will notice."""
+    blockers: tuple[Blocker, ...]
+    from_dynamic: Mapping[str, str] = attrs.field(repr=False)
+    """The values of the keys that were dynamic configs."""
+    secrets: tuple[str, ...]
+    """Those of these keys that are passwords, or may be."""
+
+
+def rewrite(
+    path: str,
+    statements: Sequence[tuple[str | None, str]],
+    old: OldConfig,
+    broker_id: int,
+    manifest: Manifest,
+    choices: Choices,
+) -> NewConfig:
+    """`statements`: the key and the text of each logical line of the old file."""
+    draft = _draft(path, old, manifest.target, choices)
+    _identity(draft, broker_id, manifest)
+    _convert(draft)
+    _check_live_change(draft, manifest)
+    for key in choices.settings:
+        draft.set(CHOSEN + key, "true", f"tells `verify` that {key} differs on purpose")
+    from_dynamic = {key: draft.values[key] for key in old.dynamic if key in draft.values}
+    secrets = tuple(key for key, value in without_secrets(from_dynamic).items() if value is None)
+    hold = list(_hold(draft))
+    notices = tuple(_notices(draft, manifest, secrets))
+    body = "".join([*_lines(draft, statements, notices), *_hold_lines(hold)])
+    return NewConfig(
+        content=with_checksum(body.encode("utf-8", "surrogateescape"), "prepare"),
+        changes=tuple((draft.changes | {one.key: one for one in hold}).values()),
+        notices=notices,
+        blockers=tuple(draft.blockers),
+        from_dynamic=from_dynamic,
+        secrets=secrets,
+    )
+
+
+def carried(old: OldConfig, target: Target, choices: Choices | None = None) -> dict[str, str | None]:
+    """The values of the new file, but for its identity and the hold. What is hidden stays so."""
+    shown = {key: _HIDDEN if value is None else value for key, value in old.values.items()}
+    draft = _draft("", attrs.evolve(old, values=shown), target, choices or Choices())
+    _convert(draft)
+    return {
+        key: None if value == _HIDDEN else value
+        for key, value in draft.values.items()
+        if key not in _OF_IDENTITY
+    }
+
+
+def is_accepted(name: str, value: str, target: Target) -> bool:
+    return _rejection(name, value, target is not Target.KAFKA_3_9) is None
+
+
+def forecast(path: str, old: OldConfig, target: Target) -> Iterator[Issue]:
+    """The blockers that `rewrite` will have. One that an option of `prepare` settles is a warning here."""
+    draft = _draft(path, old, target, Choices())
+    for key in _OF_IDENTITY:
+        draft.values.pop(key, None)
+    _convert(draft)
+    for one in draft.blockers:
+        has_option = one.code in _SETTLED_BY_SET
+        yield Issue(
+            category=Category.BROKER_CONFIGS,
+            severity=Severity.WARNING if has_option else Severity.BLOCKER,
+            code=one.code,
+            path=path,
+            words=one.words,
+            remedy=f"`prepare` refuses it; {one.remedy}" if has_option else one.remedy,
+        )
+
+
+def with_checksum(body: bytes, step: str) -> bytes:
+    return f"{_HEAD.format(step=step)}{hashlib.sha256(body).hexdigest()[:16]}\n".encode() + body
+
+
+def is_unedited(content: bytes, step: str = "prepare") -> bool:
+    """Whether a file is as that step wrote it."""
+    return content == with_checksum(content.partition(b"\n")[2], step)
+
+
+def comment(text: str) -> str:
+    lines = textwrap.wrap(text, 116, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False)
+    return "".join(f"# {line}\n" for line in lines)
+
+
+@attrs.define
+class _Draft:
+    path: str
+    file: Mapping[str, str | None]
+    old: Mapping[str, str]
+    """What the broker ran with."""
+    is_kafka_4: bool
+    choices: Choices
+    values: dict[str, str]
+    changes: dict[str, Change] = attrs.field(factory=dict)
+    blockers: list[Blocker] = attrs.field(factory=list)
+
+    def set(self, key: str, value: str, why: str) -> None:
+        if self.values.get(key) != value:
+            self.values[key] = value
+            self.changes[key] = Change(action="changed" if key in self.file else "added", key=key, why=why)
+
+    def remove(self, key: str, why: str) -> None:
+        self.changes.pop(key, None)
+        self.values.pop(key, None)
+        if key in self.file:
+            self.changes[key] = Change(action="removed", key=key, why=why)
+
+    def rename(self, key: str, new_key: str, why: str) -> None:
+        if new_key in self.values:
+            self.remove(key, f"{new_key} replaces it")
+        elif key in self.values and key not in self.file:
+            self.set(new_key, self.values[key], why)
+            self.remove(key, why)
+        elif key in self.values:
+            self.values[new_key] = self.values.pop(key)
+            self.changes[key] = Change(action="renamed", key=key, new_key=new_key, why=why)
+
+    def block(self, code: str, words: str, remedy: str) -> None:
+        self.blockers.append(Blocker(code=code, path=self.path, words=words, remedy=remedy))
+
+    def items(self, key: str) -> list[str]:
+        return [item.strip() for item in self.values.get(key, "").split(",") if item.strip()]
+
+    def was_on(self, key: str) -> bool:
+        return self.old.get(key, "").lower() == "true"
+
+
+def _draft(path: str, old: OldConfig, target: Target, choices: Choices) -> _Draft:
+    values = known(old.values)
+    draft = _Draft(path, old.file, values, target is not Target.KAFKA_3_9, choices, known(old.file))
+    for key, value in values.items():
+        draft.set(key, value, "the broker ran with this dynamic value, and must start with it")
+    return draft
+
+
+def _identity(draft: _Draft, broker_id: int, manifest: Manifest) -> None:
+    draft.set("process.roles", "broker", "KRaft mode; the controllers are separate processes")
+    if draft.old.get("broker.id") == str(broker_id):
+        draft.rename("broker.id", "node.id", "its name in KRaft mode")
+    else:
+        draft.remove("broker.id", "node.id replaces it")
+    draft.set("node.id", str(broker_id), "the broker's id, from meta.properties")
+    servers = "controller.quorum.bootstrap.servers"
+    draft.remove("controller.quorum.voters", f"{servers} replaces it")
+    draft.set(servers, ",".join(one.address for one in manifest.controllers), "the controllers")
+
+
+def _convert(draft: _Draft) -> None:
+    _obsolete_keys(draft)
+    _own_listeners(draft)
+    _controller_listener(draft)
+    _plugins(draft)
+    for key, value in draft.choices.settings.items():
+        draft.set(key, value, "given with --set")
+    _check(draft)
+
+
+def _obsolete_keys(draft: _Draft) -> None:
+    removed = _REMOVED | (_REMOVED_IN_4 if draft.is_kafka_4 else {})
+    for key in draft.old:
+        why = next(
+            (why for prefix, why in _REMOVED_PREFIXES.items() if key.startswith(prefix)), removed.get(key)
+        )
+        if why is not None:
+            draft.remove(key, why)
+    for key, new_key in _RENAMED.items():
+        draft.rename(key, new_key, "Kafka 4 knows only the new name")
+    difference = "log.message.timestamp.difference.max.ms"
+    if draft.is_kafka_4 and difference in draft.old:  # in 3.9 its heirs would override a topic's limit
+        draft.remove(difference, "one limit for each direction replaces it")
+        for key in ("log.message.timestamp.before.max.ms", "log.message.timestamp.after.max.ms"):
+            draft.set(key, draft.old.get(key, draft.old[difference]), f"the value of {difference}")
+    if draft.is_kafka_4 and _AHEAD not in draft.values:
+        draft.set(
+            _AHEAD, str(2**63 - 1), "the old default; Kafka 4 would reject timestamps over an hour ahead"
+        )
+
+
+def _own_listeners(draft: _Draft) -> None:
+    old = draft.old
+    host, port = old.get("host.name", ""), old.get("port", "9092")
+    if "listeners" not in old and old.keys() & {"host.name", "port"}:
+        draft.set("listeners", _plaintext(host, port), "from host.name and port")
+    if "advertised.listeners" not in old and old.keys() & {"advertised.host.name", "advertised.port"}:
+        address = _plaintext(old.get("advertised.host.name", host), old.get("advertised.port", port))
+        draft.set("advertised.listeners", address, "from advertised.host.name and advertised.port")
+    for key in ("host.name", "port", "advertised.host.name", "advertised.port"):
+        draft.remove(key, "Kafka 3.0 removed it; listeners and advertised.listeners have the addresses")
+    draft.remove("control.plane.listener.name", "KRaft's controllers do not connect to brokers")
+    if control_plane := old.get("control.plane.listener.name", "").upper():
+        for key in ("listeners", "advertised.listeners"):
+            if key in draft.values:
+                kept = [one for one in draft.items(key) if _name(one) != control_plane]
+                draft.set(key, ",".join(kept), f"without the control plane's listener {control_plane}")
+
+
+def _plaintext(host: str, port: str) -> str:
+    return f"PLAINTEXT://[{host}]:{port}" if ":" in host else f"PLAINTEXT://{host}:{port}"
+
+
+def _name(listener: str) -> str:
+    return listener.partition(":")[0].strip().upper()
+
+
+def _controller_listener(draft: _Draft) -> None:
+    key, old = "controller.listener.names", draft.old
+    names = draft.choices.settings.get(key, "CONTROLLER")
+    name = _name(names.partition(",")[0])
+    draft.set(key, names, "the controllers' listener; the broker connects to it and does not listen on it")
+    entries = draft.items(_MAP) or [f"{one}:{one}" for one in Protocol]
+    protocols = {_name(entry): entry.partition(":")[2].strip().upper() for entry in entries}
+    between = old.get(
+        "inter.broker.listener.name", old.get("security.inter.broker.protocol", "PLAINTEXT")
+    ).upper()
+    chosen = draft.choices.controller_security
+    protocol = chosen or protocols.get(name) or protocols.get(between, between)
+    if protocols.get(name) != protocol:
+        source = "as --controller-security says" if chosen else f"like {between} between brokers"
+        kept = [entry for entry in entries if _name(entry) != name]
+        draft.set(_MAP, ",".join([*kept, f"{name}:{protocol}"]), f"{name} uses {protocol}, {source}")
+    mechanism = "sasl.mechanism.controller.protocol"
+    if protocol.startswith("SASL") and mechanism not in old:
+        inherited = old.get("sasl.mechanism.inter.broker.protocol", "GSSAPI")
+        draft.set(mechanism, inherited, "the broker logs in to controllers as it does to brokers")
+    theirs, ours = f"listener.name.{between.lower()}.", f"listener.name.{name.lower()}."
+    if protocol != Protocol.PLAINTEXT and not any(one.startswith(ours) for one in old):
+        for one in old:
+            if one.startswith(theirs):
+                draft.set(
+                    ours + one.removeprefix(theirs), old[one], f"a copy of {one}, to reach the controllers"
+                )
+
+
+def _plugins(draft: _Draft) -> None:
+    authorizer = draft.old.get(_AUTHORIZER, "")
+    if authorizer in _ZOOKEEPER_AUTHORIZERS:
+        draft.set(_AUTHORIZER, _STANDARD_AUTHORIZER, "the old one reads ACLs from ZooKeeper")
+    elif authorizer not in ("", _STANDARD_AUTHORIZER) and _AUTHORIZER not in draft.choices.settings:
+        remedy = f"name one that works without ZooKeeper, this one or another: --set {_AUTHORIZER}=CLASS"
+        draft.block("authorizer", f"the authorizer {authorizer} is not Kafka's own", remedy)
+    if draft.old.get("principal.builder.class", "").endswith(".auth.DefaultPrincipalBuilder"):
+        draft.remove("principal.builder.class", "Kafka 3.0 removed that class; the default does the same")
+    reporters = draft.items("metric.reporters")
+    had_jmx = draft.old.get("auto.include.jmx.reporter", "true").lower() == "true"
+    if draft.is_kafka_4 and "metric.reporters" in draft.old and had_jmx and JMX_REPORTER not in reporters:
+        draft.set(
+            "metric.reporters", ",".join([*reporters, JMX_REPORTER]), "Kafka 4 has JMX only if it is listed"
+        )
+
+
+def _check(draft: _Draft) -> None:
+    old = draft.old
+    if old.get("authorizer.zookeeper.url", old.get("zookeeper.connect")) != old.get("zookeeper.connect"):
+        remedy = "copy the ACLs to the cluster's ZooKeeper, remove the key, and run `inspect` afterwards"
+        draft.block(
+            "authorizer-zookeeper", "authorizer.zookeeper.url: the ACLs are in another ZooKeeper", remedy
+        )
+    if draft.was_on("zookeeper.metadata.migration.enable"):
+        words = "zookeeper.metadata.migration.enable: the broker takes part in Kafka's own migration"
+        draft.block("live-migration", words, "finish that migration, or roll it back and remove the key")
+    for name in {*map(_name, draft.items("controller.listener.names"))} & {
+        *map(_name, draft.items("listeners"))
+    }:
+        remedy = (
+            "give the controllers' listener another name, on them too: --set controller.listener.names=NAME"
+        )
+        draft.block("listener-name", f"the broker's listener {name} has the name of the controllers'", remedy)
+    for name, value in draft.values.items():
+        if (rejection := _rejection(name, value, draft.is_kafka_4)) is not None:
+            words = f"{name}={value!r:.80} would end the new broker at its start: {rejection[0]}"
+            draft.block("invalid-value", words, f"give it {rejection[1]}: --set {name}=VALUE")
+
+
+def _check_live_change(draft: _Draft, manifest: Manifest) -> None:
+    """A dynamic config overrides --set, and Kafka must accept that step."""
+    stored = {*manifest.broker_configs.get("", ()), *manifest.broker_configs.get(draft.values["node.id"], ())}
+    for key, value in draft.choices.settings.items():
+        dynamic = draft.old.get(key, value).strip()
+        if key not in stored or dynamic == value:
+            continue
+        too_far = is_too_far(key, value, dynamic)
+        if too_far or (too_far is None and key != base_name(key)):
+            words = f"the dynamic {key} differs too much from --set: the broker would reject all its dynamic configs"
+            draft.block("set-dynamic", words, "leave it out, and change it with kafka-configs after the move")
+
+
+def _rejection(name: str, value: str, is_kafka_4: bool) -> tuple[str, str] | None:
+    """The reason, and what is allowed."""
+    key = key_for(ResourceType.BROKER, name)
+    if key is None or "${" in value:  # a plugin's key, or a value from a config provider
+        return None
+    try:
+        (key if is_kafka_4 else attrs.evolve(key, validator=None)).parse(value)  # the limits are 4's
+    except InvalidConfigValue as error:
+        return error.reason, key.allowed
+    return None
+
+
+def _hold(draft: _Draft) -> Iterator[Change]:
+    for key, why in HOLD.items():
+        value = draft.values.get(key, "")
+        if key not in draft.choices.settings and not (
+            value.isdecimal() and len(value) < 20 and int(value) >= HOLD_MS
+        ):
+            yield Change(action="changed" if key in draft.file else "added", key=key, why=why)
+
+
+def _hold_lines(hold: Sequence[Change]) -> Iterator[str]:
+    """They come last and override earlier lines, which apply again once these are removed."""
+    if hold:
+        yield "\n# Remove the rest of this file once `verify` has passed. If it stays, it only costs disk space.\n"
+    yield from (_explained(one, {one.key: str(HOLD_MS)}) for one in hold)
+
+
+def _notices(draft: _Draft, manifest: Manifest, secrets: Sequence[str]) -> Iterator[str]:
+    values, old = draft.values, draft.old
+    if draft.is_kafka_4:
+        yield "Kafka 4 needs Java 17 and a Log4j 2 configuration, and rejects clients older than Kafka 2.1."
+        yield "Once Kafka 4 has started, a cluster with groups can go back only to Kafka 3.4.1 or newer."
+    if any(
+        _OLD_FORMAT.match(old.get(key, ""))
+        for key in ("log.message.format.version", "inter.broker.protocol.version")
+    ):
+        yield "Messages of the formats v0 and v1 stay readable. New ones get v2, which needs clients from 0.11 on."
+    if values.get(_AUTHORIZER):
+        yield "The broker's principal on the controllers' listener must be a super user, or have CLUSTER_ACTION."
+    own = values["controller.listener.names"].partition(",")[0].strip().lower()
+    login = (
+        f"listener.name.{own}.{values.get('sasl.mechanism.controller.protocol', '').lower()}.sasl.jaas.config"
+    )
+    if f"{own}:sasl" in values.get(_MAP, "").lower() and login not in values:
+        yield f"The login to the controllers must be in the JAAS file, in KafkaServer or {own}.KafkaServer."
+    if any("file.delete.delay.ms" in topic.configs for topic in manifest.topics.values()):
+        yield "A topic's own file.delete.delay.ms overrides the hold: its deleted segments may not wait for `verify`."
+    if values.get("principal.builder.class"):
+        yield "The class in principal.builder.class must implement KafkaPrincipalSerde: brokers forward requests."
+    if old.keys() & {"quota.producer.default", "quota.consumer.default"}:
+        yield "The quotas of quota.producer.default and quota.consumer.default no longer apply."
+    if any(None in configs.values() for configs in manifest.broker_configs.values()):
+        yield "Dynamic passwords are unencrypted in __cluster_metadata-0 on every node."
+    if secrets:
+        yield f"This file has dynamic passwords in clear text, so only its owner may read it: {', '.join(secrets)}."
+    for key in LISTENER_KEYS:
+        if key in manifest.broker_configs.get(values["node.id"], ()):
+            yield f"Delete the broker's dynamic {key} after the start: it overrides this file, and blocks changes."
+    yield "Tools need --bootstrap-server: --zookeeper no longer reaches the cluster."
+
+
+def _lines(
+    draft: _Draft, statements: Sequence[tuple[str | None, str]], notices: Sequence[str]
+) -> Iterator[str]:
+    yield "#\n# What clients and operators will notice:\n"
+    yield from (comment(f"- {notice}") for notice in notices)
+    yield "\n"
+    last = {key: at for at, (key, _) in enumerate(statements)}
+    for at, (key, text) in enumerate(statements):
+        change = None if key is None else draft.changes.get(key)
+        if change is None:
+            yield text
+        elif at == last[key]:
+            yield _explained(change, draft.values)
+    yield "\n"
+    yield from (
+        _explained(change, draft.values) for change in draft.changes.values() if change.action == "added"
+    )
+
+
+def _explained(change: Change, values: Mapping[str, str]) -> str:
+    key = change.new_key or change.key
+    to = "" if change.new_key is None else f" to {key}"
+    text = comment(f"{change.action.capitalize()} {change.key}{to}: {change.why}.")
+    return text if change.action == "removed" else text + properties_text({key: values[key]})

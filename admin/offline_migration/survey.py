@@ -1,0 +1,233 @@
+"""What the znodes alone say about an offline migration (pure). `migrate plan --to` shows it; `convert` builds on it."""
+
+import hashlib
+import uuid
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from quorate.admin.offline_migration import claims
+from quorate.admin.offline_migration.config_rules import converted_configs, is_for_the_file
+from quorate.admin.offline_migration.effective import (
+    UNCLEAN_ELECTION,
+    Configs,
+    OldConfig,
+    is_too_far,
+    is_true,
+    ran_with,
+)
+from quorate.admin.offline_migration.formats import Inventory, Replica, Target
+from quorate.metadata.ids import FIRST_FREE_UUID, uuid_from_text, uuid_to_text
+from quorate.metadata.image.configs import BROKER, TOPIC, Resource
+from quorate.metadata.records import ConfigRecord, DelegationTokenRecord
+from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
+from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, IssueCollector, Severity
+from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
+from quorate.metadata.zookeeper.kafka_znodes.reader import read
+from quorate.metadata.zookeeper.kafka_znodes.reading import Reading, ReadOptions
+from quorate.metadata.zookeeper.kafka_znodes.secrets import looks_encrypted
+from quorate.metadata.zookeeper.kafka_znodes.topics import TopicZnode, decode_topic, encode_topic
+from quorate.metadata.zookeeper.znodes import Tree
+
+FIRST_METADATA_VERSION: Final = 21
+"""3.9-IV0: the brokers of both targets support it."""
+
+_NOT_OFFLINE: Final = frozenset({
+    "missing-broker", "leaderless", "wrong-leader", "leader-not-in-isr", "no-state", "stray-isr",
+    "future-controller-epoch", "oversized", "other-cipher", "clear-password",
+})  # fmt: skip
+"""The reader's issues that are normal in a stopped cluster, or that the inventories decide."""
+_BLOCKING: Final = frozenset({
+    "partition-holes", "no-partitions", "no-replicas", "double-replica", "empty-isr", "stray-reassignment",
+})  # fmt: skip
+"""The reader's warnings about topics that this migration does not understand."""
+_REPAIR: Final = "Repair or delete the topic while the old cluster runs"
+GIVE_SECRET: Final = (
+    "Add --zookeeper-config FILE, where FILE has the brokers' password.encoder.secret. If their secrets differ, add "
+    "--server-properties FILE for each"
+)
+
+
+@attrs.frozen(kw_only=True)
+class Survey:
+    """The result of `survey`."""
+
+    reading: Reading
+    """Every topic has an id in it."""
+    configs: Mapping[Resource, Mapping[str, str]] = attrs.field(repr=False)
+    """As the target release gets them."""
+    file_configs: Mapping[str, Mapping[str, str]]
+    """The brokers' dynamic configs that move only into their files, by id; "" is the default of all."""
+    issues: tuple[Issue, ...]
+
+    @property
+    def has_tokens(self) -> bool:
+        return any(isinstance(record, DelegationTokenRecord) for record in self.reading.records())
+
+    def old_config(self, broker_id: int | None, file: Configs) -> OldConfig:
+        stored = {
+            name: {**self.configs.get((BROKER, name), {}), **self.file_configs.get(name, {})}
+            for name in ("", str(broker_id))
+        }
+        return ran_with(broker_id, file, stored)
+
+
+def survey(
+    tree: Tree,
+    target: Target,
+    secrets: tuple[str, ...],
+    controller_ids: Collection[int],
+    inventories: Sequence[Inventory] = (),
+) -> Survey:
+    """Reads the tree for a target release. Running brokers are no issue here."""
+    options = ReadOptions(metadata_version=FIRST_METADATA_VERSION, secrets=secrets)
+    issues = IssueCollector(frozenset())
+    reading = read(_with_topic_ids(tree, inventories, issues), options)
+    issues.found += [_adapted(one) for one in reading.issues if one.code not in _NOT_OFFLINE]
+    stored: defaultdict[Resource, dict[str, str]] = defaultdict(dict)
+    for record in reading.records():
+        if isinstance(record, ConfigRecord) and record.value is not None:
+            stored[record.resource_type, record.resource_name][record.name] = record.value
+    for name, key in list(_clear_passwords(tree, stored)):
+        del stored[BROKER, name][key]
+        words = f"{key} is dropped: it is not encrypted, so the old broker ignored it and used its file"
+        issues.warn(Category.BROKER_CONFIGS, paths.broker_config(name), "clear-password", words, "")
+    file_configs = {
+        name: moved
+        for (kind, name), settings in stored.items()
+        if kind == BROKER
+        and (moved := {key: one for key, one in settings.items() if is_for_the_file(name, key)})
+    }
+    configs = {key: converted_configs(*key, settings, target, issues) for key, settings in stored.items()}
+    brokers = {*reading.brokers, *reading.assigned}
+    _check_threads(configs, brokers, issues)
+    check_controller_ids(issues, controller_ids, brokers)
+    claims.check_no_quorum(tree, issues)
+    _check_old_consumers(tree, issues)
+    return Survey(reading=reading, configs=configs, file_configs=file_configs, issues=issues.sorted())
+
+
+def forecast(found: Survey, files: Mapping[str, OldConfig]) -> list[Issue]:
+    """Warnings about what blocks `convert` only together with the inventories. `files`: brokers' files, by path."""
+    issues = IssueCollector(frozenset())
+    unclean = [
+        paths.topic_config(name) if kind == TOPIC else paths.broker_config(name)
+        for (kind, name), settings in found.configs.items()
+        if is_true(settings.get(UNCLEAN_ELECTION))
+    ]
+    unclean += (
+        path
+        for path, one in files.items()
+        if one.is_on(UNCLEAN_ELECTION) and UNCLEAN_ELECTION not in one.dynamic
+    )
+    for path in unclean:
+        words = f"{UNCLEAN_ELECTION} is true: `convert` refuses if a replica is behind at the stop"
+        issues.warn(Category.PARTITIONS, path, "unclean-election", words, "Set it to false for the migration")
+    for topic, index in found.reading.defaulted:
+        words = "It has no state: `convert` refuses if its replicas contradict each other"
+        issues.warn(Category.PARTITIONS, paths.state(topic, index), "no-state", words, "Start its brokers")
+    return issues.found
+
+
+def check_controller_ids(issues: IssueCollector, controllers: Collection[int], brokers: set[int]) -> None:
+    for id in sorted(brokers.intersection(controllers)):
+        words = f"Broker {id} and a controller have the same id"
+        remedy = "Give the controller another node.id: ids must be unique across both roles"
+        issues.block(Category.BROKERS, f"{paths.BROKER_IDS}/{id}", "id-taken", words, remedy)
+
+
+def derived_id(*parts: object) -> uuid.UUID:
+    """An id that Kafka accepts, and that every run derives again."""
+    digest = hashlib.sha256(repr(parts).encode()).digest()
+    while (found := uuid.UUID(bytes=digest[:16])).int < FIRST_FREE_UUID or uuid_to_text(found)[0] == "-":
+        digest = hashlib.sha256(digest).digest()
+    return found
+
+
+def _with_topic_ids(tree: Tree, inventories: Sequence[Inventory], issues: IssueCollector) -> Tree:
+    """Topics have no id before protocol 2.8. The czxid tells a topic from an earlier one of its name."""
+    on_disks: defaultdict[str, list[tuple[int, Replica]]] = defaultdict(list)
+    for inventory in inventories:
+        for replica in (one for directory in inventory.directories for one in directory.replicas):
+            on_disks[replica.topic].append((inventory.broker_id, replica))
+    cluster = tree.get(paths.CLUSTER_ID)
+    completed = dict(tree)
+    for path, node in tree.items():
+        if paths.parent(path) != paths.TOPICS:
+            continue
+        try:
+            topic = decode_topic(node.data)
+        except ZnodeFormatError:
+            continue  # the reader reports it
+        id = _id_of_disks(topic, on_disks[paths.name(path)])
+        if id is not None:
+            words = f"It keeps the id {uuid_to_text(id)} of all its replicas; an old tool removed it here (KAFKA-14190)"
+            issues.warn(Category.TOPICS, path, "topic-id-from-disks", words, "")
+        elif topic.topic_id is None:
+            id = derived_id(None if cluster is None else cluster.data, path, node.stat.czxid)
+        if id is not None:
+            completed[path] = attrs.evolve(node, data=encode_topic(attrs.evolve(topic, topic_id=id)))
+    return completed
+
+
+def _id_of_disks(topic: TopicZnode, replicas: Sequence[tuple[int, Replica]]) -> uuid.UUID | None:
+    """The id on which the disks agree, if ZooKeeper has none or another.
+
+    Against ZooKeeper's id, a replica without one counts as dissent: it may be the one of a recreated topic.
+    """
+    ids = {one.topic_id for broker, one in replicas if broker in topic.partitions.get(one.partition, ())}
+    if topic.topic_id is None:
+        ids.discard(None)
+    text = ids.pop() if len(ids) == 1 else None
+    return None if text is None or uuid_from_text(text) == topic.topic_id else uuid_from_text(text)
+
+
+def _clear_passwords(tree: Tree, stored: Mapping[Resource, Mapping[str, str]]) -> Iterator[tuple[str, str]]:
+    for (kind, name), settings in stored.items():
+        if kind == BROKER:
+            written = decode_config(tree[paths.broker_config(name)].data)
+            yield from (
+                (name, key) for key in settings if is_password(key) and not looks_encrypted(written[key])
+            )
+
+
+def _adapted(issue: Issue) -> Issue:
+    if issue.code in _BLOCKING:
+        return attrs.evolve(issue, severity=Severity.BLOCKER, remedy=_REPAIR)
+    return attrs.evolve(issue, remedy=GIVE_SECRET) if issue.code in ("no-secret", "wrong-secret") else issue
+
+
+def _check_threads(
+    configs: Mapping[Resource, Mapping[str, str]], brokers: Collection[int], issues: IssueCollector
+) -> None:
+    """A new broker starts with its own value, and may apply the cluster's default before it returns to its own.
+
+    Half is rounded down, so it goes from 3 to 1, and not back. The defaults then override all its own values.
+    """
+    defaults = configs.get((BROKER, ""), {})
+    for id in sorted(brokers):
+        for key, own in configs.get((BROKER, str(id)), {}).items():
+            default = defaults.get(key, own)
+            if is_too_far(key, default, own) and not is_too_far(key, own, default):
+                words = (
+                    f"{key} is {own}, and the cluster's default {default}: the new broker may reject that step, and "
+                    "with it all its own dynamic configs"
+                )
+                remedy = (
+                    "Lower the broker's value by one, with kafka-configs while the old cluster runs, or with Kafka's "
+                    "zookeeper-shell"
+                )
+                path = paths.broker_config(str(id))
+                issues.block(Category.BROKER_CONFIGS, path, "threads-step", words, remedy)
+
+
+def _check_old_consumers(tree: Tree, issues: IssueCollector) -> None:
+    node = tree.get(paths.CONSUMERS)
+    if node is not None and node.stat.num_children:
+        words = f"Groups of old consumers keep offsets in ZooKeeper ({node.stat.num_children:,}): they are not copied"
+        remedy = "Commit these offsets to Kafka before the stop, if the groups are still in use"
+        issues.warn(Category.CLUSTER, paths.CONSUMERS, "zookeeper-offsets", words, remedy)

@@ -1,0 +1,138 @@
+"""`undelete`: brings back the segments that retention has removed since the start in KRaft mode.
+
+Kafka renames the files of such a segment to NAME.deleted, and raises the log's start offset. It deletes them after
+file.delete.delay.ms, which the hold raises, or at its next start. A stop leaves them.
+
+Kafka starts a log at its checkpoint or at its first segment, whichever is later. The checkpoint is lowered first, and
+segments return from the newest to the oldest, so an interrupted run leaves no gap.
+"""
+
+import os
+import pathlib
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+import attrs
+
+from quorate.admin.offline_migration import host_files, log_dirs, segments
+from quorate.admin.offline_migration.formats import Manifest, content_digest
+from quorate.admin.offline_migration.host_blockers import Blocker, raise_if_any
+from quorate.admin.offline_migration.log_dirs import META, START_OFFSETS, LogDir, Progress
+from quorate.admin.offline_migration.segments import Batch, Unreadable
+
+_DELETED: Final = ".deleted"
+_OF_A_SEGMENT: Final = (".index", ".timeindex", ".txnindex", ".log")
+"""The log is last: Kafka removes an index without one."""
+
+
+@attrs.frozen(kw_only=True)
+class Undeleted:
+    """One replica that began earlier at the stop."""
+
+    path: str
+    bases: tuple[int, ...]
+    """Of the segments that return."""
+    start_offset: int
+    """Where it begins afterwards."""
+    missing: int
+    """The number of offsets before that which it had at the stop."""
+
+
+@attrs.frozen(kw_only=True)
+class Undeletion:
+    broker_id: int
+    replicas: tuple[Undeleted, ...]
+
+
+def undelete_broker(
+    config: pathlib.Path, manifest: Manifest, *, dry_run: bool, progress: Progress
+) -> Undeletion:
+    """`config`: either of the broker's files.
+
+    Raises:
+        Blocked, InvalidSettings
+    """
+    broker, digest = log_dirs.read_broker(config, log_dirs.read_settings(config)), content_digest(manifest)
+    words, remedy = "it is not prepared with this manifest", "give the manifest with which `prepare` ran"
+    raise_if_any(
+        broker.id,
+        (
+            Blocker(code="other-manifest", path=one.path, words=words, remedy=remedy)
+            for one in broker.directories
+            if (kept := one.journal or one.reverted) is None or kept.manifest != digest
+        ),
+    )
+    plan = manifest.broker(broker.id)
+    policy = (plan and manifest.old_config(plan).values.get("log.cleanup.policy")) or "delete"
+    replicas: list[Undeleted] = []
+    with host_files.locked(broker, dry_run=dry_run):
+        for directory in log_dirs.read_broker(config, broker.settings).directories:
+            starts = log_dirs.checkpoint(directory, START_OFFSETS)
+            found = list(_decide(directory, manifest, starts, policy, progress))
+            if found and not dry_run:
+                _apply(directory, found, starts)
+            replicas += found
+    return Undeletion(broker_id=broker.id, replicas=tuple(replicas))
+
+
+def _decide(
+    directory: LogDir, manifest: Manifest, starts: Mapping[str, int], policy: str, progress: Progress
+) -> Iterator[Undeleted]:
+    with progress(f"Reading {directory.path}", len(directory.replicas)) as advance:
+        for done, name in enumerate(directory.replicas):
+            advance(done)
+            topic_name, _, index = name.rpartition("-")
+            topic, path = manifest.topics.get(topic_name), f"{directory.path}/{name}"
+            if topic is None or int(index) >= len(topic.partitions):
+                continue
+            files = os.listdir(path)
+            live = segments.numbered(files, ".log")
+            planned = 0 if topic.start_offsets is None else topic.start_offsets[int(index)]
+            if not live or max(live[0], starts.get(name, 0)) <= planned:
+                continue
+            is_compacted = "compact" in topic.configs.get("cleanup.policy", policy)
+            bases = tuple(_returning(path, files, live[0], planned, is_compacted))
+            if topic.start_offsets is None and not bases:
+                continue  # an earlier release did not record where it began
+            start = max(planned, min(bases, default=live[0]))
+            missing = 0 if topic.start_offsets is None else start - planned
+            yield Undeleted(path=path, bases=bases, start_offset=start, missing=missing)
+
+
+def _returning(path: str, files: list[str], first: int, planned: int, is_compacted: bool) -> Iterator[int]:
+    """From the newest, while each ends where the next begins. A follower that was behind has skipped ahead instead."""
+    removed = [name.removesuffix(_DELETED) for name in files if name.endswith(_DELETED)]
+    for base in reversed([base for base in segments.numbered(removed, ".log") if base < first]):
+        if first <= planned:
+            return
+        end = _end_of(segments.segment_path(path, base) + _DELETED, base)
+        if end > first or (end < first and not is_compacted):
+            return
+        yield (first := base)
+
+
+def _end_of(path: str, base: int) -> int:
+    try:
+        with open(path, "rb") as file:
+            return max(
+                (one.end_offset for one in segments.pieces(file, path) if isinstance(one, Batch)),
+                default=base,
+            )
+    except Unreadable:
+        return base
+
+
+def _apply(directory: LogDir, found: list[Undeleted], starts: Mapping[str, int]) -> None:
+    lowered = {**starts, **{os.path.basename(one.path): one.start_offset for one in found}}
+    rows = [f"{' '.join(name.rsplit('-', 1))} {offset}\n" for name, offset in lowered.items()]
+    host_files.replace_durably(
+        f"{directory.path}/{START_OFFSETS}",
+        f"0\n{len(rows)}\n{''.join(rows)}".encode(),
+        os.stat(f"{directory.path}/{META}"),
+    )
+    for one in found:
+        for base in one.bases:
+            for name in (f"{one.path}/{base:020}{kind}" for kind in _OF_A_SEGMENT):
+                if os.path.lexists(name + _DELETED):
+                    os.rename(name + _DELETED, name)
+        host_files.flush(one.path)

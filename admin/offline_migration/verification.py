@@ -1,0 +1,376 @@
+"""Compares the new cluster with the manifest (pure)."""
+
+import re
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final
+
+import attrs
+
+from quorate.admin.offline_migration.broker_rules import place
+from quorate.admin.offline_migration.config_checks import (
+    BrokerCheck,
+    controller_differences,
+    is_about_retention,
+)
+from quorate.admin.offline_migration.effective import Configs
+from quorate.admin.offline_migration.formats import Acl, DirectoryPlan, Manifest
+from quorate.admin.offline_migration.observation import Controllers, Entity, Placement, Settings
+from quorate.controller.migration.checks import Outcome
+from quorate.metadata.acls.permissions import Operation, Permission, Resource
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.configs.keys import key_for
+from quorate.metadata.errors import ErrorCode
+
+_STRAY: Final = re.compile(r"(\.[0-9a-f]{32})?-stray$")
+_SUFFIX_LENGTH: Final = 39
+_LONGEST_NAME: Final = 255
+_STARTS: Final = "start offsets"
+_EARLIER: Final = "the inventories are of an earlier release of Quorate"
+
+Strays = Mapping[tuple[int, str], Sequence[str]]
+"""The names that end in -stray, by broker and log directory."""
+
+
+@attrs.frozen
+class Finding:
+    """One check."""
+
+    about: str
+    compared: int
+    differences: tuple[str, ...] = ()
+    unchecked: str = ""
+    """What was left out, and why."""
+
+    @property
+    def outcome(self) -> Outcome:
+        if self.differences:
+            return Outcome.FAILED
+        return Outcome.NOT_CHECKED if self.unchecked else Outcome.PASSED
+
+
+def is_serving(manifest: Manifest, seen: Placement) -> bool:
+    """Whether the start is over: waiting could not change the findings."""
+    return all(one.id in seen.brokers for one in manifest.brokers) and all(
+        isinstance(end := seen.end_offsets.get((name, index)), int) and not isinstance(end, ErrorCode)
+        for name, topic in manifest.topics.items()
+        for index in range(len(topic.partitions))
+    )
+
+
+def holding(manifest: Manifest, settings: Settings) -> list[int]:
+    """The brokers that still run with the hold of `prepare`."""
+    return [id for id, check in _broker_checks(manifest, settings, ()).items() if check.held]
+
+
+def risks_messages(failed: Iterable[Finding]) -> bool:
+    """Whether retention has removed what the old brokers kept, or may do so."""
+    return any(one.about == _STARTS or any(map(is_about_retention, one.differences)) for one in failed)
+
+
+def findings(
+    manifest: Manifest,
+    seen: Placement,
+    settings: Settings,
+    controllers: Controllers,
+    strays: Strays,
+    accepted: Collection[str] = (),
+) -> list[Finding]:
+    """Topics that were created since the start are no difference, and neither are the `accepted` keys."""
+    checks = _broker_checks(manifest, settings, accepted)
+    partitions = sum(len(topic.partitions) for topic in manifest.topics.values())
+    absent = (f"broker {one.id} does not run" for one in manifest.brokers if one.id not in seen.brokers)
+    of_topics = _topic_configs(manifest, settings, checks)
+    return [
+        Finding("brokers", len(manifest.brokers), tuple(absent)),
+        Finding("topics", len(manifest.topics), tuple(_topics(manifest, seen))),
+        Finding("leaders", partitions, tuple(_leaders(manifest, seen))),
+        _start_offsets(manifest, seen, settings, checks),
+        Finding("end offsets", partitions, tuple(_end_offsets(manifest, seen))),
+        _strays(manifest, strays),
+        of_topics,
+        _broker_configs(manifest, settings, checks),
+        _listeners(manifest, checks),
+        _acls(manifest, settings.acls),
+        _authorizers(manifest, controllers),
+        _controller_configs(manifest, controllers, accepted),
+        Finding("users", len(manifest.users), tuple(_differences("user ", manifest.users, settings.users))),
+        _quotas(manifest, settings.quotas),
+    ]
+
+
+def _broker_checks(
+    manifest: Manifest, settings: Settings, accepted: Collection[str]
+) -> dict[int, BrokerCheck]:
+    return {
+        one.id: BrokerCheck(manifest, one, settings.brokers[one.id], accepted)
+        for one in manifest.brokers
+        if one.id in settings.brokers
+    }
+
+
+def _topics(manifest: Manifest, seen: Placement) -> Iterator[str]:
+    for name, topic in manifest.topics.items():
+        if name not in seen.topic_ids:
+            yield f"topic {name} is missing, or this client may not see it"
+        elif seen.topic_ids[name] != topic.id:
+            yield f"topic {name} has the id {seen.topic_ids[name]} instead of {topic.id}"
+
+
+def _leaders(manifest: Manifest, seen: Placement) -> Iterator[str]:
+    for name, topic in manifest.topics.items():
+        for index, plan in enumerate(topic.partitions):
+            if (name, index) not in seen.leaders:
+                yield f"{name}-{index} has no leader; broker {plan.leader} has its messages"
+
+
+def _start_offsets(
+    manifest: Manifest, seen: Placement, settings: Settings, checks: Mapping[int, BrokerCheck]
+) -> Finding:
+    """Retention goes on. That is a loss only if the old broker would have kept the messages."""
+    compared, differences, expired, earlier = 0, [], [], []
+    for name, topic in manifest.topics.items():
+        for index, planned in enumerate(topic.start_offsets or ()):
+            start = seen.start_offsets.get((name, index))
+            if start is None or isinstance(start, ErrorCode):
+                continue  # the end offsets report it
+            compared += 1
+            if start == planned:
+                continue
+            words = f"{name}-{index} begins at offset {start} instead of {planned}"
+            check = checks.get(seen.leaders.get((name, index), -1))
+            if start < planned:
+                earlier.append(words)
+            elif (
+                check
+                and check.may_delete(topic.configs)
+                and not _changes_retention(name, topic.configs, check, settings)
+            ):
+                expired.append(words)
+            else:
+                differences.append(f"{words}: messages were deleted")
+    unchecked = ""
+    if any(topic.start_offsets is None for topic in manifest.topics.values()):
+        unchecked = _EARLIER
+    elif earlier:
+        unchecked = (
+            f"nothing is lost, but {len(earlier):,} partitions serve deleted messages again: repeat "
+            f"kafka-delete-records with the manifest's start_offsets; {earlier[0]}"
+        )
+    elif expired:
+        unchecked = (
+            "retention is as before, or as you chose with --set or --accept. It has removed messages of "
+            f"{len(expired):,} partitions, whose age can no longer be read; {expired[0]}"
+        )
+    return Finding(_STARTS, compared, tuple(differences), unchecked)
+
+
+def _changes_retention(
+    name: str, overrides: Mapping[str, str], check: BrokerCheck, settings: Settings
+) -> bool:
+    stored = _configs(ResourceType.TOPIC, {name: overrides}, {name: settings.topic_configs.get(name, {})})
+    return check.changes_retention or any(map(is_about_retention, stored.differences))
+
+
+def _topic_configs(manifest: Manifest, settings: Settings, checks: Mapping[int, BrokerCheck]) -> Finding:
+    overrides = {name: topic.configs for name, topic in manifest.topics.items()}
+    stored = _configs(ResourceType.TOPIC, overrides, settings.topic_configs)
+    inherited = (
+        words
+        for name, (broker, running) in settings.topics.items()
+        if broker in checks
+        for words in checks[broker].inherited(name, overrides[name], running)
+    )
+    return attrs.evolve(stored, differences=(*stored.differences, *inherited))
+
+
+def _broker_configs(manifest: Manifest, settings: Settings, checks: Mapping[int, BrokerCheck]) -> Finding:
+    stored = _configs(ResourceType.BROKER, manifest.broker_configs, settings.broker_configs)
+    running = [check.compare(listeners=False) for check in checks.values()]
+    unchecked = [f"values from the old files: {_EARLIER}"] * any(
+        one.config is None for one in manifest.brokers
+    )
+    if hidden := sorted({key for check in checks.values() for key in check.hidden}):
+        unchecked.append(f"brokers hide {', '.join(hidden)}: try a current and a revoked login")
+    return Finding(
+        stored.about,
+        stored.compared + sum(count for count, _ in running),
+        tuple(dict.fromkeys([*stored.differences, *(words for _, found in running for words in found)])),
+        "; ".join(unchecked),
+    )
+
+
+def _listeners(manifest: Manifest, checks: Mapping[int, BrokerCheck]) -> Finding:
+    return Finding(
+        "listeners",
+        len(checks),
+        tuple(words for check in checks.values() for words in check.compare(listeners=True)[1]),
+        f"those of the old files: {_EARLIER}" * any(one.config is None for one in manifest.brokers),
+    )
+
+
+def _unasked(manifest: Manifest, answered: Collection[int]) -> str:
+    ids = ", ".join(str(one.id) for one in manifest.controllers if one.id not in answered)
+    return (
+        ids
+        and f"controllers {ids} did not answer: start them, or add --controller-config with a super user's login"
+    )
+
+
+def _authorizers(manifest: Manifest, controllers: Controllers) -> Finding:
+    """The active controller authorizes the requests that brokers forward."""
+    about = "authorization"
+    if not manifest.had_authorizer:
+        return Finding(about, 0)
+    lacking = [f"controller {id}" for id, has in controllers.has_authorizer.items() if not has]
+    if not lacking and controllers.active_has_authorizer is False:
+        lacking = ["the active controller"]
+    return Finding(
+        about,
+        len(controllers.has_authorizer) or int(controllers.active_has_authorizer is not None),
+        tuple(
+            f"{who} has no authorizer, so every client may delete topics: restart it with the file of `convert`"
+            for who in lacking
+        ),
+        _unasked(manifest, controllers.has_authorizer),
+    )
+
+
+def _controller_configs(manifest: Manifest, controllers: Controllers, accepted: Collection[str]) -> Finding:
+    compared, differences = controller_differences(manifest, controllers.configs, accepted)
+    unchecked = [_EARLIER if any(one.config is None for one in manifest.brokers) else ""]
+    unchecked.append(_unasked(manifest, controllers.configs))
+    has_users = any((one.config or {}).get("super.users") for one in manifest.brokers)
+    if any(
+        (has_users and one.values.get("super.users") is None)
+        or (manifest.had_authorizer and one.hidden & {"super.users", "allow.everyone.if.no.acl.found"})
+        for one in controllers.configs.values()
+    ):
+        unchecked.append("the controllers hide super.users and allow.everyone.if.no.acl.found")
+    return Finding("controller configs", compared, tuple(differences), "; ".join(filter(None, unchecked)))
+
+
+def _end_offsets(manifest: Manifest, seen: Placement) -> Iterator[str]:
+    for name, topic in manifest.topics.items():
+        for index, plan in enumerate(topic.partitions):
+            end, leader = seen.end_offsets.get((name, index)), seen.leaders.get((name, index))
+            if end is None or isinstance(end, ErrorCode):
+                yield f"{name}-{index} has no known end: {'no leader' if end is None else end.name.upper()}"
+            elif end < plan.end_offset:
+                yield (
+                    f"{name}-{index} ends at offset {end} on broker {leader}; "
+                    f"broker {plan.leader} had {plan.end_offset}"
+                )
+
+
+def _strays(manifest: Manifest, strays: Strays) -> Finding:
+    plans = [(broker.id, one) for broker in manifest.brokers for one in broker.directories]
+    unseen = sorted({id for id, one in plans if (id, one.path) not in strays})
+    return Finding(
+        "strays",
+        sum(len(strays.get((id, one.path), ())) for id, one in plans),
+        tuple(
+            f"{place(id, f'{one.path}/{name}')} was not announced; keep it, it may have the only copy of messages"
+            for id, one in plans
+            for name in _unannounced(one, strays.get((id, one.path), ()))
+        ),
+        f"brokers {', '.join(map(str, unseen))}: run `inspect` on their hosts again, and add --inventory FILE"
+        if unseen
+        else "",
+    )
+
+
+def _unannounced(plan: DirectoryPlan, names: Iterable[str]) -> Iterator[str]:
+    announced, earlier = Counter(map(_shortened, plan.strays)), set(plan.earlier_strays)
+    for name in names:
+        if name not in earlier:
+            replica = _shortened(_STRAY.sub("", name))
+            announced[replica] -= 1
+            if announced[replica] < 0:
+                yield name
+
+
+def _shortened(replica: str) -> str:
+    """Kafka cuts the topic's name, so that the suffix fits."""
+    topic, dash, index = replica.rpartition("-")
+    return topic[: _LONGEST_NAME - _SUFFIX_LENGTH - len(dash + index)] + dash + index
+
+
+def _configs(
+    kind: ResourceType, wanted: Mapping[str, Configs], found: Mapping[str, Configs | ErrorCode]
+) -> Finding:
+    differences = []
+    for name, there in found.items():
+        who = f"{kind.name.lower()} {name or '(default)'}"
+        if isinstance(there, ErrorCode):
+            differences.append(f"{who}: {there.name.upper()}")
+            continue
+        planned = wanted.get(name, {})
+        hidden = {key for side in (planned, there) for key, value in side.items() if value is None}
+        differences += _differences(
+            f"{who}: ", _canonical(kind, planned, hidden), _canonical(kind, there, hidden)
+        )
+    return Finding(
+        f"{kind.name.lower()} configs", sum(len(wanted.get(name, ())) for name in found), tuple(differences)
+    )
+
+
+def _canonical(kind: ResourceType, configs: Configs, hidden: set[str]) -> dict[str, str]:
+    def shown(name: str, value: str | None) -> str:
+        if value is None or name in hidden:
+            return "[hidden]"
+        key = key_for(kind, name)
+        return value if key is None else key.canonical(value)
+
+    return {name: shown(name, value) for name, value in configs.items()}
+
+
+def _acls(manifest: Manifest, found: frozenset[Acl] | None) -> Finding:
+    wanted = frozenset(manifest.acls)
+    if found is None:
+        if manifest.had_authorizer:
+            return Finding("ACLs", len(wanted), ("the broker has no authorizer, and the old ones had",))
+        return Finding("ACLs", 0, unchecked="the brokers have no authorizer, as before" if wanted else "")
+    differences = (
+        f"{_acl_text(one)} is {'missing' if one in wanted else 'new'}" for one in sorted(wanted ^ found)
+    )
+    return Finding("ACLs", len(wanted), tuple(differences))
+
+
+def _acl_text(acl: Acl) -> str:
+    def named(kind: Any, code: int) -> str:
+        return next((one.name for one in kind if one == code), str(code))
+
+    return (
+        f"{named(Permission, acl.permission_type)} {named(Operation, acl.operation)} for {acl.principal} from "
+        f"{acl.host} on {named(Resource, acl.resource_type).lower()} {acl.resource_name}"
+    )
+
+
+def _quotas(manifest: Manifest, found: Mapping[Entity, Mapping[str, float]]) -> Finding:
+    def named(entity: Iterable[tuple[str, str | None]]) -> str:
+        return ", ".join(
+            sorted(f"{kind} {'(default)' if name is None else repr(name)}" for kind, name in entity)
+        )
+
+    wanted = {
+        f"{named(one.entity.items())}: {key}": value
+        for one in manifest.quotas
+        for key, value in one.values.items()
+    }
+    there = {
+        f"{named(entity)}: {key}": repr(value)
+        for entity, values in found.items()
+        for key, value in values.items()
+    }
+    return Finding("quotas", len(wanted), tuple(_differences("", wanted, there)))
+
+
+def _differences(prefix: str, wanted: Mapping[str, object], found: Mapping[str, object]) -> Iterator[str]:
+    for key in sorted(wanted.keys() | found.keys()):
+        if key not in found:
+            yield f"{prefix}{key} is missing"
+        elif key not in wanted:
+            yield f"{prefix}{key} is new"
+        elif wanted[key] != found[key]:
+            yield f"{prefix}{key} is {found[key]} instead of {wanted[key]}"

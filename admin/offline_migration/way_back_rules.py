@@ -1,0 +1,334 @@
+"""What the way back must know of the brokers: their disks fit the metadata, and their files fit the release (pure).
+
+A replica that is ahead of the metadata follows an outdated leader, and cuts its log. Its topic may be unknown.
+"""
+
+import contextlib
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from quorate.admin.directories.backup import Backup
+from quorate.admin.offline_migration.broker_rules import parse_release, place
+from quorate.admin.offline_migration.claims import UNKNOWN, UNSTARTED, Claim, Wait
+from quorate.admin.offline_migration.coordinator_logs import Release, release_text
+from quorate.admin.offline_migration.effective import Configs
+from quorate.admin.offline_migration.formats import BrokerPlan, Inventory, Manifest, content_digest
+from quorate.admin.offline_migration.host_blockers import Blocker
+from quorate.admin.offline_migration.leaders import Copy, Undecided, choose
+from quorate.metadata.ids import uuid_to_text
+from quorate.metadata.image.configs import BROKER
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
+from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
+from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
+from quorate.metadata.zookeeper.kafka_znodes.secrets import decode_secret, looks_encrypted
+from quorate.metadata.zookeeper.znodes import Tree
+
+_FRESH_MS: Final = 3_600_000
+_INSPECT: Final = "Stop it. If it is on another host, inspect it there again, or leave out its --inventory"
+_SAVE: Final = (
+    "With the controllers of this attempt running and all brokers stopped, write a new file with "
+    "`quorate snapshot save`, and give it with --backup"
+)
+_SAVE_FOR_DISK: Final = (
+    "with the controllers of this attempt running and all brokers stopped, write a new file with `quorate snapshot "
+    "save`, and run `revert --zookeeper` with it as --backup. Then run this command again"
+)
+_SECRET: Final = "password.encoder.secret"
+_SIMPLE_AUTHORIZER: Final = "kafka.security.auth.SimpleAclAuthorizer"
+_ACL_AUTHORIZER: Final = "kafka.security.authorizer.AclAuthorizer"
+_ADDRESSES: Final = {
+    "listeners": ("host.name", "port"),
+    "advertised.listeners": ("advertised.host.name", "advertised.port"),
+}
+
+
+@attrs.frozen(kw_only=True)
+class Disks:
+    """The brokers' disks as they are now."""
+
+    inventories: Sequence[Inventory]
+    local: Collection[int] = ()
+    """The brokers whose inventories this command has taken itself. Any other may have run since."""
+    lost: Collection[int] = ()
+    now_ms: int
+
+
+@attrs.frozen(kw_only=True)
+class OwnDisks:
+    """One stopped broker, as `revert` sees it on its host."""
+
+    broker_id: int
+    cluster_id: str | None
+    has_started: bool
+    reverted_from: str | None
+    """As in an inventory."""
+    metadata_end: int | None
+    epochs: Mapping[str, int]
+    """The last leader epoch of each replica that may have changed since `prepare`, by path."""
+
+
+def unfit(file: Configs, release: Release) -> Iterator[tuple[str, str]]:
+    """Why that release would not start with a server.properties, or not serve its clients; and what to change."""
+    kafka = f"Kafka {release_text(release)}"
+    authorizer = file.get("authorizer.class.name")
+    for lacking, other in (
+        (release >= (3, 0, 0), _SIMPLE_AUTHORIZER),
+        (release < (2, 4, 0), _ACL_AUTHORIZER),
+    ):
+        if lacking and authorizer == other:
+            instead = _ACL_AUTHORIZER if other == _SIMPLE_AUTHORIZER else _SIMPLE_AUTHORIZER
+            yield f"{kafka} lacks the authorizer {other}", f"set authorizer.class.name={instead}"
+    for key in ("inter.broker.protocol.version", "log.message.format.version"):
+        if (parse_release(file.get(key) or "") or (0, 0, 0))[:2] > release[:2]:
+            yield f"{kafka} does not know {key}={file[key]}", f"lower {key}"
+    if (
+        release < (2, 8, 0)
+        and "delegation.token.secret.key" in file
+        and "delegation.token.master.key" not in file
+    ):
+        yield f"{kafka} ignores delegation.token.secret.key", "rename that key to delegation.token.master.key"
+    if release < (3, 0, 0):
+        return
+    if (file.get("principal.builder.class") or "").endswith(".auth.DefaultPrincipalBuilder"):
+        yield f"{kafka} lacks DefaultPrincipalBuilder", "remove principal.builder.class"
+    for key, earlier in _ADDRESSES.items():
+        if key not in file and (used := [one for one in earlier if one in file]):
+            yield (
+                f"{kafka} ignores {' and '.join(used)}, so clients would not find it",
+                f"write the address in {key}",
+            )
+
+
+def judge_own_disks(
+    disks: OwnDisks, claim: Claim | None, stored: Mapping[str, int]
+) -> tuple[list[Blocker], int]:
+    """The blockers of a broker's `revert`, and its report for the claim. `stored`: ZooKeeper's leader epochs, by path.
+
+    A backup has no leader, so every message that was acknowledged after it has a higher epoch. While ZooKeeper's step
+    is still to come, nothing blocks: that step judges the report.
+    """
+    ahead = [
+        Blocker(
+            code="disk-ahead",
+            path=path,
+            words=f"it has leader epoch {disks.epochs[path]}, and ZooKeeper {epoch}: its newest messages would be cut",
+            remedy=f"{_SAVE_FOR_DISK}. If the topic was deleted and created again, move this directory out of log.dirs",
+        )
+        for path, epoch in stored.items()
+        if disks.epochs[path] > epoch
+    ]
+    if claim is None:
+        return ahead if disks.has_started else [], UNKNOWN
+    has_started = disks.has_started or disks.reverted_from == claim.conversion
+    report = (disks.metadata_end or UNKNOWN) if has_started else UNKNOWN if ahead else UNSTARTED
+    if claim.wait is None or ahead:
+        return [] if claim.wait is None else ahead, report
+    if report == UNKNOWN and claim.wait.backup_end is not None:
+        return [], claim.wait.backup_end  # its epochs vouch for it
+    if claim.wait.covers(report):
+        return [], report
+    code, words = _outrun(report, claim.wait.backup_end)
+    return [Blocker(code=code, path=f"broker {disks.broker_id}", words=words, remedy=_SAVE_FOR_DISK)], report
+
+
+def _outrun(report: int, backup_end: int | None) -> tuple[str, str]:
+    """The code and the words for a broker that knows more than the metadata."""
+    if backup_end is None:
+        return "already-started", "The broker has started in KRaft mode, so ZooKeeper's metadata is outdated"
+    return (
+        "backup-outdated",
+        f"The broker has the metadata up to offset {report}, and the backup up to {backup_end}",
+    )
+
+
+def check_disks(
+    manifest: Manifest,
+    disks: Disks,
+    backup: Backup | None,
+    release: Release | None,
+    claim: Claim | None,
+    claimed_ms: int,
+    issues: IssueCollector,
+) -> tuple[int, ...]:
+    """Returns the brokers that must compare their disks themselves.
+
+    `backup`: the metadata that is about to be released; None: that of ZooKeeper.
+    """
+    taken = {one.broker_id: one for one in sorted(disks.inventories, key=lambda one: one.taken_at_ms)}
+    usable: list[tuple[BrokerPlan, Inventory]] = []
+    end = None if backup is None else backup.snapshot_id.offset
+    for plan in manifest.brokers:
+        inventory, where = taken.get(plan.id), f"broker {plan.id}"
+        if inventory is None and plan.id in disks.lost:
+            words = "Its disks are not compared: messages that only it has are lost. Never start it"
+            issues.warn(Category.BROKERS, where, "lost-broker", words, "")
+        elif inventory is None:
+            report = UNSTARTED if claim is None else claim.reports.get(plan.id, UNSTARTED)
+            if report != UNSTARTED and (end is None or report > end):
+                issues.block(Category.BROKERS, where, *_outrun(report, end), _SAVE)
+        elif why := _unusable(manifest, plan, inventory, max(claimed_ms, disks.now_ms - _FRESH_MS)):
+            issues.block(Category.BROKERS, where, "inventory-outdated", why, _INSPECT)
+        else:
+            usable.append((plan, inventory))
+            for words, change in () if release is None else unfit(inventory.file, release):
+                where = place(plan.id, inventory.server_properties)
+                issues.block(
+                    Category.BROKERS, where, "old-config", words, f"In that file, {change}; inspect again"
+                )
+    if backup is None:
+        _check_unstarted(manifest, usable, issues)
+    else:
+        _check_backup(manifest, backup, usable, disks.lost, issues)
+    # A host that cannot reach ZooKeeper answers with an inventory. One from before the question does not count.
+    wait = None if claim is None else claim.wait
+    answered = {
+        plan.id for plan, inventory in usable if wait is not None and inventory.taken_at_ms >= wait.since_ms
+    }
+    settled = answered | (set(disks.lost) - taken.keys())
+    asked = tuple(plan.id for plan in manifest.brokers if plan.id not in settled)
+    elsewhere = Wait(brokers=tuple(id for id in asked if id not in disks.local), backup_end=end, since_ms=0)
+    # While the claim waits for another host, a broker of this one may run too.
+    return asked if attrs.evolve(claim or Claim(""), wait=elsewhere).waits_for else ()
+
+
+def _unusable(manifest: Manifest, plan: BrokerPlan, inventory: Inventory, since_ms: int) -> str:
+    if inventory.cluster_id not in (None, manifest.cluster_id):
+        return f"Its inventory is of cluster {inventory.cluster_id}"
+    if not all(one.fingerprint for one in inventory.directories):
+        return "Its inventory was taken while it was running"
+    if inventory.taken_at_ms < since_ms:
+        return "Its inventory is older than the conversion, or than an hour"
+    lacking = {one.path for one in plan.directories} - {one.path for one in inventory.directories}
+    return f"Its inventory lacks {min(lacking)}" if lacking else ""
+
+
+def _copies(inventory: Inventory) -> Iterator[tuple[str, Copy]]:
+    for directory in inventory.directories:
+        for replica in directory.replicas:
+            where = place(inventory.broker_id, f"{directory.path}/{replica.name}")
+            yield where, Copy(replica, directory.path, directory.clean_shutdown)
+
+
+def _check_unstarted(
+    manifest: Manifest, usable: Sequence[tuple[BrokerPlan, Inventory]], issues: IssueCollector
+) -> None:
+    """The traces of a start may have been removed, so the logs are compared too."""
+    digest = content_digest(manifest)
+    longer = {one.where for one in manifest.notices if one.code in ("truncated", "stray")}
+    for plan, inventory in usable:
+        if inventory.after_start or inventory.reverted_from == digest:
+            issues.block(Category.BROKERS, f"broker {plan.id}", *_outrun(UNKNOWN, None), _SAVE)
+            continue
+        for where, copy in _copies(inventory):
+            topic, index = manifest.topics.get(copy.replica.topic), copy.replica.partition
+            end = topic.partitions[index].end_offset if topic and index < len(topic.partitions) else 0
+            if copy.end > end and where not in longer:
+                words = f"It ends at offset {copy.end}, and ZooKeeper's metadata is of a time when it ended at {end}"
+                issues.block(Category.PARTITIONS, where, "disk-ahead", words, _SAVE)
+
+
+def _check_backup(
+    manifest: Manifest,
+    backup: Backup,
+    usable: Sequence[tuple[BrokerPlan, Inventory]],
+    lost: Collection[int],
+    issues: IssueCollector,
+) -> None:
+    sources, digest = [one.source for one in backup.image.recoveries], content_digest(manifest)
+    if sources and manifest.backup_sha256 not in sources:
+        words = "Its controllers were not restored from this conversion: it is of another attempt"
+        issues.block(Category.CLUSTER, "the backup", "backup-outdated", words, _SAVE)
+    for plan, inventory in usable:
+        is_of_this_attempt = inventory.after_start or inventory.reverted_from == digest
+        if is_of_this_attempt and (end := inventory.metadata_end or 0) > backup.snapshot_id.offset:
+            issues.block(
+                Category.BROKERS, f"broker {plan.id}", *_outrun(end, backup.snapshot_id.offset), _SAVE
+            )
+    seen = {plan.id for plan, _ in usable}
+    for (name, index), copies in _assigned_copies(manifest, backup, usable, issues).items():
+        topic = backup.image.topics.by_name(name)
+        state = None if topic is None else topic.partition(index)
+        assert state is not None
+        if (
+            seen.issuperset(set(state.isr) - set(lost))
+            and not seen.isdisjoint(state.isr)
+            and any(one.end for one in copies.values())
+        ):
+            try:
+                choose(state, copies, has_state=True, only_one=False)
+            except Undecided as error:
+                remedy = f"Start the brokers in KRaft mode until the replicas are in sync. {_SAVE}"
+                issues.block(Category.PARTITIONS, f"{name}-{index}", "disk-ahead", error.words, remedy)
+
+
+def _assigned_copies(
+    manifest: Manifest, backup: Backup, usable: Sequence[tuple[BrokerPlan, Inventory]], issues: IssueCollector
+) -> Mapping[tuple[str, int], Mapping[int, Copy]]:
+    """Blocks for each replica that the backup cannot know."""
+    found: defaultdict[tuple[str, int], dict[int, Copy]] = defaultdict(dict)
+    for plan, inventory in usable:
+        strays = {name for one in plan.directories for name in one.strays}
+        for where, copy in _copies(inventory):
+            replica = copy.replica
+            topic, first = backup.image.topics.by_name(replica.topic), manifest.topics.get(replica.topic)
+            is_same = topic is not None and replica.topic_id in (None, uuid_to_text(topic.id))
+            state = topic.partition(replica.partition) if topic is not None and is_same else None
+            was_deleted = not is_same and first is not None and replica.topic_id == first.id
+            if replica.name in strays and (state is None or plan.id not in state.replicas):
+                continue
+            if state is None and copy.end and not was_deleted:
+                remedy = f"{_SAVE}. If its topic was deleted, move the directory out of log.dirs"
+                issues.block(Category.TOPICS, where, "disk-ahead", "The backup lacks this partition", remedy)
+            elif state is not None and replica.leader_epoch > state.leader_epoch:
+                words = f"It has leader epoch {replica.leader_epoch}, and the backup {state.leader_epoch}"
+                issues.block(Category.PARTITIONS, where, "disk-ahead", words, _SAVE)
+            elif state is not None and plan.id in state.replicas:
+                found[replica.topic, replica.partition][plan.id] = copy
+    return found
+
+
+def own_secrets(
+    tree: Tree,
+    image: MetadataImage,
+    manifest: Manifest,
+    given: Sequence[str],
+    own: Mapping[int, str],
+    issues: IssueCollector,
+) -> dict[str, str]:
+    """By broker with passwords: the secret of its file, or else that of its present passwords, if either is known.
+
+    A broker ignores a password that it cannot decrypt, and uses that of its file: revoked logins then work again.
+    """
+    chosen = {}
+    for plan in manifest.brokers:
+        if not any(map(is_password, image.configs.of(BROKER, str(plan.id)))):
+            continue
+        path = paths.broker_config(str(plan.id))
+        remedy = f"give its file, with broker.id and {_SECRET}, to --server-properties"
+        if (secret := own.get(plan.id) or _present_secret(tree, path, given)) is not None:
+            chosen[str(plan.id)] = secret
+        elif given and plan.config is not None and _SECRET not in plan.config:
+            words = f"Its old file has no {_SECRET}, so it would ignore its dynamic passwords"
+            issues.block(
+                Category.BROKER_CONFIGS, path, "password-ignored", words, f"Add one there, and {remedy}"
+            )
+        elif given:
+            words = f"Its passwords are encrypted with another file's {_SECRET}: it ignores them if its own differs"
+            issues.warn(Category.BROKER_CONFIGS, path, "secret-assumed", words, f"If it may differ, {remedy}")
+    return chosen
+
+
+def _present_secret(tree: Tree, path: str, secrets: Sequence[str]) -> str | None:
+    with contextlib.suppress(KeyError, ZnodeFormatError):
+        for value in filter(looks_encrypted, decode_config(tree[path].data).values()):
+            for secret in secrets:
+                with contextlib.suppress(ZnodeFormatError):
+                    decode_secret(value, secret)
+                    return secret
+    return None

@@ -1,0 +1,213 @@
+"""The backups of an ensemble, and new ensembles from a backup or from one member's directory."""
+
+import contextlib
+import pathlib
+from collections.abc import Iterator
+from typing import Any, Final
+
+import attrs
+import trio
+
+from quorate.admin.cli.errors import Refused
+from quorate.admin.cli.output import plural
+from quorate.admin.directories.backup_file import (
+    BackupFile,
+    backup_content,
+    read_backup_file,
+    write_backup_file,
+)
+from quorate.admin.directories.member_log import TreeBuilder, replay_tree
+from quorate.admin.directories.new_directory import check_is_empty
+from quorate.admin.recovery.new_quorum import SourceChanged
+from quorate.ensemble.agreement import ask_peers, responses
+from quorate.ensemble.config import NO_ENDPOINT, MemberConfig
+from quorate.ensemble.peers import PeerSecurity
+from quorate.ensemble.storage.conversion import found_ensemble, import_tree, snapshot_batches
+from quorate.ensemble.storage.new_ensemble import end_sessions, first_zxid, replace_log, source_of_recovery
+from quorate.ensemble.storage.source import Source
+from quorate.metadata.clock import wall_ms
+from quorate.metadata.ids import NodeId
+from quorate.metadata.raft.log.directory import DirectoryInfo, describe_directory
+from quorate.metadata.raft.log.files import RealFiles, copy_file, failing_storage
+from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, DirectoryLock, MetaProperties, read_meta
+from quorate.metadata.raft.log.ownership import copy_access
+from quorate.metadata.records import SnapshotHeaderRecord
+from quorate.metadata.zookeeper.state import ServerState
+
+_MYID: Final = "myid"
+_FILES: Final = RealFiles()
+
+
+@attrs.frozen(kw_only=True)
+class TreeSummary:
+    zxid: int
+    znodes: int
+    sessions: int
+    ephemerals: int
+
+    @classmethod
+    def of(cls, state: ServerState[Any]) -> "TreeSummary":
+        return cls(
+            zxid=state.last_zxid,
+            znodes=len(state.tree),
+            sessions=len(state.sessions),
+            ephemerals=sum(map(len, state.tree.owned.values())),
+        )
+
+    def document(self) -> dict[str, Any]:
+        return {**attrs.asdict(self), "zxid": f"{self.zxid:#x}"}
+
+    def text(self) -> str:
+        sessions = f"{plural(self.sessions, 'session')} with {plural(self.ephemerals, 'ephemeral znode')}"
+        return f"{plural(self.znodes, 'znode')} at zxid {self.zxid:#x}; {sessions}"
+
+
+@attrs.frozen(kw_only=True)
+class TreeBackup(BackupFile):
+    """A backup, replayed."""
+
+    tree: TreeSummary
+    time_ms: int
+
+    def document(self) -> dict[str, Any]:
+        return {
+            "cluster_id": self.cluster_id,
+            "snapshot_id": str(self.snapshot_id),
+            "bytes": self.size,
+            "time_ms": self.time_ms,
+            **self.tree.document(),
+            "sha256": self.sha256,
+            "image_digest": self.image_digest,
+        }
+
+    def lines(self) -> list[str]:
+        return [
+            f"Ensemble      {self.cluster_id}",
+            f"Snapshot      {self.snapshot_id}: {self.size:,} bytes",
+            f"Tree          {self.tree.text()}",
+            f"SHA-256       {self.sha256}",
+            f"Tree digest   {self.image_digest}",
+        ]
+
+
+def write_tree_backup(path: pathlib.Path, cluster_id: str, tree: TreeBuilder) -> TreeBackup:
+    """Writes the backup, reads it again, and compares. It empties `tree`, so that only one is in memory.
+
+    Raises:
+        Refused: the file exists, or the written file differs from the tree.
+    """
+    for session in tree.state.sessions.values():
+        session.password = b""  # it would resume a session of the running ensemble
+    batches = snapshot_batches(tree.state, tree.end, None)
+    write_backup_file(path, backup_content(cluster_id, tree.end, batches, tree.digest(), is_of_ensemble=True))
+    tree.state = ServerState()
+    return replay_tree_backup(path, read_backup_file(path))[0]
+
+
+def replay_tree_backup(path: pathlib.Path, file: BackupFile) -> tuple[TreeBackup, ServerState[Any]]:
+    """Raises: Refused: it is not the backup of an ensemble, or it is damaged."""
+    state = replay_tree(path, file).state
+    headers = [one for one in file.batches[0].records() if isinstance(one, SnapshotHeaderRecord)]
+    backup = TreeBackup(
+        **attrs.asdict(file, recurse=False),
+        tree=TreeSummary.of(state),
+        time_ms=headers[0].last_contained_log_timestamp,
+    )
+    return backup, state
+
+
+@attrs.frozen(kw_only=True)
+class Founded:
+    """The directory of the first voter of a new ensemble."""
+
+    directory: pathlib.Path
+    meta: MetaProperties
+    zxid: int
+    """All later zxids are above it."""
+    aside: pathlib.Path | None = None
+    """Where the old log is kept; None: it was not moved."""
+
+    def document(self) -> dict[str, Any]:
+        return {
+            "directory": str(self.directory),
+            "new_cluster_id": self.meta.cluster_id,
+            "node_id": self.meta.node_id,
+            "zxids_above": f"{self.zxid:#x}",
+        }
+
+    def lines(self) -> list[str]:
+        member = f"member {self.meta.node_id}"
+        return [
+            "",
+            f"Created ensemble {self.meta.cluster_id} with {member} as its only voter, in {self.directory}.",
+            f"Its zxids are above {self.zxid:#x}. All sessions have ended, with their ephemeral znodes.",
+            *([] if self.aside is None else [f"The old log is kept in {self.aside}."]),
+            "",
+            "Next:",
+            "  stop every other member, and move its files away, except myid (those in dataLogDir too)",
+            f"  start {member}, then the others: they fetch the tree, and become voters by themselves",
+        ]
+
+
+def restore_member(
+    backup: TreeBackup, state: ServerState[Any], config: MemberConfig, epoch_above: int
+) -> Founded:
+    """Raises: StorageRefused, StorageFailed: see `import_tree`."""
+    now_ms = wall_ms()
+    zxid = first_zxid([backup.snapshot_id.epoch, state.last_zxid >> 32, epoch_above], now_ms)
+    end_sessions(state, zxid, now_ms)
+    import_tree(config, lambda: Source(state=state, snapshot=None, replayed=0, notes=()))
+    meta = read_meta(_FILES, config.directory, ENSEMBLE_FORMAT)
+    return Founded(directory=config.directory, meta=meta, zxid=zxid)
+
+
+def peers_with_log(config: MemberConfig) -> list[NodeId]:
+    """The running ones. They would be rivals of a restored member, also if they have founded an empty ensemble."""
+    answers = trio.run(ask_peers, config, PeerSecurity(config).login)
+    return [peer for peer, one in responses(answers).items() if one.cluster_id]
+
+
+def recover_member(
+    directory: pathlib.Path,
+    info: DirectoryInfo,
+    state: ServerState[Any],
+    zxid: int,
+    into: pathlib.Path | None,
+) -> Founded:
+    """`info` and `state` were read from the directory. Without `into`, the new log takes the place of the old one.
+
+    Raises:
+        Refused: `into` is inside the directory.
+        StorageRefused: `into` is not empty, or the directory is in use or has changed. StorageFailed: an I/O error.
+    """
+    member_id = info.meta.node_id
+    endpoint = info.voters.endpoint(member_id) or NO_ENDPOINT
+    end_sessions(state, zxid, wall_ms())
+    with _unchanged(directory, info):
+        if into is None:
+            meta, aside = replace_log(_FILES, directory, member_id, endpoint, state)
+            return Founded(directory=directory, meta=meta, zxid=zxid, aside=aside)
+        target = into.absolute()
+        if target.resolve() == directory.resolve():
+            raise Refused("--into names the source.", where=str(into), remedy="leave out --into")
+        with failing_storage("Creating the directory", target):
+            _FILES.make_directory(target)
+            check_is_empty(_FILES, target)
+            copy_access(directory, target)
+            if (directory / _MYID).is_file():
+                copy_file(_FILES, directory / _MYID, target / _MYID)
+            meta = found_ensemble(_FILES, target, member_id, endpoint, state)
+        return Founded(directory=target, meta=meta, zxid=zxid)
+
+
+@contextlib.contextmanager
+def _unchanged(directory: pathlib.Path, info: DirectoryInfo) -> Iterator[None]:
+    """Holds the directory's lock."""
+    lock = DirectoryLock.take(_FILES, directory)
+    try:
+        now = describe_directory(source_of_recovery(directory), form=ENSEMBLE_FORMAT)
+        if (now.meta, now.log.end) != (info.meta, info.log.end):
+            raise SourceChanged.of(directory, now.log.end, info.log.end)
+        yield
+    finally:
+        lock.release()

@@ -1,0 +1,519 @@
+"""Recovery without a quorum: chooses a log, reports what would be lost, and creates the new directory.
+
+A record was acknowledged if a majority of the voters had it on disk. A single log does not show that. So the log with
+the highest last epoch is chosen, and of these the longest, as in Raft's elections. Brokers' logs are evidence: brokers
+only get committed records, so all of theirs were acknowledged. The report lists what would be lost relative to each
+given log, in records, offsets and topics. Losses relative to other logs are unknown.
+"""
+
+import getpass
+import pathlib
+import random
+import shlex
+import socket
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import attrs
+import trio
+
+from quorate.admin.cli.errors import Refused, WrongUsage
+from quorate.admin.cli.node_client import ACCEPTED_CONNECTION, RequestOptions, failure_text
+from quorate.admin.cli.quorum_view import IDENTITY_REQUEST, call_nodes
+from quorate.admin.directories.diff import (
+    Divergence,
+    TopicChanges,
+    compare_logs,
+    log_range_text,
+    topic_changes,
+)
+from quorate.admin.directories.member_log import read_tree
+from quorate.admin.directories.offline_log import (
+    LogFiles,
+    described,
+    described_member,
+    refuse_kafka_directory,
+    running_on,
+)
+from quorate.admin.directories.verify import verify_directory
+from quorate.admin.recovery.new_quorum import Recovery, exchange, recover_directory
+from quorate.ensemble.config import NO_ENDPOINT
+from quorate.ensemble.storage.new_ensemble import first_zxid, source_of_recovery
+from quorate.metadata.clock import wall_ms
+from quorate.metadata.ids import ZERO_UUID, Endpoint, Epoch, NodeId, random_uuid, uuid_to_text
+from quorate.metadata.image.cluster import BrokerRegistration
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.writer import digest
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.connection import ClientSecurity, Failure
+from quorate.metadata.raft.core.recovery_ids import first_epoch
+from quorate.metadata.raft.core.voters import VoterSet
+from quorate.metadata.raft.log.directory import DirectoryInfo
+from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.metadata.raft.log.files import RealFiles
+from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, MetaProperties, read_meta
+from quorate.metadata.raft.log.layout import BOOTSTRAP
+from quorate.metadata.records import QuorumRecoveryRecord, Voter
+from quorate.metadata.records.control import KRAFT_VERSIONS
+from quorate.metadata.records.features import LIGHTWEIGHT
+from quorate.metadata.zookeeper.state import ServerState
+
+RECOVER: Final = "recover"
+_PROBE_TIMEOUT_MS: Final = 2_000
+"""Timeout of the check whether a voter responds."""
+
+
+@attrs.frozen(kw_only=True)
+class GivenDirectory:
+    """A given directory. `info` None: it cannot be read; `problem` has the reason."""
+
+    directory: pathlib.Path
+    is_controller: bool
+    """Or a member of an ensemble."""
+    is_member: bool = False
+    info: DirectoryInfo | None = None
+    problem: StorageRefused | None = None
+    process: str | None = None
+    """The process that uses it."""
+
+    @property
+    def may_be_chosen(self) -> bool:
+        return self.is_controller and self.info is not None and not (self.is_member and self.rank[1] == 0)
+
+    @property
+    def role(self) -> str:
+        return "member" if self.is_member else "controller" if self.is_controller else "broker"
+
+    @property
+    def source(self) -> pathlib.Path:
+        """Where its log is."""
+        return source_of_recovery(self.directory)
+
+    @property
+    def rank(self) -> tuple[int, int, int]:
+        """Raft's rule: the last epoch, then the length. For equal logs, the offset that is certainly flushed."""
+        if self.info is None:
+            return -1, -1, -1
+        log = self.info.log
+        return log.end.epoch, log.end.offset, log.flushed_to
+
+    def text(self) -> str:
+        if self.info is None:
+            return f"{self.directory}: cannot be read: {self.problem.what if self.problem else ''}"
+        return f"{self.directory}: {self.role} {self.info.meta.node_id}, {log_range_text(self.info)}"
+
+    def document(self) -> dict[str, Any]:
+        info, problem = self.info, self.problem
+        return {
+            "directory": str(self.directory),
+            "role": self.role,
+            "node_id": None if info is None else info.meta.node_id,
+            "directory_id": None if info is None else uuid_to_text(info.meta.directory_id),
+            "recovery_id": None if info is None else _id_text(info.meta),
+            "voter": None if info is None else votes(info),
+            "log_start": None if info is None else info.log.start,
+            "log_end": None if info is None else info.log.end.offset,
+            "last_epoch": None if info is None else info.log.end.epoch,
+            "flushed_to": None if info is None else info.log.flushed_to,
+            "findings": [] if info is None else list(info.log.lines()[1:]),
+            "error": None if problem is None else problem.what,
+        }
+
+
+def _id_text(meta: MetaProperties) -> str | None:
+    return None if meta.recovery_id is None else uuid_to_text(meta.recovery_id)
+
+
+def votes(info: DirectoryInfo) -> bool:
+    """Whether this directory id is a voter's, according to its own log."""
+    key = info.voters.keys.get(info.meta.node_id)
+    return key is not None and key.directory_id == info.meta.directory_id
+
+
+@attrs.frozen(kw_only=True)
+class Comparison:
+    """The comparison of the chosen log with another one."""
+
+    other: GivenDirectory
+    divergence: Divergence
+    topics: TopicChanges
+
+    @property
+    def acknowledged(self) -> bool:
+        """Whether all records of the other log are committed: a broker only has committed records."""
+        return not self.other.is_controller
+
+    def document(self) -> dict[str, Any]:
+        divergence = self.divergence
+        return {
+            "directory": str(self.other.directory),
+            "compared_from": divergence.compared_from,
+            "part_at": {"offset": divergence.at.offset, "epoch": divergence.at.epoch},
+            "surely_acknowledged": self.acknowledged,
+            "lost": divergence.right.document(),
+            "kept": divergence.left.document(),
+            "topics_lost": dict(self.topics.lost),
+            "topics_back": dict(self.topics.back),
+        }
+
+
+@attrs.frozen(kw_only=True)
+class Choice:
+    """The chosen log, and the consequences."""
+
+    chosen: GivenDirectory
+    info: DirectoryInfo
+    shown: tuple[GivenDirectory, ...]
+    comparisons: tuple[Comparison, ...]
+    digest: bytes
+    epoch: Epoch
+    image: MetadataImage = MetadataImage.EMPTY
+    transaction_open: bool = False
+    voter_endpoints: tuple[Endpoint, ...] = ()
+    tree: ServerState[Any] | None = None
+    """That of a member, which has no image."""
+
+    @property
+    def stray(self) -> dict[str, str]:
+        """Topic id -> name: lost topics whose data brokers may still have."""
+        return {topic_id: name for one in self.comparisons for topic_id, name in one.topics.lost.items()}
+
+    @property
+    def data_brokers(self) -> list[BrokerRegistration]:
+        """Registered Apache Kafka brokers, which do not discard their old metadata log automatically."""
+        brokers = self.image.cluster.brokers
+        return [brokers[one] for one in sorted(brokers) if LIGHTWEIGHT not in brokers[one].features]
+
+
+def read_directories(directories: Sequence[pathlib.Path]) -> tuple[GivenDirectory, ...]:
+    """Reads every directory. Unreadable ones are reported.
+
+    Raises:
+        Refused: several clusters, or no usable controller's directory.
+    """
+    shown = tuple(_read_directory(path) for path in dict.fromkeys(path.absolute() for path in directories))
+    clusters = {one.info.meta.cluster_id for one in shown if one.info is not None}
+    if len(clusters) > 1:
+        raise Refused(
+            "These directories belong to different clusters.",
+            where=", ".join(str(one.directory) for one in shown),
+            why="their cluster ids are " + ", ".join(sorted(clusters)),
+            remedy="name the directories of one cluster",
+        )
+    if not any(one.may_be_chosen for one in shown):
+        problems = [f"{one.directory}: {one.problem.why}" for one in shown if one.problem is not None]
+        problems += [f"{one.directory}: its log is empty" for one in shown if one.is_member and one.info]
+        role = "member" if any(one.is_member for one in shown) else "controller"
+        raise Refused(
+            f"There is no {role}'s log to recover from.",
+            where=", ".join(str(one.directory) for one in shown),
+            why="\n".join(problems) or "all of these are brokers' directories",
+            remedy="name a controller's metadata.log.dir, or a member's dataDir (its dataLogDir, if it has one).\n"
+            "If it is damaged, restore a copy of it, or a backup (`quorate storage restore`)",
+        )
+    return shown
+
+
+def _read_directory(directory: pathlib.Path) -> GivenDirectory:
+    refuse_kafka_directory(directory)
+    given = GivenDirectory(directory=directory, is_controller=(directory / BOOTSTRAP).exists())
+    try:
+        read_meta(RealFiles(), given.source, ENSEMBLE_FORMAT)
+        given = attrs.evolve(given, is_controller=True, is_member=True)
+    except StorageRefused:
+        pass
+    try:
+        info = described_member(given.source) or described(directory)
+    except StorageRefused as problem:
+        return attrs.evolve(given, problem=problem)
+    return attrs.evolve(given, info=info, process=running_on(directory))
+
+
+def longest(shown: Sequence[GivenDirectory]) -> GivenDirectory:
+    """The directory with the longest log by Raft's rule; of equal ones the first."""
+    return max((one for one in shown if one.may_be_chosen), key=lambda one: one.rank)
+
+
+def choose(shown: tuple[GivenDirectory, ...], wanted: pathlib.Path | None, epoch_above: int) -> Choice:
+    """The requested directory, or the one with the longest log. Replays its records.
+
+    Raises:
+        WrongUsage: the requested one was not given. Refused: it is unusable.
+    """
+    chosen = longest(shown) if wanted is None else _named(shown, wanted.absolute())
+    if chosen.info is None or not chosen.may_be_chosen:
+        why = "its log is empty" if chosen.is_member else "it is a broker's directory"
+        raise Refused(
+            "This directory cannot be chosen.",
+            where=str(chosen.directory),
+            why=why if chosen.problem is None else chosen.problem.why,
+            remedy=f"choose a readable {longest(shown).role}'s directory",
+        )
+    verify_directory(chosen.source)
+    if chosen.is_member:
+        return _choose_member(chosen, chosen.info, shown, epoch_above)
+    built = LogFiles.at(chosen.directory).built()
+    image = built.image()
+    return Choice(
+        chosen=chosen,
+        info=chosen.info,
+        shown=shown,
+        comparisons=tuple(
+            _compare(chosen, chosen.info, image, one, one.info)
+            for one in shown
+            if one is not chosen and one.info is not None
+        ),
+        image=image,
+        transaction_open=built.transaction_open,
+        digest=digest(image),
+        epoch=first_epoch([epoch_above, *_known_epochs(shown)]),
+        voter_endpoints=_own_endpoints(chosen, chosen.info, image),
+    )
+
+
+def _choose_member(
+    chosen: GivenDirectory, info: DirectoryInfo, shown: tuple[GivenDirectory, ...], epoch_above: int
+) -> Choice:
+    tree, no_topics = read_tree(chosen.source), TopicChanges(lost={}, back={})
+    zxid = first_zxid([epoch_above, tree.state.last_zxid >> 32, *_known_epochs(shown)], wall_ms())
+    divergences = [
+        (one, compare_logs(chosen.source, info.log, one.source, one.info.log))
+        for one in shown
+        if one is not chosen and one.info is not None
+    ]
+    return Choice(
+        chosen=chosen,
+        info=info,
+        shown=shown,
+        comparisons=tuple(Comparison(other=one, divergence=at, topics=no_topics) for one, at in divergences),
+        digest=bytes.fromhex(tree.digest()),
+        epoch=Epoch(zxid >> 32),
+        tree=tree.state,
+    )
+
+
+def _known_epochs(shown: Sequence[GivenDirectory]) -> list[int]:
+    infos = [one.info for one in shown if one.info is not None]
+    voted = [info.election.epoch for info in infos if info.election is not None]
+    return [*(info.log.end.epoch for info in infos), *voted]
+
+
+def _named(shown: Sequence[GivenDirectory], wanted: pathlib.Path) -> GivenDirectory:
+    for one in shown:
+        if one.directory == wanted:
+            return one
+    raise WrongUsage(
+        "--from names a directory that is not an argument.",
+        where=str(wanted),
+        remedy="add it as an argument: " + ", ".join(str(one.directory) for one in shown),
+    )
+
+
+def _compare(
+    chosen: GivenDirectory,
+    info: DirectoryInfo,
+    image: MetadataImage,
+    other: GivenDirectory,
+    other_info: DirectoryInfo,
+) -> Comparison:
+    divergence = compare_logs(chosen.directory, info.log, other.directory, other_info.log)
+    replaced = LogFiles.at(other.directory).built().image()
+    return Comparison(other=other, divergence=divergence, topics=topic_changes(image, replaced))
+
+
+def _own_endpoints(chosen: GivenDirectory, info: DirectoryInfo, image: MetadataImage) -> tuple[Endpoint, ...]:
+    """The endpoint of the new quorum's voter: from the voters' records, or from its registration."""
+    voter = info.voters.voters.get(info.meta.node_id)
+    if voter is not None:
+        return voter.endpoints
+    registered = image.cluster.controllers.get(info.meta.node_id)
+    if registered is None or not registered.listeners:
+        raise Refused(
+            "The address of this controller is unknown.",
+            where=str(chosen.directory),
+            why=f"node {info.meta.node_id} is not a voter in its log, and has never registered",
+            remedy="choose another directory",
+        )
+    return tuple(Endpoint(one.name, one.host, one.port) for one in registered.listeners)
+
+
+def check_all_stopped(shown: Sequence[GivenDirectory]) -> None:
+    """Raises: Refused: a process uses a controller's directory. Brokers may keep running."""
+    for one in shown:
+        if one.process is not None and one.is_controller:
+            raise Refused(
+                f"A {one.role} is using one of these directories.",
+                where=str(one.directory),
+                why=f"its lock is held by process {one.process}",
+                remedy=f"stop all {one.role}s first: a running one may append to its log, and may form a quorum",
+            )
+
+
+def check_no_voter_responds(shown: Sequence[GivenDirectory], security: ClientSecurity) -> None:
+    """Tries to reach every voter of these logs at its address.
+
+    Raises:
+        Refused: a voter of this cluster responds: there may be a quorum.
+    """
+    cluster_id = next(one.info.meta.cluster_id for one in shown if one.info is not None)
+    voters = voters_of(shown)
+    addresses = {
+        node_id: Address(found.host, found.port)
+        for node_id in voters.ids
+        if (found := voters.endpoint(node_id)) is not None and found != NO_ENDPOINT
+    }
+    request_options = RequestOptions(timeout_ms=_PROBE_TIMEOUT_MS, security=security)
+    responses = trio.run(
+        call_nodes,
+        {node_id: (address, IDENTITY_REQUEST) for node_id, address in addresses.items()},
+        request_options,
+    )
+    check_no_unidentified_process(responses, addresses)
+    alive = {
+        node_id: response
+        for node_id, response in responses.items()
+        if failure_text(response) is None and response.cluster_id == cluster_id
+    }
+    if not alive:
+        return
+    leaders = {response.controller_id for response in alive.values()} - {-1}
+    role = longest(shown).role
+    replace = "by emptying them" if role == "member" else "with `quorate quorum replace-controller`"
+    reasons = [f"{role} {node_id} at {addresses[node_id]} responds" for node_id in alive]
+    reasons += [f"{role} {leader} is the leader: the quorum is working" for leader in sorted(leaders)]
+    raise Refused(
+        "A voter of this cluster is running.",
+        where=", ".join(str(addresses[node_id]) for node_id in alive),
+        why="\n".join(reasons),
+        remedy="if you can start a majority of the voters, do so: nothing is lost, and you can replace single disks\n"
+        f"{replace}. Otherwise stop all {role}s first",
+    )
+
+
+def running_controllers(servers: Sequence[Address], cluster_id: str) -> list[Address]:
+    """The servers that respond as nodes of this cluster, without TLS and authentication."""
+    addresses = {NodeId(number): (server, IDENTITY_REQUEST) for number, server in enumerate(servers)}
+    responses = trio.run(call_nodes, addresses, RequestOptions(timeout_ms=_PROBE_TIMEOUT_MS))
+    return [
+        servers[number]
+        for number, response in responses.items()
+        if failure_text(response) is None and response.cluster_id == cluster_id
+    ]
+
+
+def check_no_unidentified_process(
+    responses: Mapping[NodeId, Any], addresses: Mapping[NodeId, Address]
+) -> None:
+    """Raises: Refused: one of them accepted the connection and did not respond."""
+    unidentified = {
+        node_id: response.text
+        for node_id, response in responses.items()
+        if isinstance(response, Failure) and response.kind in ACCEPTED_CONNECTION
+    }
+    if unidentified:
+        raise Refused(
+            "A process listens at the address of a voter of this cluster, and could not be identified.",
+            where=", ".join(str(addresses[node_id]) for node_id in unidentified),
+            why="\n".join(unidentified.values()),
+            remedy="if its listener requires TLS or authentication, add --command-config. If it is a controller of\n"
+            "this cluster, stop it first",
+        )
+
+
+def voters_of(shown: Sequence[GivenDirectory]) -> VoterSet:
+    """All voters of any of these logs."""
+    found: dict[NodeId, Voter] = {}
+    for one in sorted((one for one in shown if one.may_be_chosen), key=lambda one: one.rank):
+        if one.info is not None:
+            found |= one.info.voters.voters
+    return VoterSet.of(found.values())
+
+
+@attrs.frozen(kw_only=True)
+class Recovered:
+    """The result. `aside`: the new name of the old directory; None: it was not renamed."""
+
+    directory: pathlib.Path
+    aside: pathlib.Path | None
+    record: QuorumRecoveryRecord
+
+
+def recover(choice: Choice, into: pathlib.Path | None, rng: random.Random) -> Recovered:
+    """Creates the new single-voter quorum. Without `into` its directory takes the old one's name.
+
+    Raises:
+        Refused: the directory cannot be renamed; nothing was created.
+        StorageRefused, StorageFailed: see `new_quorum`; the old directory has its old or its new name.
+    """
+    old = choice.chosen.directory
+    if old.is_symlink():
+        old = old.resolve()  # renaming the link would move the log to the link's file system
+    if into is None and old.is_mount():
+        raise Refused(
+            "The chosen directory cannot be renamed.",
+            where=str(old),
+            why="it is a mount point",
+            remedy="name a new directory with --into, and set metadata.log.dir to it",
+        )
+    now_ms = wall_ms()
+    record = _record(choice, random_uuid(rng), now_ms)
+    name = uuid_to_text(record.recovery_id)
+    target = into.absolute() if into is not None else old.with_name(f"{old.name}.recovered-{name}")
+    directory_id = random_uuid(rng)
+    meta = attrs.evolve(choice.info.meta, directory_id=directory_id, recovery_id=record.recovery_id)
+    recover_directory(
+        Recovery(
+            source=old,
+            target=target,
+            end=choice.info.log.end,
+            meta=meta,
+            voter=Voter(
+                voter_id=meta.node_id,
+                voter_directory_id=directory_id,
+                endpoints=choice.voter_endpoints,
+                kraft_version_feature=KRAFT_VERSIONS,
+            ),
+            record=record,
+            transaction_open=choice.transaction_open,
+            append_time_ms=now_ms,
+        )
+    )
+    if into is not None:
+        return Recovered(directory=target, aside=None, record=record)
+    aside = old.with_name(f"{old.name}.before-{name}")
+    exchange(old, target, aside)
+    return Recovered(directory=old, aside=aside, record=record)
+
+
+def owner_warnings(choice: Choice, done: Recovered) -> list[str]:
+    """A warning if the new directory has another owner than its source: only root can give files away."""
+    before, now = (done.aside or choice.chosen.directory).stat().st_uid, done.directory.stat().st_uid
+    if now == before:
+        return []
+    chown = shlex.join(["chown", "-R", str(before), str(done.directory)])
+    return [f"the new directory belongs to user {now}. If the node runs as user {before}, run: {chown}"]
+
+
+def _record(choice: Choice, recovery_id: Any, now_ms: int) -> QuorumRecoveryRecord:
+    info = choice.info
+    return QuorumRecoveryRecord(
+        recovery_id=recovery_id,
+        previous_recovery_id=info.meta.recovery_id or ZERO_UUID,
+        kind=RECOVER,
+        time_ms=now_ms,
+        operator=f"{_user()}@{socket.gethostname()}",
+        source=str(choice.chosen.directory),
+        source_directory_id=info.meta.directory_id,
+        source_end_offset=info.log.end.offset,
+        source_epoch=info.log.end.epoch,
+        epoch=choice.epoch,
+        digest=choice.digest,
+        shown=tuple(one.text() for one in choice.shown),
+    )
+
+
+def _user() -> str:
+    try:
+        return getpass.getuser()
+    except (OSError, KeyError):  # a user id without a name, as in containers
+        return "unknown"

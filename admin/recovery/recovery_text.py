@@ -1,0 +1,183 @@
+"""The output of `quorate storage recover` and `storage restore`: the report, and the next steps."""
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+from quorate.admin.cli.output import Table, plural
+from quorate.admin.directories.diff import log_range_text
+from quorate.admin.recovery.member_backup import TreeSummary
+from quorate.admin.recovery.recover import Choice, Comparison, GivenDirectory, Recovered
+from quorate.metadata.ids import NodeId, ReplicaKey, uuid_to_text
+
+_TOPICS_NAMED: Final = 20
+
+
+def choice_document(choice: Choice, *, dry_run: bool, done: Recovered | None) -> dict[str, Any]:
+    return {
+        "dry_run": dry_run,
+        "cluster_id": choice.info.meta.cluster_id,
+        "chosen": str(choice.chosen.directory),
+        "shown": [one.document() for one in choice.shown],
+        "comparisons": [one.document() for one in choice.comparisons],
+        "would_be_stray": choice.stray,
+        "kafka_brokers": [
+            {"id": one.id, "listeners": [f"{each.host}:{each.port}" for each in one.listeners]}
+            for one in choice.data_brokers
+        ],
+        "image_digest": choice.digest.hex(),
+        "epoch": choice.epoch,
+        "voter": choice.info.meta.node_id,
+        **({} if choice.tree is None else {"tree": TreeSummary.of(choice.tree).document()}),
+        "recovery_id": None if done is None else uuid_to_text(done.record.recovery_id),
+        "directory": None if done is None else str(done.directory),
+        "old_directory": None if done is None else str(done.aside or choice.chosen.directory),
+    }
+
+
+def choice_lines(choice: Choice) -> list[str | Table]:
+    """The report, before anything is changed."""
+    rows = [
+        (
+            "chosen" if one is choice.chosen else "",
+            None if one.info is None else one.info.meta.node_id,
+            one.role,
+            None if one.info is None else one.info.log.end.epoch,
+            None if one.info is None else one.info.log.end.offset,
+            None if one.info is None else one.info.log.flushed_to,
+            str(one.directory),
+        )
+        for one in choice.shown
+    ]
+    lines: list[str | Table] = [
+        f"Cluster {choice.info.meta.cluster_id}: {plural(len(rows), 'directory', 'directories')} given.",
+        Table(("", "NODE", "ROLE", "LAST EPOCH", "LOG END", "FLUSHED TO", "DIRECTORY"), rows),
+    ]
+    for one in choice.shown:
+        if one.problem is not None:
+            lines.append(f"UNREADABLE: {one.directory}: {one.problem.what}. {one.problem.why}")
+        lines += [f"Note on {one.directory}: {text}" for text in _findings(one)]
+    lines += ["", f"Chosen: {choice.chosen.directory}: {log_range_text(choice.info)}."]
+    if choice.tree is not None:
+        lines.append(f"Its tree has {TreeSummary.of(choice.tree).text()}, which a recovery ends.")
+    lines += [text for one in choice.comparisons for text in _comparison_lines(one)]
+    lines += _unknown_loss(choice)
+    lines += _stray_lines(choice)
+    return lines
+
+
+def _findings(one: GivenDirectory) -> list[str]:
+    return [] if one.info is None else list(one.info.log.lines()[1:])
+
+
+def _comparison_lines(one: Comparison) -> list[str]:
+    divergence, other = one.divergence, one.other.directory
+    if divergence.same:
+        return [f"Compared with {other}: the same log, nothing is lost."]
+    since = (
+        ""
+        if divergence.compared_from is not None
+        else ", not comparable record by record: one is in a snapshot"
+    )
+    lines = [
+        (
+            f"Compared with {other}: the logs diverge at offset {divergence.at.offset} "
+            f"(epoch {divergence.at.epoch}){since}."
+        )
+    ]
+    lost = divergence.right
+    if not lost.count:
+        lines.append("  lost: nothing")
+    elif one.acknowledged:
+        lines.append(f"  LOST, certainly acknowledged (brokers only get committed records): {lost.text()}")
+    else:
+        lines.append(f"  lost, acknowledged if a majority had them: {lost.text()}")
+    lines.append(f"  kept, only in the chosen log: {divergence.left.text()}")
+    if one.topics.lost:
+        lines.append(f"  lost topics: {_named(one.topics.lost.values())}")
+    if one.topics.back:
+        lines.append(
+            f"  topics that are unknown or deleted in the other log: {_named(one.topics.back.values())}"
+        )
+    return lines
+
+
+def loss_warnings(choice: Choice) -> list[str]:
+    """Empty only if the chosen log certainly has every acknowledged record."""
+    has_lost = any(
+        one.divergence.right.count or one.divergence.compared_from is None for one in choice.comparisons
+    )
+    if not has_lost and len(_missing_voters(choice)) < choice.info.voters.majority:
+        return []
+    return [f"acknowledged writes may be missing: only those in {choice.chosen.directory} are kept"]
+
+
+def _missing_voters(choice: Choice) -> list[NodeId]:
+    voters = choice.info.voters
+    seen = {
+        one.info.meta.node_id
+        for one in choice.shown
+        if one.info is not None
+        and voters.contains(ReplicaKey(one.info.meta.node_id, one.info.meta.directory_id))
+    }
+    return [node_id for node_id in voters.ids if node_id not in seen]
+
+
+def _unknown_loss(choice: Choice) -> list[str]:
+    """The unknown losses: voters whose logs were not given may have had more records."""
+    voters, missing = choice.info.voters, _missing_voters(choice)
+    if not missing:
+        return ["All voters' logs were given."]
+    names = ", ".join(map(str, missing))
+    if len(missing) >= voters.majority:
+        end = choice.info.log.end.offset
+        return [
+            f"Not given: the logs of voters {names}. They may have other acknowledged records, mainly after offset",
+            f"{end}. If so, these are lost, and cannot be listed.",
+        ]
+    whole = "The given logs contain all acknowledged records."
+    return [f"Not given: the logs of voters {names}. {whole}"]
+
+
+def _stray_lines(choice: Choice) -> list[str]:
+    lines = []
+    if choice.stray:
+        lines.append(f"Topics whose data would be orphaned on the brokers: {_named(choice.stray.values())}.")
+    if choice.data_brokers:
+        lines.append(
+            "Apache Kafka's brokers do not discard their old metadata log. On each of them, while it is stopped,"
+        )
+        lines.append("delete the directory __cluster_metadata-0 in its metadata.log.dir (nothing else):")
+        lines += [
+            f"  broker {one.id} at " + ", ".join(f"{each.host}:{each.port}" for each in one.listeners)
+            for one in choice.data_brokers
+        ]
+    return lines
+
+
+def _named(names: Iterable[str]) -> str:
+    found = sorted(names)
+    more = f" and {len(found) - _TOPICS_NAMED} more" if len(found) > _TOPICS_NAMED else ""
+    return ", ".join(found[:_TOPICS_NAMED]) + more
+
+
+def done_lines(choice: Choice, done: Recovered) -> list[str]:
+    """The result, and the next steps."""
+    node_id = choice.info.meta.node_id
+    others = [one for one in choice.info.voters.ids if one != node_id]
+    lines = [
+        "",
+        f"Created a single-voter quorum: controller {node_id}, epoch {choice.epoch}, in {done.directory}.",
+        f"Recovery id {uuid_to_text(done.record.recovery_id)}, image digest {choice.digest.hex()}.",
+        f"The old directory is kept as {done.aside or choice.chosen.directory}.",
+        "",
+        "Next:",
+        f"  start controller {node_id}; Quorate's brokers and observers find it and discard their old log",
+    ]
+    if others:
+        names = ", ".join(map(str, others))
+        lines += [
+            f"  controllers {names} must not start with their old directories: move these away, format empty ones",
+            "  with `quorate storage format --no-initial-controllers`, start them, and add them as voters, one by one:",
+            *(f"  quorate quorum add-controller {one}" for one in others),
+        ]
+    return lines

@@ -1,0 +1,178 @@
+"""The controllers' files: they load, and have what the brokers decided by."""
+
+import pytest
+
+from quorate.admin.offline_migration.controller_config import ControllerChoices, controller_file
+from quorate.admin.offline_migration.effective import without_secrets
+from quorate.admin.offline_migration.formats import Controller, ControllersOf, secret_mark
+from quorate.admin.offline_migration.inspection import relevant
+from quorate.controller.config import ControllerConfig
+from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
+from tests.admin.offline_migration.stopped import blockers, broker, config, converting, found, tree
+
+THREE = tuple(Controller(id=100 + n, host="127.0.0.1", port=9093 + n) for n in range(3))
+ACLS = {"authorizer.class.name": "kafka.security.auth.SimpleAclAuthorizer", "super.users": "User:admin"}
+SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required"
+PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
+
+
+def converted(first, second=None, znodes=None, *, at_hand=True, **changes):
+    files = [{"broker.id": str(id), **file} for id, file in ((1, first), (2, second or first))]
+    secret = first.get("delegation.token.master.key")
+    inventories = (
+        broker(
+            id,
+            config=without_secrets(file),
+            settings=relevant(file),
+            token_secret=secret and secret_mark(secret),
+        )
+        for id, file in enumerate(files, 1)
+    )
+    return converting(znodes, *inventories, files=files[: int(at_hand)], **{"controllers": THREE} | changes)
+
+
+def warned(done):
+    return {code for code, _ in found(done.issues, Severity.WARNING)}
+
+
+@pytest.fixture
+def load(tmp_path):
+    def load_one(done):
+        path = tmp_path / "controller.properties"
+        path.write_bytes(controller_file(THREE[1], THREE, "/var/lib/quorate/c", done.of_controllers))
+        return ControllerConfig.load(path, {})[0]
+
+    return load_one
+
+
+def test_the_controllers_get_what_the_brokers_decided_by(load):
+    file = ACLS | {
+        "delegation.token.master.key": "hunter2",
+        "delete.topic.enable": "false",
+        "num.partitions": "6",
+        "min.insync.replicas": "1",
+        "log.retention.hours": "5",
+        "num.io.threads": "3",
+    }
+    done = converted(file, znodes=tree({"/config/brokers/<default>": config({"min.insync.replicas": "2"})}))
+
+    loaded = load(done)
+
+    assert (loaded.node_id, loaded.listeners[0].port, len(loaded.bootstrap_servers)) == (101, 9094, 3)
+    assert (loaded.has_authorizer, loaded.delegation_token_secret_key, loaded.num_partitions) == (
+        True,
+        "hunter2",
+        6,
+    )
+    assert [loaded.static[key] for key in ("delete.topic.enable", "min.insync.replicas", "log.retention.hours")] == [
+        "false", "2", "5",
+    ]  # fmt: skip
+    assert "num.io.threads" not in done.of_controllers
+    assert "hunter2" not in repr((done.manifest, done.issues))
+
+
+def test_a_secret_that_is_not_at_hand_is_named_and_leaves_the_manifest_alone():
+    file = {"delegation.token.master.key": "hunter2"}
+
+    done = converted(file, at_hand=False)
+
+    assert warned(done) == {"controller-secret"}
+    assert b"# MISSING: 'delegation.token.secret.key'" in controller_file(
+        THREE[0], THREE, "/d", done.of_controllers
+    )
+    assert done.manifest == converted(file).manifest
+
+
+def test_brokers_that_differ_give_the_stricter_value_and_a_warning(load):
+    lax = {
+        "super.users": "User:ops",
+        "allow.everyone.if.no.acl.found": "true",
+        "unclean.leader.election.enable": "true",
+    }
+
+    done = converted(lax, ACLS | {"delete.topic.enable": "false"}, controllers=THREE[:1])
+
+    loaded = load(done)
+    assert (loaded.has_authorizer, loaded.allow_everyone_if_no_acl_found) == (True, False)
+    assert loaded.super_users == {"User:admin", "User:ops"}
+    assert loaded.static["delete.topic.enable"] == loaded.static["unclean.leader.election.enable"] == "false"
+    assert warned(done) == {"brokers-differ"}
+
+
+def test_an_anonymous_super_user_is_added_only_for_a_quorum_and_with_a_warning(load):
+    quorum, alone = converted(ACLS), converted(ACLS, controllers=THREE[:1])
+
+    assert (load(quorum).super_users, warned(quorum)) == (
+        {"User:admin", "User:ANONYMOUS"},
+        {"anonymous-super-user"},
+    )
+    assert (load(alone).super_users, warned(alone)) == ({"User:admin"}, set())
+
+
+@pytest.mark.parametrize(
+    ("mechanism", "login"),
+    [
+        ("PLAIN", f'{PLAIN} username="admin" password="hunter2" user_admin="hunter2";'),
+        ("SCRAM-SHA-512", f'{SCRAM} username="admin" password="hunter2";'),
+    ],
+)
+def test_the_controllers_accept_the_brokers_login_and_have_one_among_themselves(load, mechanism, login):
+    file = ACLS | {
+        "listener.security.protocol.map": "IN:SASL_PLAINTEXT",
+        "inter.broker.listener.name": "IN",
+        "sasl.enabled.mechanisms": f"GSSAPI,{mechanism}",
+        "sasl.mechanism.inter.broker.protocol": mechanism,
+        f"listener.name.in.{mechanism.lower()}.sasl.jaas.config": login,
+    }
+
+    done = converted(file)
+
+    loaded = load(done)
+    assert mechanism in done.of_controllers["sasl.enabled.mechanisms"]
+    assert done.of_controllers["sasl.mechanism.controller.protocol"] == "PLAIN"
+    own = done.of_controllers["listener.name.controller.plain.sasl.jaas.config"].split('"')[1]
+    assert (loaded.super_users, warned(done)) == ({"User:admin", f"User:{own}"}, set())
+    assert warned(converted(file, at_hand=False)) == {"controller-secret"}
+    renamed = load(
+        converted(file, choices=ControllerChoices(settings={"controller.listener.names": "QUORUM"}))
+    )
+    assert (renamed.listeners[0].name, list(renamed.listener_security)) == ("QUORUM", ["QUORUM"])
+
+
+def test_kafkas_controllers_start_with_the_clusters_number_of_threads():
+    stored = {
+        f"/config/brokers/{name}": config({"num.io.threads": n})
+        for name, n in (("<default>", "2"), (1, "32"))
+    }
+
+    done = converted({}, znodes=tree(stored), controllers_of=ControllersOf.KAFKA)
+
+    assert done.of_controllers["num.io.threads"] == "2"
+
+
+@pytest.mark.parametrize(
+    "key",
+    [
+        "create.topic.policy.class.name",
+        "alter.config.policy.class.name",
+        "authorizer.class.name",
+        "principal.builder.class",
+        "listener.name.client.principal.builder.class",
+    ],
+)
+def test_a_java_plugin_blocks_quorates_controllers_and_moves_to_kafkas(key):
+    file, base = {key: "com.example.Plugin"}, key.removeprefix("listener.name.client.")
+
+    assert {code for code, _ in blockers(converted(file))} == {"java-plugin"}
+    assert converted(file, controllers_of=ControllersOf.KAFKA).of_controllers[base] == "com.example.Plugin"
+    settled = converted(file, choices=ControllerChoices(settings={base: ""}))
+    assert settled.manifest is not None
+    assert base not in settled.of_controllers
+
+
+def test_a_python_authorizer_takes_the_place_of_a_java_one(load):
+    file = {"authorizer.class.name": "com.example.Ranger", "super.users": "User:admin"}
+    chosen = {"authorizer.class.name": "rules:Ranger", "authorizer.url": "u"}
+
+    assert "--controller-set authorizer.class.name=MODULE:CLASS" in repr(converted(file).issues)
+    assert load(converted(file, choices=ControllerChoices(settings=chosen))).authorizer_configs == chosen
