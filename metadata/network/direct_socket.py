@@ -47,7 +47,11 @@ class DirectSocket:
         )
 
     def write(self, data: bytes | memoryview) -> int:
-        """How many bytes the socket accepted now; 0 has no reason."""
+        """Writes without waiting, and returns the number of bytes written.
+
+        0: the buffer is full, the connection broke, or the stream has no direct write. The caller leaves the rest to
+        its writer task, which reports any error.
+        """
         if self._socket is None:
             return 0 if self._write is None else self._write(data)
         descriptor = self._socket.fileno()
