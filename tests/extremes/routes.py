@@ -6,6 +6,7 @@ import uuid
 import attrs
 
 from quorate.admin.directories import kraft_import
+from quorate.admin.directories.backup import write_backup
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.kraft_export import export_dynamic, export_static
 from quorate.admin.directories.offline_log import LogFiles
@@ -101,7 +102,7 @@ def _as_a_kafka_broker_reads(converted):
 
 
 def backup_and_restore(scratch, image):
-    backup = restore.write_backup(scratch / "backup", CLUSTER, image, None)
+    backup = write_backup(scratch / "backup", CLUSTER, image, None)
     restore.restore(
         backup,
         directory=scratch / "restored",

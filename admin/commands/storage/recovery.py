@@ -21,6 +21,7 @@ from quorate.admin.cli.node_files import load_controller
 from quorate.admin.cli.options import YesOption
 from quorate.admin.cli.output import Printer, Table
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption
+from quorate.admin.directories.backup import Backup, replay_backup
 from quorate.admin.directories.backup_file import BackupFile, read_backup_file
 from quorate.admin.directories.kraft_import import check_levels
 from quorate.admin.recovery import recover, restore
@@ -159,7 +160,7 @@ def restore_storage(
     if cluster_id is not None:
         check_cluster_id(cluster_id)
     node, initial = load_controller(config), initial_voters(initial_controllers)
-    found = restore.replay_backup(backup, file)
+    found = replay_backup(backup, file)
     check_levels(backup, found.image)  # the backup may be one of Kafka's quorum
     if zookeeper:
         _require_current(printer, zookeeper, found)
@@ -213,7 +214,7 @@ def _restore_member(
     )
 
 
-def _require_current(printer: Printer, zookeeper: str, backup: restore.Backup) -> None:
+def _require_current(printer: Printer, zookeeper: str, backup: Backup) -> None:
     # Only a migration needs ZooKeeper's client.
     from quorate.admin.offline_migration.brokers_zookeeper import BrokersZooKeeper
     from quorate.admin.offline_migration.convert import is_converted

@@ -10,6 +10,7 @@ import attrs
 import pytest
 
 from quorate.admin.cli.errors import Refused, WrongUsage
+from quorate.admin.directories.backup import read_backup, write_backup
 from quorate.admin.directories.diff import compare
 from quorate.admin.directories.export import exported
 from quorate.admin.directories.offline_log import LogFiles
@@ -86,7 +87,7 @@ def test_a_log_that_merely_ends_earlier_does_not_diverge(disks, tmp_path):
 def test_logs_without_common_offsets_cannot_be_compared(disks, tmp_path):
     one, _ = disks
     short = Disk(tmp_path / "short", batches=(), port=_CLOSED_PORT)
-    saved = restore.write_backup(tmp_path / "backup", CLUSTER, LogFiles.at(one.path).image(), None)
+    saved = write_backup(tmp_path / "backup", CLUSTER, LogFiles.at(one.path).image(), None)
     restored = _restore(saved, tmp_path / "restored")
     found = compare(restored.directory, short.path)
 
@@ -268,7 +269,7 @@ def test_an_export_begins_with_the_newest_snapshot(disks):
 def backup(disks, tmp_path):
     one, _ = disks
     path = tmp_path / "backup"
-    return path, restore.write_backup(path, CLUSTER, LogFiles.at(one.path).image(), None)
+    return path, write_backup(path, CLUSTER, LogFiles.at(one.path).image(), None)
 
 
 def _restore(found, directory, node_id=1, **wanted):
@@ -285,10 +286,10 @@ def _restore(found, directory, node_id=1, **wanted):
 def test_a_backup_has_the_same_metadata_and_is_never_overwritten(backup, disks):
     path, saved = backup
 
-    assert restore.read_backup(path) == saved
+    assert read_backup(path) == saved
     assert saved.image.same_metadata(LogFiles.at(disks[0].path).image())
     with pytest.raises(Refused, match="already exists"):
-        restore.write_backup(path, "x", saved.image, None)
+        write_backup(path, "x", saved.image, None)
 
 
 @pytest.mark.parametrize("place", [-1, -200, 30, 300])
@@ -298,14 +299,14 @@ def test_a_backup_with_a_changed_byte_is_invalid(backup, place):
     content[place] ^= 0x01
     path.write_bytes(content)
     with pytest.raises(Refused, match="The backup is invalid"):
-        restore.read_backup(path)
+        read_backup(path)
 
 
 def test_a_truncated_backup_is_invalid(backup):
     path, _ = backup
     path.write_bytes(path.read_bytes()[:-10])
     with pytest.raises(Refused, match="SHA-256"):
-        restore.read_backup(path)
+        read_backup(path)
 
 
 def test_a_restored_log_starts_far_above_the_backups_offset_and_epoch(backup, tmp_path):
