@@ -15,6 +15,8 @@ _FENCED: Final = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
 _LINK: Final = re.compile(r"\]\((?!https?:)([^)\s]*)\)")
 _CODE: Final = re.compile(r"`([^`\n]+)`")
 _PATH: Final = re.compile(r"(?<![\w/.:{}*$-])[\w.-]+(?:/[\w.@-]+)*(?:\.(?:py|md)|/)(?![\w/{*])")
+_SHIPPED: Final = re.compile(r"(?<![\w/.-])(?:configs|docs|examples|tests|tools)/[\w/.@*-]*[\w*]")
+"""A path from the root, of any kind of file. It counts in commands too, and may have wildcards."""
 _MODULE: Final = re.compile(r"(?<![\w./-])(?:tests|benchmarks)(?:\.\w+)+(?![\w/])")
 _TEST: Final = re.compile(r"(?<![\w./])test_\w+(?![\w./])")
 
@@ -56,6 +58,9 @@ def _is_tail_of_a_path(path: str) -> bool:
 
 def missing(page: pathlib.Path, text: str) -> Iterator[str]:
     """A cited path may omit its leading folders."""
+    for path in _SHIPPED.findall(re.sub(r"\]\([^)]*\)", "", text)):
+        if not any(ROOT.glob(path)):
+            yield path
     text = _FENCED.sub("", text)
     for link in _LINK.findall(text):
         name, _, anchor = link.partition("#")
@@ -87,6 +92,7 @@ def test_a_page_cites_only_existing_files_headings_and_tests(page: str) -> None:
         ("[a](docs/lab.md#changing-a-run), `lessons/raft.py`, `lab/`, `python -m tests.full`", []),
         ("[a](docs/gone.md) [b](docs/lab.md#gone) [c](#gone)", ["docs/gone.md", "docs/lab.md#gone", "#gone"]),
         ("`lab/gone.py`, `gone/` and `lessons/state.py`", ["lab/gone.py", "gone/", "lessons/state.py"]),
+        ("```sh\ncp configs/controller-*.toml configs/gone.toml .\n```", ["configs/gone.toml"]),
         ("    python -m tests.gone --rewrite", ["tests.gone"]),
         ("`tests/test_citations.py::test_gone`", ["test_gone"]),
     ],

@@ -1,0 +1,108 @@
+"""The commands of docs/getting-started.md, and of the three hosts in docs/deploy.md, run as printed.
+
+Only directories, addresses and ports are replaced.
+"""
+
+import contextlib
+import pathlib
+import random
+import re
+from collections.abc import Iterator
+from typing import Final
+
+import pytest
+
+from quorate.admin.cli.ports import HeldPorts
+from quorate.admin.clusters.kafka_distribution import from_maven
+from quorate.metadata.network.addresses import Address
+from tests import ROOT
+from tests.deploy.site import until
+from tests.deploy.terminal import Terminal, shows
+from tests.e2e.conftest import needs
+from tests.e2e.test_metrics import ask
+
+_PROMPT: Final = re.compile(r"^    \$ (.*)\n((?:    (?!\$ ).*\n)*)", re.MULTILINE)
+"""A command, and the output below it."""
+_CLIENTS: Final = re.compile(r"clients +([\d.:]+)")
+_NETWORK: Final = "127.0.46."
+
+
+@pytest.fixture
+def stack() -> Iterator[contextlib.ExitStack]:
+    with contextlib.ExitStack() as stack:
+        yield stack
+
+
+@pytest.mark.e2e
+@pytest.mark.slow
+def test_getting_started_leads_to_a_topic_a_failover_and_a_message(
+    tmp_path: pathlib.Path, stack: contextlib.ExitStack
+) -> None:
+    for program in ("java", "mvn", "kcat", "pgrep"):
+        needs(program)
+    page = (ROOT / "docs/getting-started.md").read_text().replace("/tmp/", f"{tmp_path}/")
+    from_maven(*re.findall(r"--version (\S+)", page))  # a first download may outlast the waits below
+    (start, banner), *steps = _PROMPT.findall(page)
+    first, second = Terminal("first", tmp_path, stack), Terminal("second", tmp_path, stack)
+
+    first.type(f"{start}; exit")
+    first.wait_for(banner)
+    printed, real = _CLIENTS.findall(banner + first.output)
+    outputs = []
+    for command, shown in steps:
+        second.run(command.replace(printed, real), int(command.partition("# exits with ")[2] or 0))
+        if command.endswith("&"):
+            second.wait_for(shown)
+        assert shows(second.output, shown), command
+        if _CLIENTS.search(shown):
+            printed, real = _CLIENTS.findall(shown + second.output)
+        outputs += second.output.split()
+
+    assert {"orders", "unreachable", "hello"} <= set(outputs)
+
+
+@pytest.mark.e2e
+@pytest.mark.slow
+def test_three_hosts_form_a_quorum_that_requires_a_certificate(
+    tmp_path: pathlib.Path, stack: contextlib.ExitStack
+) -> None:
+    needs("openssl")
+    ports = stack.enter_context(HeldPorts())
+    port, metrics_port = (ports.reserve(random.Random()) for _ in range(2))
+    page = (ROOT / "docs/deploy.md").read_text().split("\n## ")[1]
+    page = page.replace("10.0.0.", _NETWORK).replace(":9093", f":{port}").replace(":9464", f":{metrics_port}")
+    name, certify, _as_root, start, check = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)
+    (without_root,) = re.findall(r"`(N=1; .*?)`", page)
+    workstation = Terminal("workstation", tmp_path, stack)
+
+    workstation.run(f"set -e\n{name}{certify}")
+    hosts = {number: Terminal(f"host-{number}", tmp_path, stack) for number in (1, 2, 3)}
+    for number, host in hosts.items():
+        host.run(
+            f"set -e; mkdir {number}; cp cluster.env ca.pem controller-{number}.pem {number}; cd {number}"
+        )
+        host.type(f"{without_root.replace('N=1', f'N={number}')}\n{start}")
+    for host in hosts.values():
+        host.wait_for("Formatted")
+    probes = [Address(f"{_NETWORK}{number}", metrics_port) for number in hosts]
+    until(lambda: all(ask(probe, path="/readyz")[0] == 200 for probe in probes))
+    workstation.run(check)
+
+    assert re.findall(r"in sync +(\S+)", workstation.output) == [f"{probe.host}:{port}" for probe in probes]
+    workstation.run("grep -v keystore admin.properties > anonymous.properties")
+    workstation.run("! quorate quorum status --command-config anonymous.properties")
+    assert "requires a client certificate" in workstation.output
+
+
+@pytest.mark.parametrize(
+    ("shown", "expected"),
+    [
+        ("Cluster bkZpOG9IIZzmLv5aQ5IizQ:   controller 1 leads.", True),
+        ("Cluster …\n… unhealthy", True),
+        ("… healthy", False),
+        ("Cluster leads.", False),
+        ("unhealthy … Cluster", False),
+    ],
+)
+def test_output_may_differ_from_a_page_only_in_ids_numbers_and_omissions(shown: str, expected: bool) -> None:
+    assert shows("Cluster wTICz5pHI0_kuv-sipPjfA: controller 23 leads.\nunhealthy\n", shown) is expected
