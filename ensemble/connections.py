@@ -22,6 +22,7 @@ from quorate.ensemble.settings import MemberSettings
 from quorate.ensemble.turns import Share, Turns
 from quorate.metadata.errors import FatalError, RemoteProtocolError
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.metadata.steps import Steps
 from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.acls import Acl, Permission, permits
 from quorate.metadata.zookeeper.messages import (
@@ -34,7 +35,6 @@ from quorate.metadata.zookeeper.messages import (
     Request,
 )
 from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.steps import Steps
 from quorate.metadata.zookeeper.transactions import SessionClosed, SessionOpened, SessionResumed
 from quorate.metadata.zookeeper.tree import Applied
 from quorate.metadata.zookeeper.znodes import ErrorCode, MultiFailed, WatchEvent

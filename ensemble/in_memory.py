@@ -17,9 +17,9 @@ from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.voters import NO_VOTERS
 from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.steps import Steps, finish
 from quorate.metadata.zookeeper.acls import Identity
 from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.steps import Steps, finish
 
 
 class MemoryLink:

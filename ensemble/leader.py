@@ -24,12 +24,12 @@ from quorate.metadata.ids import Epoch, NodeId, Offset
 from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
 from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import MAX_STORED_BATCH_BYTES, RecordBatch
+from quorate.metadata.steps import Steps, is_step_end
 from quorate.metadata.zookeeper.acls import acl_bytes
 from quorate.metadata.zookeeper.messages import PASSWORD_BYTES, InvalidRequest, Kind, Multi, read_request
 from quorate.metadata.zookeeper.paths import CONFIG
 from quorate.metadata.zookeeper.pending_write import PendingWrite, Write
 from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.steps import Steps, is_step_end
 from quorate.metadata.zookeeper.transactions import (
     Change,
     Created,

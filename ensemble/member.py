@@ -28,9 +28,9 @@ from quorate.metadata.raft.state_machine import SnapshotSource, StateMachine
 from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
+from quorate.metadata.steps import Steps, finish
 from quorate.metadata.zookeeper.messages import Connect
 from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.steps import Steps, finish
 
 REPLICA_LIMITS: Final = ReplicaLimits(records_at_once=0, last_free_bytes=32 * 1024 * 1024)
 """Equal disks fill together, and only a working ensemble can delete."""

@@ -9,8 +9,8 @@ from typing import Final, NamedTuple
 
 from quorate.ensemble.connection import MESSAGE_OVERHEAD
 from quorate.ensemble.records import Entry
+from quorate.metadata.steps import Steps, is_step_end
 from quorate.metadata.zookeeper.pending_write import PendingNode
-from quorate.metadata.zookeeper.steps import Steps, is_step_end
 
 
 class _Proposal(NamedTuple):

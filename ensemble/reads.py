@@ -10,6 +10,7 @@ from typing import Final, Protocol
 from quorate.ensemble.connection import Connection
 from quorate.ensemble.digest_md5 import DigestLogin, LoginFailed
 from quorate.ensemble.settings import MemberSettings
+from quorate.metadata.steps import STEP_ZNODES, Steps, is_step_end
 from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.acls import SUPER, Identity, digest_identity
 from quorate.metadata.zookeeper.messages import (
@@ -26,7 +27,6 @@ from quorate.metadata.zookeeper.messages import (
 )
 from quorate.metadata.zookeeper.paths import ROOT, child_of
 from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.steps import STEP_ZNODES, Steps, is_step_end
 from quorate.metadata.zookeeper.tree import Node
 from quorate.metadata.zookeeper.watches import WatchKind, watch_bytes
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError

@@ -17,8 +17,8 @@ from struct import Struct
 from typing import Final, NamedTuple
 
 from quorate.metadata.errors import InvariantViolated
+from quorate.metadata.steps import STEP_ITEMS, Steps
 from quorate.metadata.zookeeper.jute import Reader, Writer
-from quorate.metadata.zookeeper.steps import STEP_ITEMS, Steps
 from quorate.metadata.zookeeper.transactions import (
     AclSet,
     Change,

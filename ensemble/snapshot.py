@@ -17,11 +17,11 @@ from quorate.ensemble.records import FORMAT, read_nodes, write_node
 from quorate.metadata.errors import InvariantViolated, RemoteProtocolError, check
 from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.steps import Steps
 from quorate.metadata.zookeeper.jute import Reader, Writer
 from quorate.metadata.zookeeper.paths import UNDELETABLE
 from quorate.metadata.zookeeper.sessions import Session
 from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.steps import Steps
 from quorate.metadata.zookeeper.tree import Node
 
 BLOCK_BYTES: Final = 32 * 1024

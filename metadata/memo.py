@@ -22,11 +22,6 @@ def by_key_length(key: Sized, _value: object) -> int:
     return ENTRY_BYTES + _DECODED_GROWTH * len(key)
 
 
-def by_value_length(_key: object, value: Sized) -> int:
-    """The size of an entry whose value is bytes, and the encoding of its key."""
-    return ENTRY_BYTES + _DECODED_GROWTH * len(value)
-
-
 class Memo(dict[K, V]):
     """`memo[key]` is `function(key)`. A hit costs one lookup, which is less than in `functools.lru_cache`.
 

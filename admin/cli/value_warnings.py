@@ -19,10 +19,9 @@ from quorate.metadata.acls.permissions import (
 )
 from quorate.metadata.configs.keys import base_name
 from quorate.metadata.configs.placeholders import has_placeholder
+from quorate.metadata.topic_names import ILLEGAL_CHARACTER
 
 _USER: Final = "User:"
-_NO_TOPIC: Final = re.compile(r"[^a-zA-Z0-9._-]")
-"""Characters that no topic name has."""
 _SECOND: Final = re.compile(r",\s*(?=User:)", re.IGNORECASE)
 _SPACED: Final = re.compile(r"(?<!\\),\s+(?=\w+=)")
 """Spaces after the commas of a distinguished name; a certificate's name has none."""
@@ -70,7 +69,7 @@ def for_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
             f"'{name}' is the literal name of one {word}. For all names with that prefix, use {option} '{start}' "
             "--resource-pattern-type prefixed"
         )
-    elif resource is Resource.TOPIC and name != WILDCARD and _NO_TOPIC.search(name):
+    elif resource is Resource.TOPIC and name != WILDCARD and ILLEGAL_CHARACTER.search(name):
         several = name.replace(",", " ").split()
         fix = (
             f"For several topics, use {_repeated(option, several)}"

@@ -21,9 +21,9 @@ from quorate.metadata.ids import LOG_START, OffsetAndEpoch
 from quorate.metadata.raft.log.layout import snapshot_id_of
 from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.steps import finish
 from quorate.metadata.zookeeper.jute import Writer
 from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.steps import finish
 
 _DIGEST_BYTES: Final = 32
 

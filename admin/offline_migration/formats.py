@@ -23,6 +23,7 @@ from quorate.admin.offline_migration.effective import Configs, OldConfig, ran_wi
 from quorate.admin.offline_migration.typed_json import ADDED, Mismatch, Rule, decoder, plain
 from quorate.metadata.ids import is_uuid_text
 from quorate.metadata.raft.log.files import RealFiles, replace_file
+from quorate.metadata.topic_names import is_topic_name
 
 MANIFEST_FILE: Final = "manifest.json"
 BACKUP_FILE: Final = "metadata.backup"
@@ -41,7 +42,7 @@ _MAX_BYTES: Final = 256 * 1024 * 1024
 _T = TypeVar("_T")
 
 Id = Annotated[str, Rule("an id of 22 characters", is_uuid_text)]
-TopicName = Annotated[str, Rule("a topic's name", re.compile(r"(?!\.\.?$)[A-Za-z0-9._-]{1,249}").fullmatch)]
+TopicName = Annotated[str, Rule("a topic's name", is_topic_name)]
 FileName = Annotated[str, Rule("a file's name", re.compile(r"(?!\.\.?$)[^/\0]{1,255}").fullmatch)]
 Int32 = Annotated[int, Rule("between 0 and 2147483647", lambda number: 0 <= number < 2**31)]
 Int32OrNone = Annotated[int, Rule("between -1 and 2147483647", lambda number: NONE <= number < 2**31)]

@@ -29,6 +29,7 @@ from quorate.metadata.configs.java_values import BLANKS
 from quorate.metadata.ids import METADATA_TOPIC, is_uuid_text
 from quorate.metadata.server.config import files as config_files
 from quorate.metadata.server.config.settings import InvalidSettings
+from quorate.metadata.topic_names import is_topic_name
 
 META: Final = "meta.properties"
 METADATA_LOG: Final = f"{METADATA_TOPIC}-0"
@@ -40,7 +41,7 @@ START_OFFSETS: Final = "log-start-offset-checkpoint"
 Progress = Callable[[str, int], contextlib.AbstractContextManager[Callable[[int], None]]]
 """Takes a title and a total; the block reports how much is done."""
 
-_REPLICA: Final = re.compile(r"(?!\.\.?-[0-9]+$)[A-Za-z0-9._-]{1,249}-(0|[1-9][0-9]{0,8})")
+_REPLICA: Final = re.compile(r"(.+)-(0|[1-9][0-9]{0,8})")
 _SET_ASIDE: Final = re.compile(r"[A-Za-z0-9._-]+-[0-9]+\.[0-9a-f]+-(future|delete|stray)")
 _NOT_REPLICAS: Final = (METADATA_LOG, "remote-log-index-cache")
 _NUMBER: Final = re.compile(r"[0-9]{1,10}")
@@ -348,7 +349,7 @@ def _read_directory(path: str, broker: int | None) -> LogDir:
     for name in names:
         if name not in _NOT_REPLICAS:
             aside = None if name[-1].isdigit() else _SET_ASIDE.fullmatch(name)
-            kinds[aside[1] if aside else "replica" if _REPLICA.fullmatch(name) else "unknown"].append(name)
+            kinds[aside[1] if aside else "replica" if _is_replica(name) else "unknown"].append(name)
     return LogDir(
         path=path,
         meta=meta,
@@ -390,3 +391,8 @@ def _parse_meta(path: str, data: bytes) -> Meta:
 
 def _block(broker: int | None, code: str, path: str, words: str, remedy: str) -> NoReturn:
     raise Blocked(broker, [Blocker(code=code, path=path, words=words, remedy=remedy)])
+
+
+def _is_replica(name: str) -> bool:
+    found = _REPLICA.fullmatch(name)
+    return found is not None and is_topic_name(found[1])

@@ -9,7 +9,6 @@ records of a topic are in the order topic, configs, partitions, so that its conf
 replayed.
 """
 
-import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from functools import partial
@@ -46,13 +45,12 @@ from quorate.metadata.protocol.topics import (
 )
 from quorate.metadata.protocol.writing import Repeated
 from quorate.metadata.records import RemoveTopicRecord, TopicRecord
+from quorate.metadata.topic_names import ILLEGAL_CHARACTER, MAX_NAME_LENGTH
 
-MAX_NAME_LENGTH: Final = 249
 """A topic's name is part of a directory's name on Kafka's brokers."""
 FIRST_VERSION_WITH_CONFIGS: Final = 5
 """The CreateTopics response has configs and counts since this version (KIP-525)."""
 FIRST_VERSION_WITH_DELETION_DISABLED: Final = 3
-_LEGAL_NAME: Final = re.compile(r"[a-zA-Z0-9._-]+")
 _USE_DEFAULT: Final = -1
 
 
@@ -212,7 +210,7 @@ def _check_name(name: str) -> None:
             f"Topic name is illegal, it can't be longer than {MAX_NAME_LENGTH} characters; "
             f"this one has {len(name)}: {name[:20]}..."
         )
-    elif not _LEGAL_NAME.fullmatch(name):
+    elif ILLEGAL_CHARACTER.search(name):
         wrong = (
             f'Topic name "{name}" is illegal, it contains a character other than ASCII alphanumerics, '
             "'.', '_' and '-'."

@@ -12,10 +12,10 @@ from crc32c import crc32c
 
 from quorate.ensemble.records import read_nodes, read_transaction
 from quorate.metadata.errors import InvariantViolated, RemoteProtocolError
+from quorate.metadata.steps import finish
 from quorate.metadata.zookeeper.jute import Reader
 from quorate.metadata.zookeeper.sessions import Session
 from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.steps import finish
 from quorate.metadata.zookeeper.transactions import Transaction
 from quorate.metadata.zookeeper.tree import Node, ZnodeTree
 

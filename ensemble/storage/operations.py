@@ -9,9 +9,9 @@ from typing import Any, Final
 from quorate.ensemble.records import Entry, read_entry
 from quorate.ensemble.snapshot import is_block, read_block
 from quorate.metadata.errors import InvariantViolated, RemoteProtocolError
+from quorate.metadata.steps import finish
 from quorate.metadata.zookeeper import transactions
 from quorate.metadata.zookeeper.acls import Acl, Permission
-from quorate.metadata.zookeeper.steps import finish
 from quorate.metadata.zookeeper.tree import Node
 from quorate.metadata.zookeeper.znodes import CONTAINER, ErrorCode
 

@@ -9,7 +9,6 @@ from struct import Struct
 from typing import Final
 
 from quorate.metadata.image.runs import CHANGE, NO_ELR, ONLY_ISRS, PARTITION, Flat, Run, as_record
-from quorate.metadata.image.steps import Steps
 from quorate.metadata.records import AnyRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.kafka_format import (
@@ -19,6 +18,7 @@ from quorate.metadata.records.kafka_format import (
     encode_record,
     seal_entries,
 )
+from quorate.metadata.steps import Steps
 
 LARGE_BATCH_RECORDS: Final = 64
 _RECENT_BYTES: Final = 3 * 1024 * 1024

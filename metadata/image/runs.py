@@ -22,12 +22,12 @@ import attrs
 from cbor2 import dumps, loads
 
 from quorate.metadata.image.partition import PartitionRegistration, directories_for, partition_record
-from quorate.metadata.image.steps import Steps, at_once
 from quorate.metadata.memo import Memo, small_entry
 from quorate.metadata.records import RECOVERED, RECOVERING, AnyRecord, PartitionChangeRecord, PartitionRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.cbor_rows import FORMS
 from quorate.metadata.records.codec import EncodedRecords, array_head, decode_payload, join_payload
+from quorate.metadata.steps import Steps, finish
 from quorate.metadata.values import value_class
 
 Flat: TypeAlias = tuple[Any, ...]
@@ -126,7 +126,7 @@ def records_and_runs(batch: RecordBatch) -> Sequence[AnyRecord | Run]:
     Raises:
         MalformedRecord: as `RecordBatch.records`.
     """
-    return batch.records() if batch.record_count < _FEW_RECORDS else at_once(read_in_steps(batch))
+    return batch.records() if batch.record_count < _FEW_RECORDS else finish(read_in_steps(batch))
 
 
 def read_in_steps(batch: RecordBatch) -> Steps[Sequence[AnyRecord | Run]]:

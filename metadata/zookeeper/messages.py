@@ -12,10 +12,10 @@ from typing import Final
 import attrs
 
 from quorate.metadata.errors import RemoteProtocolError
+from quorate.metadata.steps import STEP_ZNODES, Steps, is_step_end
 from quorate.metadata.zookeeper.acls import MAX_ACL_ENTRIES, Acl, Identity, shown_name
 from quorate.metadata.zookeeper.jute import Reader, RequestReader, Writer
 from quorate.metadata.zookeeper.pending_write import InvalidCreate, SetAcl, Write
-from quorate.metadata.zookeeper.steps import STEP_ZNODES, Steps, is_step_end
 from quorate.metadata.zookeeper.tree import Applied, Node
 from quorate.metadata.zookeeper.watches import WatchKind
 from quorate.metadata.zookeeper.znodes import (

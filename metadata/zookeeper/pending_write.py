@@ -10,6 +10,7 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.steps import STEP_ITEMS, Steps, is_step_end
 from quorate.metadata.zookeeper.acls import (
     OPEN,
     SCHEMES,
@@ -29,7 +30,6 @@ from quorate.metadata.zookeeper.paths import (
     parent_of,
     why_invalid,
 )
-from quorate.metadata.zookeeper.steps import STEP_ITEMS, Steps, is_step_end
 from quorate.metadata.zookeeper.transactions import AclSet, Change, Checked, Created, DataSet, Deleted
 from quorate.metadata.zookeeper.tree import ZnodeTree, signed_32
 from quorate.metadata.zookeeper.znodes import (

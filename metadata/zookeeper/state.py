@@ -10,11 +10,11 @@ from typing import Final, Generic, TypeVar
 import attrs
 
 from quorate.metadata.errors import InvariantViolated, check
+from quorate.metadata.steps import STEP_ITEMS, Steps, finish
 from quorate.metadata.zookeeper.acls import Acl, Identity, Permission, permits, without_passwords
 from quorate.metadata.zookeeper.paths import ROOT, parent_of
 from quorate.metadata.zookeeper.pending_write import PendingWrite, Write
 from quorate.metadata.zookeeper.sessions import Session
-from quorate.metadata.zookeeper.steps import STEP_ITEMS, Steps, finish
 from quorate.metadata.zookeeper.transactions import (
     Change,
     Created,

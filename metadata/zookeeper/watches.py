@@ -9,8 +9,8 @@ import enum
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, Generic, TypeVar
 
+from quorate.metadata.steps import Steps, finish, is_step_end
 from quorate.metadata.zookeeper.paths import ROOT, parent_of
-from quorate.metadata.zookeeper.steps import Steps, finish, is_step_end
 from quorate.metadata.zookeeper.znodes import EventType, path_bytes
 
 W = TypeVar("W")

@@ -18,9 +18,9 @@ from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.steps import finish
 from quorate.metadata.zookeeper.acls import Acl
 from quorate.metadata.zookeeper.pending_write import MAX_WRITE_ACL_BYTES
-from quorate.metadata.zookeeper.steps import finish
 from quorate.metadata.zookeeper.tree import Node
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER, ErrorCode
 from tests.ensemble.cluster import members

@@ -11,11 +11,11 @@ from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import encode_payload
+from quorate.metadata.steps import finish
 from quorate.metadata.zookeeper import transactions as changes
 from quorate.metadata.zookeeper.acls import OPEN, Acl
 from quorate.metadata.zookeeper.sessions import Session
 from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.steps import finish
 from quorate.metadata.zookeeper.transactions import Transaction
 from quorate.metadata.zookeeper.tree import Node
 from quorate.metadata.zookeeper.znodes import CONTAINER, ErrorCode

@@ -10,11 +10,11 @@ from typing import Any, Final, TypeAlias
 
 from quorate.ensemble.records import Entry
 from quorate.metadata.errors import check
+from quorate.metadata.steps import finish
 from quorate.metadata.zookeeper.messages import Kind, Multi, read_request
 from quorate.metadata.zookeeper.paths import parent_of
 from quorate.metadata.zookeeper.pending_write import PendingWrite, Write
 from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.steps import finish
 from quorate.metadata.zookeeper.transactions import Change, Created, DataSet, Deleted, SessionClosed
 from quorate.metadata.zookeeper.watches import WatchKind
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError

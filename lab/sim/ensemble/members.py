@@ -16,7 +16,7 @@ from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.replica import Replica
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.zookeeper.steps import Steps
+from quorate.metadata.steps import Steps
 
 _STEP_WORK: Final = 4
 """A step of a client's request costs as much as this many changes."""

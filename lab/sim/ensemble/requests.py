@@ -4,10 +4,10 @@ import random
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from quorate.metadata.steps import STEP_ITEMS
 from quorate.metadata.zookeeper.acls import OPEN
 from quorate.metadata.zookeeper.jute import Writer
 from quorate.metadata.zookeeper.messages import Kind
-from quorate.metadata.zookeeper.steps import STEP_ITEMS
 
 _PARENTS: Final = ("/a", "/b")
 _CHILDREN: Final = ("/a/x", "/a/y", "/b/x")

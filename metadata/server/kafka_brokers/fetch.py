@@ -33,12 +33,12 @@ from quorate.metadata.ids import (
 )
 from quorate.metadata.image.kafka_runs import RecentBatches, encode_in_steps
 from quorate.metadata.image.runs import read_in_steps
-from quorate.metadata.image.steps import Steps, at_once
 from quorate.metadata.protocol import raft as wire
 from quorate.metadata.raft.core import messages as raft
 from quorate.metadata.raft.messages_codec import request_from_wire, response_to_wire
 from quorate.metadata.records import AnyRecord, LeaderChangeRecord, LeaderChangeVoter
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.steps import Steps, finish
 
 CACHE_BYTES: Final = 8 * 1024 * 1024
 """The size of the cache: all brokers fetch a batch within moments of each other, and it is converted once."""
@@ -120,7 +120,7 @@ class KafkaBatches:
         """A committed batch in Kafka's format; offset and epoch identify a batch for ever (Raft's log matching)."""
         key = (batch.base_offset, batch.epoch)
         if key not in self._kept:
-            self._keep(batch, at_once(self._steps(batch)))
+            self._keep(batch, finish(self._steps(batch)))
         self._kept.move_to_end(key)
         return self._kept[key]
 
@@ -140,7 +140,7 @@ class KafkaBatches:
 
 def in_kafkas_form(batch: RecordBatch) -> bytes:
     """A batch in Kafka's format, with the same offsets, epoch and time."""
-    return at_once(_convert(batch))
+    return finish(_convert(batch))
 
 
 def _convert(batch: RecordBatch) -> Steps[bytes]:

@@ -4,7 +4,6 @@ Created once per response: the state of a broker or a log directory is looked up
 response, and a cluster has far fewer of those than partitions.
 """
 
-import re
 import uuid
 from typing import Final
 
@@ -12,16 +11,15 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.server.queries.viewpoint import Viewpoint, visible_endpoint
+from quorate.metadata.topic_names import is_topic_name
 
 INTERNAL_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state", "__share_group_state"})
 """The internal topics of Kafka's coordinators."""
 
-_LEGAL_NAME: Final = re.compile(r"[a-zA-Z0-9._-]{1,249}")
-
 
 def unknown_topic(name: str) -> ErrorCode:
     """The error for a missing topic: unknown, or an invalid name."""
-    if name in (".", "..") or not _LEGAL_NAME.fullmatch(name):
+    if not is_topic_name(name):
         return ErrorCode.invalid_topic_exception
     return ErrorCode.unknown_topic_or_partition
 

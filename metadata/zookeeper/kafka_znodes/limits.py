@@ -18,6 +18,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.changes import Changes
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.settings import QuotaKey
+from quorate.metadata.topic_names import MAX_NAME_LENGTH
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.configs import encode_config, quota_text
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
@@ -45,7 +46,6 @@ _PATH_COPIES: Final = 4
 _KAFKAS_LISTING_BYTES: Final = 4 * 1024 * 1024
 """The largest response that Kafka's brokers take from ZooKeeper, unless jute.maxbuffer is set."""
 _NAME_OVERHEAD: Final = 4
-_LONGEST_TOPIC_NAME: Final = 249
 _PASSWORD_OVERHEAD: Final = 1_024
 """The salt and the parameters of an encrypted password."""
 _WITH_CONFIGS: Final = (ResourceType.TOPIC, ResourceType.BROKER)
@@ -231,7 +231,7 @@ def _listings(
     before: MetadataImage, after: MetadataImage, changes: Changes, limit: int
 ) -> Iterator[tuple[str, int]]:
     """(path, size of its list) of the znodes that get a new topic, resource or token as their child."""
-    if changes.created_topics and after.topics.topic_count * (_NAME_OVERHEAD + _LONGEST_TOPIC_NAME) > limit:
+    if changes.created_topics and after.topics.topic_count * (_NAME_OVERHEAD + MAX_NAME_LENGTH) > limit:
         yield paths.TOPICS, _listing_bytes(after.topics.names())
     folders: dict[str, Collection[str]] = {}
     for node in _nodes_of_new_acls(changes):

@@ -13,10 +13,10 @@ from quorate.ensemble.storage.old_format import MAGIC
 from quorate.metadata.raft.log.files import Files, RealFiles
 from quorate.metadata.raft.log.layout import snapshot_id_of
 from quorate.metadata.raft.log.snapshot_files import read_batches
+from quorate.metadata.steps import finish
 from quorate.metadata.zookeeper.acls import OPEN, Acl
 from quorate.metadata.zookeeper.jute import Writer
 from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.steps import finish
 from quorate.metadata.zookeeper.transactions import Transaction
 
 _ENTRY_HEAD_BYTES: Final = 25

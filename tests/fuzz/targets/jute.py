@@ -25,12 +25,12 @@ from quorate.metadata.errors import InvariantViolated, RemoteProtocolError
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.steps import finish
 from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.acls import OPEN, Acl, Identity
 from quorate.metadata.zookeeper.jute import Writer
 from quorate.metadata.zookeeper.messages import Kind
 from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.steps import finish
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
 from tests.ensemble import requests
 from tests.fuzz.target import SEPARATOR, Parser, Target

@@ -12,11 +12,11 @@ from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.runs import read_in_steps
-from quorate.metadata.image.steps import at_once
 from quorate.metadata.image.writer import image_records, snapshot_records
 from quorate.metadata.records import ConfigRecord, FeatureLevelRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import EncodedRecords, MalformedRecord, encode_payload, encode_records
+from quorate.metadata.steps import finish
 from tests.fuzz.target import Parser, Target, outcome
 from tests.fuzz.targets.cbor_mutation import mutated_rows
 from tests.metadata.image.test_runs import TOPIC, change, varied
@@ -30,7 +30,7 @@ def partitions(data: bytes, _: Path) -> None:
     batch = RecordBatch.seal_payload(
         data[1:], record_count=count, base_offset=Offset(0), epoch=Epoch(1), append_time_ms=0
     )
-    fast = outcome(lambda: _image(at_once(read_in_steps(batch))), *_ERRORS)
+    fast = outcome(lambda: _image(finish(read_in_steps(batch))), *_ERRORS)
     general = outcome(lambda: _image(batch.records()), *_ERRORS)
     if general in _ERRORS:
         assert fast is general

@@ -15,7 +15,6 @@ from quorate.metadata.image.kafka_runs import encode_in_steps
 from quorate.metadata.image.partition import merge
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.runs import Run, encode_run, flat_partition, in_version, records_and_runs
-from quorate.metadata.image.steps import at_once
 from quorate.metadata.image.writer import image_records, snapshot_records
 from quorate.metadata.records import (
     UNCHANGED,
@@ -36,6 +35,7 @@ from quorate.metadata.records.codec import (
     join_payload,
 )
 from quorate.metadata.records.kafka_format import decoded, encode_batch
+from quorate.metadata.steps import finish
 from tests.metadata.records.building import image_of, partition, run_of
 from tests.properties.strategies import histories
 from tests.sizes import size
@@ -103,7 +103,7 @@ def check_runs(parts: Sequence[Any], records: Sequence[AnyDataRecord]) -> None:
     assert [*Records(parts)] == [*records]
     assert [encode_run(one).data for one in runs] == [encode_records([*one.records()]) for one in runs]
     batch = sealed(encode_payload(records), len(records))
-    assert at_once(encode_in_steps(batch, parts)) == encode_batch(decoded(batch))
+    assert finish(encode_in_steps(batch, parts)) == encode_batch(decoded(batch))
 
 
 @pytest.mark.parametrize("version", [0, 1, 2])

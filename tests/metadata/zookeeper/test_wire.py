@@ -6,6 +6,7 @@ from kazoo.security import OPEN_ACL_UNSAFE, make_digest_acl
 
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.protocol.framing import FrameBuffer
+from quorate.metadata.steps import finish
 from quorate.metadata.zookeeper.acls import OPEN, Acl
 from quorate.metadata.zookeeper.messages import (
     Connect,
@@ -19,7 +20,6 @@ from quorate.metadata.zookeeper.messages import (
 )
 from quorate.metadata.zookeeper.multi_read import MultiRead as Theirs
 from quorate.metadata.zookeeper.pending_write import InvalidCreate, SetAcl
-from quorate.metadata.zookeeper.steps import finish
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER, Check, Create, Delete, ErrorCode, SetData
 
 DIGEST = make_digest_acl("me", "secret", read=True)

@@ -1,4 +1,4 @@
-"""Work that grows with a request or with the tree, as a generator that yields after each bounded step (pure).
+"""Work that grows with a request or with the state, as a generator that yields after each bounded step (pure).
 
 The server gives the event loop a turn between two steps. Other callers use `finish`.
 """
