@@ -32,11 +32,13 @@ class Ran:
 
 
 @contextlib.contextmanager
-def dev_cluster(directory: pathlib.Path, spec: ClusterSpec) -> Iterator[dict[str, Any]]:
-    """Runs `quorate dev --in-process` during the block, and yields its ready line. It must then exit with 0."""
+def dev_cluster(
+    directory: pathlib.Path, spec: ClusterSpec, *, in_process: bool = True
+) -> Iterator[dict[str, Any]]:
+    """Runs `quorate dev` during the block, and yields its ready line. It must then exit with 0."""
     with HeldPorts() as ports:
         lay_out(directory, ports, random.Random(), spec)
-    words = ["dev", "--dir", str(directory), "--in-process", "--output", "json"]
+    words = ["dev", "--dir", str(directory), "--output", "json", *(["--in-process"] if in_process else [])]
     with subprocess.Popen(
         [sys.executable, "-P", "-m", "quorate.admin", *words],
         stdout=subprocess.PIPE,

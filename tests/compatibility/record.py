@@ -51,7 +51,10 @@ def members(value: Any, path: str = "") -> set[str]:
 
 def documents(page: str) -> dict[str, list[str]]:
     """The members of each JSON document that a page shows, by the words of its heading."""
-    return {words: sorted(members(json.loads(text))) for words, text in _EXAMPLE.findall(page)}
+    return {
+        words: sorted(members(json.JSONDecoder().raw_decode(text)[0]))
+        for words, text in _EXAMPLE.findall(page)
+    }
 
 
 def metrics(page: str) -> list[str]:

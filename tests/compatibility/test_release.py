@@ -20,7 +20,7 @@ from quorate.admin.clusters.cluster import running
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from tests import ROOT, unpack
 from tests.admin.command import quorate
-from tests.admin.commands.test_documented_shapes import EXAMPLES
+from tests.admin.commands.test_documented_shapes import EXAMPLES, documents_in
 from tests.admin.commands.zookeeper.test_commands import json_of, server
 from tests.compatibility.record import keys, members, metrics
 
@@ -59,7 +59,7 @@ def test_a_released_command_still_takes_its_options(release: str, command: str) 
 
 @pytest.mark.parametrize(("release", "command"), _each("documents"))
 def test_a_released_json_document_keeps_its_members(release: str, command: str) -> None:
-    assert set(PROMISED[release]["documents"][command]) <= members(json.loads(EXAMPLES[command]))
+    assert set(PROMISED[release]["documents"][command]) <= members(documents_in(EXAMPLES[command])[0])
 
 
 @pytest.mark.parametrize("release", RELEASES)

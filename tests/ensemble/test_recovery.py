@@ -23,6 +23,7 @@ from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.admin.command import quorate
+from tests.admin.commands.test_documented_shapes import check_documented
 from tests.ensemble.cluster import members
 from tests.ensemble.raw_client import until
 from tests.ensemble.requests import CREATORS, EPHEMERAL, create, digest, multi, set_data
@@ -283,3 +284,17 @@ async def test_mistakes_leave_the_log_in_place_and_get_a_members_remedy(tmp_path
     next(directory.glob("*.log")).unlink()
     said += (await run("snapshot", "save", tmp_path / "other", "--directory", directory)).err
     assert (said.count("except myid"), "storage format" in said) == (2, False), said
+
+
+@pytest.mark.slow
+async def test_backup_and_recovery_print_the_documented_members(tmp_path):
+    backup = tmp_path / "backup"
+    async with members(tmp_path) as m:
+        await saved_standalone(m, backup)
+        verified = await document("snapshot", "verify", backup)
+        restored = await document("storage", "restore", backup, m.write(2, {}))
+        recovered = await document("storage", "recover", m.directory(1), "--yes")
+
+    check_documented("snapshot verify, for an ensemble", verified)
+    check_documented("storage restore, for an ensemble", restored)
+    check_documented("storage recover, for an ensemble", recovered)

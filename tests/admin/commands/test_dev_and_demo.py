@@ -13,6 +13,7 @@ import trio
 from quorate.admin.cli.errors import TimedOut
 from quorate.admin.demos.runs import demo_failure
 from tests.admin.command import Ran, environment, quorate
+from tests.admin.commands.test_documented_shapes import check_documented
 from tests.e2e.caught_up import until_caught_up
 from tests.e2e.conftest import needs
 from tests.fork_server import NEW_INTERPRETER
@@ -105,6 +106,7 @@ def test_dev_in_zookeeper_mode_restarts_the_cluster_of_its_directory(tmp_path):
         second = dev.ready
         found = quorate("topics", "list", "--bootstrap", second["bootstrap"], "--output", "json")
         seat = quorate("zookeeper", "get", "/controller", "--zookeeper", second["zookeeper"], "-o", "json")
+        check_documented("dev --zookeeper", second)
 
     assert (first["bootstrap"], first["zookeeper"]) == (second["bootstrap"], second["zookeeper"])
     assert second["controllers"] == []
@@ -219,6 +221,7 @@ def test_a_secure_cluster_stays_secure_and_its_client_files_work(tmp_path, run):
         pass
     with Dev("--dir", str(directory), "--brokers", "1", "--in-process") as dev:
         admin = ("--command-config", dev.ready["client_config"])
+        check_documented("dev --secure", dev.ready)
         app = ("--command-config", str(directory / "security/app.properties"))
         create = ("topics", "create", "--topic", "orders")
         assert run(*create, "--bootstrap", dev.ready["bootstrap"], "--timeout", "1").code in (1, 3)

@@ -3,10 +3,15 @@
 import json
 import os
 import re
+import signal
 
 import pytest
 
+from quorate.admin.clusters.cluster_files import ClusterSpec
 from tests import ROOT
+from tests.admin.command import dev_cluster
+from tests.admin.commands.page import commands, has_json
+from tests.admin.disks import BATCHES, ENDS, Disk, topic
 from tests.compatibility.record import members
 
 pytestmark = pytest.mark.e2e
@@ -15,6 +20,12 @@ _PAGE = ROOT / "docs" / "json.md"
 EXAMPLES = dict(
     re.findall(r"^### (.+?)\n.*?^```json\n(.+?)^```", _PAGE.read_text(), re.MULTILINE | re.DOTALL)
 )
+EXAMPLES |= {
+    command: EXAMPLES[title]
+    for title, sentence in re.findall(r"^### (.+)\n(.+?) prints? the same\.", _PAGE.read_text(), re.MULTILINE)
+    for command in re.findall(r"`(.+?)`", sentence)
+}
+"""By title: a command, which may be followed by the case that the example shows."""
 _LINES = {
     "topics list": "topics list",
     "topics create": "topics create --topic fresh --if-not-exists",
@@ -37,47 +48,145 @@ _LINES = {
     "features upgrade": "features upgrade --metadata 21 --dry-run",
     "quorum status": "quorum status",
     "quorum describe": "quorum describe",
-    "quorum add-controller": "quorum remove-controller 3 --dry-run",
+    "quorum remove-controller": "quorum remove-controller 3 --dry-run",
     "image ls": "image ls /topics",
     "image cat": "image cat /features/metadataVersion",
     "image tree": "image tree /features",
     "log tail": "log tail -n 1 --type topic_record",
 }
 
-_ELSEWHERE = {
-    *("tokens create", "tokens renew", "tokens expire", "tokens describe"),
-    *("migrate plan", "migrate verify", "migrate status", "migrate rehearse"),
-    *(
-        "migrate offline convert",
-        "migrate offline verify",
-        "migrate offline undelete",
-        "migrate offline revert",
-    ),
-    *("migrate offline inspect", "migrate offline prepare", "migrate offline revert SERVER_PROPERTIES"),
-    *(
-        "zookeeper ls",
-        "zookeeper get",
-        "zookeeper dump",
-        "zookeeper load",
-        "zookeeper start",
-        "zookeeper import",
-    ),
+_REASSIGN = "--reassignment-json-file move.json"
+_IN_ORDER = {
+    "quotas list": "",
+    "users create": "bob --password x",
+    "users list": "",
+    "users delete": "bob",
+    "features downgrade": "--metadata 21 --dry-run",
+    "features disable": "--feature group.version --dry-run",
+    "quorum watch": "--count 1",
+    "quorum unregister-controller": "--id 9",
+    "partitions reassign generate": "--topics-to-move-json-file topics.json --broker-list 101",
+    "partitions reassign execute": _REASSIGN,
+    "partitions reassign list": "",
+    "partitions reassign verify": _REASSIGN,
+    "partitions reassign cancel": _REASSIGN,
+    "brokers unregister": "--id 102",
+    "snapshot save": "backup",
 }
-"""Commands that need a cluster with authentication, or a ZooKeeper. `test_tokens` and the tests in `migrate` and
-`zookeeper` check their shapes."""
-
-
+"""The arguments of commands that get a cluster of their own, in which broker 102 is down."""
+_AFTER_THE_STOP = {"snapshot verify": "backup", "storage restore": "backup node.properties"}
+_ON_FILES = {
+    "storage random-uuid": "",
+    "storage version-mapping": "",
+    "storage feature-dependencies": "--feature eligible.leader.replicas.version=1",
+    "storage format": "node.properties --standalone --cluster-id MkU3OEVBNTcwNTJENDM2Qg",
+    "storage format --kafka-broker": "kafka.properties --cluster-id MkU3OEVBNTcwNTJENDM2Qg",
+    "storage info": "one",
+    "storage downgrade": "one",
+    "log dump": "one",
+    "log dump --batches-only": "one",
+    "log verify": "one",
+    "log diff": "one other",
+    "log export": "one",
+    "lab export": "pages",
+}
+_NODE = """\
+process.roles=controller
+node.id=1
+listeners=CONTROLLER://127.0.0.1:9093
+controller.listener.names=CONTROLLER
+controller.quorum.bootstrap.servers=127.0.0.1:9093
+metadata.log.dir=data
+"""
 _TRIES = 100
-_FREE = (".configs.", ".data.", ".quotas[].quotas.")
-"""The member names below these come from users and records."""
+_FREE = (
+    ".configs.",
+    ".data.",
+    ".quotas[].quotas.",
+    ".features.",
+    ".requires.",
+    ".types.",
+    ".error.",
+    ".topics_lost.",
+    ".topics_back.",
+    ".would_be_stray.",
+    ".records.",
+)
+"""The member names below these come from users, records and features. An item's `error` is null in the examples."""
 
 
 def _fixed(members):
     return {one for one in members if not any(free in one for free in _FREE)}
 
 
+def documents_in(text):
+    """One JSON document, or one a line."""
+    return [json.loads(part) for part in re.split(r"\n(?=\{)", text)]
+
+
+def _shapes(documents):
+    return {tuple(sorted(_fixed(members(document)))) for document in documents}
+
+
+def check_documented(title, *documents):
+    """Fails for a member that is printed and not documented, and for the reverse."""
+    assert _shapes(documents) == _shapes(documents_in(EXAMPLES[title])), (title, documents)
+
+
+def _check_all(run, lines):
+    for title, arguments in lines.items():
+        check_documented(title, *documents_in(run(*title.split(), *arguments.split(), "-o", "json").out))
+
+
+def test_the_page_has_exactly_the_commands_that_print_json():
+    documented = {re.split(r",| --| [A-Z]", title)[0] for title in EXAMPLES}
+
+    assert documented == {words for words, command in commands().items() if has_json(command)}
+
+
 def test_every_documented_json_example_has_a_test():
-    assert EXAMPLES.keys() == _LINES.keys() | _ELSEWHERE
+    """A command that needs more than a plain cluster is checked by its own tests, which name the example."""
+    sources = (path.read_text() for path in (ROOT / "tests").rglob("test_*.py"))
+    users = "".join(text for text in sources if "test_documented_shapes import" in text)
+    tested = {example for title, example in EXAMPLES.items() if f'"{title}"' in users}
+
+    assert [title for title, example in EXAMPLES.items() if example not in tested] == []
+
+
+@pytest.mark.slow
+def test_commands_on_files_print_the_documented_members(run, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "node.properties").write_text(_NODE)
+    (tmp_path / "kafka.properties").write_text("process.roles=broker\nnode.id=7\nlog.dirs=kafka\n")
+    one = Disk(tmp_path / "one")
+    other = Disk.copy_of(one, tmp_path / "other")
+    other.write([topic("refunds")])
+    one.lead(2)
+    with one.opened() as log:
+        one.snapshot(log, ENDS[0], BATCHES[0])
+
+    _check_all(run, _ON_FILES)
+
+
+@pytest.mark.slow
+def test_commands_that_change_a_cluster_print_the_documented_members(run, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    move = {"version": 1, "partitions": [{"topic": "orders", "partition": 0, "replicas": [102]}]}
+    (tmp_path / "move.json").write_text(json.dumps(move))
+    (tmp_path / "topics.json").write_text('{"version": 1, "topics": [{"topic": "orders"}]}')
+    spec = ClusterSpec(controllers=1, controller_settings={"broker.session.timeout.ms": "120000"})
+    with dev_cluster(tmp_path / "cluster", spec, in_process=False) as ready:
+        address = ready["bootstrap_controllers"]
+        monkeypatch.setenv("QUORATE_BOOTSTRAP", address)
+        os.kill(ready["brokers"][1]["pid"], signal.SIGTERM)  # so the reassignment cannot end
+        assert any('"fenced": true' in run("brokers", "list", "-o", "json").out for _ in range(10 * _TRIES))
+        run("topics", "create", "orders", "--partitions", "1", "--replication-factor", "1")
+        run("quotas", "alter", "--user", "bob", "--add-config", "producer_byte_rate=1000")
+
+        _check_all(run, _IN_ORDER)
+
+    (tmp_path / "node.properties").write_text(_NODE.replace("127.0.0.1:9093", address))
+    _check_all(run, _AFTER_THE_STOP)
 
 
 @pytest.mark.parametrize("command", _LINES)
@@ -100,7 +209,7 @@ def test_json_output_has_the_documented_members(command, run, cluster):
 
 
 def test_the_ready_line_has_its_documented_shape(cluster):
-    assert cluster.keys() == {"cluster_id", "bootstrap", "bootstrap_controllers", "controllers", "brokers"}
+    check_documented("dev", cluster)
     assert [node["id"] for node in cluster["controllers"]] == [1, 2, 3]
     assert [node["id"] for node in cluster["brokers"]] == [101, 102]
     for node in (*cluster["controllers"], *cluster["brokers"]):

@@ -595,7 +595,11 @@ def test_each_command_reports_and_names_the_next_step(host, manifest, run, tmp_p
         assert (text.code, document["broker"]) == (0, 1), text.err
         assert text.out.splitlines()[-1] == f"Next: {document['next']}."
         assert following in document["next"]
-        title = f"migrate offline {words[0]}" + " SERVER_PROPERTIES" * (words[0] == "revert")
+        title = {
+            "inspect": "migrate offline inspect",
+            "prepare": "migrate offline prepare",
+            "revert": "migrate offline revert SERVER_PROPERTIES",
+        }[words[0]]
         assert members(document) == members(json.loads(EXAMPLES[title]))
 
 

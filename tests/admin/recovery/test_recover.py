@@ -38,6 +38,7 @@ from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.raft.log.layout import BOOTSTRAP
 from quorate.metadata.records import BeginTransactionRecord, NoOpRecord
 from tests.admin.command import check_golden, quorate
+from tests.admin.commands.test_documented_shapes import check_documented
 from tests.admin.disks import CLUSTER, Disk, topic
 
 _CLOSED_PORT = 9  # discard: nobody listens on it here
@@ -408,6 +409,7 @@ def test_recover_and_log_diff_report_the_divergence_as_json(disks, capsys):
     report = json.loads(capsys.readouterr().out)
     assert report["comparisons"][0]["part_at"] == {"offset": 6, "epoch": 1}
     assert report["recovery_id"] is None
+    check_documented("storage recover", report)
     assert main(["log", "diff", str(one.path), str(other.path), "--output", "json"]) == 10
     assert json.loads(capsys.readouterr().out)["parting"]["diverge"] is True
 

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from quorate.admin.clusters.cluster_files import ClusterSpec
+from tests.admin.commands.test_documented_shapes import check_documented
 from tests.e2e.conftest import needs, started
 from tests.e2e.kafka.messages import everything, produce
 
@@ -32,6 +33,7 @@ def up(directory: pathlib.Path, bootstrap: str, *words: str) -> Iterator[dict[st
         try:
             line = process.stdout.readline()
             assert line, (directory.parent / "errors").read_text()
+            check_documented("kafka up", json.loads(line))
             yield json.loads(line)
             process.send_signal(signal.SIGTERM)
             assert process.wait(_WITHIN_S) == 0, (directory.parent / "errors").read_text()

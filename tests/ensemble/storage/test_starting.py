@@ -163,7 +163,7 @@ async def test_an_imported_directory_is_served_and_its_sessions_are_expired(
     places = ("--directory", tmp_path / "new", "--from", tmp_path / "data", "--logs-from", logs)
     ran = quorate("zookeeper", "import", *map(str, places), "--output", "json")
 
-    assert members(json.loads(ran.out)) >= members(json.loads(EXAMPLES["zookeeper import"])), ran
+    assert members(json.loads(ran.out)) == members(json.loads(EXAMPLES["zookeeper import"])), ran
 
     def resume(port: int) -> int:
         with client(port, client_id=(served["session"][0], bytes.fromhex(served["session"][1]))) as zk:

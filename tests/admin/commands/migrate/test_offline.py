@@ -32,7 +32,7 @@ from quorate.metadata.zookeeper.tree_loading import load_tree
 from quorate.metadata.zookeeper.znodes import Create, SetData
 from tests import ROOT
 from tests.admin.command import Ran, check_golden, dev_cluster
-from tests.admin.commands.test_documented_shapes import EXAMPLES, members
+from tests.admin.commands.test_documented_shapes import EXAMPLES, check_documented, members
 from tests.admin.offline_migration.hosts import FIRST, Host, batch
 from tests.admin.offline_migration.stopped import (
     CLUSTER,
@@ -316,6 +316,7 @@ def test_plan_blocks_on_what_the_controllers_cannot_carry(run, tmp_path, setting
     plan = "migrate plan --dump dump --to 4.4 --server-properties file --output json"
 
     troubles = json.loads(run(plan).out)["troubles"]
+    check_documented("migrate plan --to", json.loads(run(plan).out))
 
     assert [one["code"] for one in troubles if one["severity"] == "blocker"] == [code]
     assert run(f"{plan} {remedy}").code == 0

@@ -30,6 +30,7 @@ from quorate.metadata.records import (
     VotersRecord,
 )
 from quorate.metadata.records.kafka_format import decode_batches, encode_batch
+from tests.admin.commands.test_documented_shapes import check_documented
 from tests.metadata.records.test_kafka_logs import ARTEFACTS, CASES, load
 
 _RNG = random.Random(3)
@@ -376,6 +377,8 @@ def test_import_kraft_and_export_kraft_commands_report_the_same_digest(run, kraf
     )  # fmt: skip
     assert ran.code == 0, ran.err
     assert json.loads(ran.out)["image_digest"] == result["image_digest"]
+    check_documented("storage import-kraft", result)
+    check_documented("storage export-kraft", json.loads(ran.out))
     ran = run(
         "storage", "export-kraft", str(tmp_path / "ours"), "--into", str(tmp_path / "b"), "--node-id", "1"
     )
