@@ -342,7 +342,9 @@ def test_folders_have_at_most_30_modules() -> None:
         "ids",
         "memo",
         "slices",
+        "steps",
         "system",
+        "topic_names",
         "values",
     ]
 
