@@ -292,7 +292,7 @@ class ClusterClient:
             raise RequestRejected(ErrorCode.unsupported_version, failure.text)
         if failure.written and not reads:
             self._leave(address)
-            raise attempts.outcome_unknown(failure)
+            raise attempts.outcome_unknown(address, failure)
         return None
 
     def _leave(self, address: Address) -> None:
@@ -371,7 +371,9 @@ class _Attempts:
         )
 
     def note(self, address: Address, reason: str) -> None:
-        self._reasons[address] = reason
+        """An attempt that the deadline has cut short says less than an earlier one, whose reason then stays."""
+        if address not in self._reasons or self.budget_ms(None) > 1:
+            self._reasons[address] = reason
 
     def budget_ms(self, most: int | None) -> int:
         """The remaining time, at most `most`, at least 1 ms."""
@@ -399,12 +401,12 @@ class _Attempts:
         what = f"{self._api.name}: no response within {self._timeout_ms} ms"
         return NoResponse(what if self._api.reads else what + "; nothing was changed", self._reasons)
 
-    def outcome_unknown(self, failure: Failure) -> OutcomeUnknown:
+    def outcome_unknown(self, address: Address, failure: Failure) -> OutcomeUnknown:
         what = (
             f"{self._api.name}: the request was sent but got no response ({failure.kind.value}); it may have been "
             "executed. Check the result before you retry"
         )
-        return OutcomeUnknown(what, self._reasons)
+        return OutcomeUnknown(what, self._reasons | {address: failure.text})
 
 
 def _needs_broker(request: Any) -> bool:

@@ -454,3 +454,19 @@ async def test_disconnect_during_authentication_is_retried_a_limited_number_of_t
         else:
             with pytest.raises(CallFailed, match="ended the connection"):
                 await client.call_any(READ, 30_000)
+
+
+async def test_an_attempt_that_the_deadline_cuts_short_keeps_the_earlier_reason(
+    monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    async def refuse_slowly(address: Address, **_: Any) -> Connection:
+        await trio.sleep(0.6)
+        raise ConnectFailed(FailureKind.REFUSED, "nothing listens")
+
+    monkeypatch.setattr(client_module, "connect", refuse_slowly)
+
+    async with client_of(1) as client:
+        with pytest.raises(NoResponse) as raised:
+            await client.call_controller(WRITE, 1_000)
+
+    assert list(raised.value.reasons.values()) == ["nothing listens"]
