@@ -65,7 +65,9 @@ def _of_image(request: Any, image: MetadataImage, config: ControllerConfig) -> i
                 image.topics.by_name(one.name or "") or image.topics.by_id(one.topic_id)
                 for one in request.topics
             ]
-            return sum([topic.partition_count for topic in found if topic is not None]) // _FREED_PER_UNIT
+            held = [topic.rows for topic in found if topic is not None]
+            neighbours = sum([len(rows) for rows in held if type(rows) is range])  # freed together
+            return neighbours // _FREED_PER_UNIT + (sum(map(len, held)) - neighbours) // _VISITS_PER_UNIT
         case topics.ElectLeadersRequest() if request.topic_partitions is None:
             return image.topics.partition_count
         case acls.DeleteAclsRequest():

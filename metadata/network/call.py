@@ -36,6 +36,7 @@ from quorate.metadata.protocol.sizes import (
 from quorate.metadata.protocol.table import (
     APIS,
     RequestFrame,
+    UnsupportedRequest,
     check_elements,
     decode_request,
     decode_response,
@@ -439,13 +440,16 @@ def decoded_ahead(frame: bytes) -> Decode:
     """Decodes now, in any thread. The returned decoder gives the result, or raises the error."""
     try:
         decoded = decode_request(frame)
+    except UnsupportedRequest as error:
+        return partial(_raise, partial(UnsupportedRequest, error.header))
     except RemoteProtocolError as error:
-        return partial(_raise, error.with_traceback(None))  # its frames hold what was decoded
+        return partial(_raise, partial(RemoteProtocolError, str(error)))
     return lambda _: decoded
 
 
-def _raise(error: Exception, _frame: bytes) -> RequestFrame:
-    raise error
+def _raise(new_error: Callable[[], Exception], _frame: bytes) -> RequestFrame:
+    """A stored error would form a cycle with its traceback, which holds the request until a garbage collection."""
+    raise new_error()
 
 
 def handle_envelope(
@@ -575,9 +579,6 @@ class _EnvelopeSink:
 
 def _enveloped(frame: bytes, required_offset: int) -> EnvelopeResponse:
     return EnvelopeResponse(response_data=frame[4:], required_offset=required_offset)
-
-
-# Nearly all addresses are IPv4, and each forwarded request has one: the C library parses them ten times as fast.
 
 
 def _address_bytes(host: str) -> bytes:

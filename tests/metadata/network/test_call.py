@@ -1,5 +1,7 @@
 """Calls inside envelopes: the request keeps its client's identity, and the response is returned unchanged."""
 
+import gc
+import sys
 from typing import Any
 
 import attrs
@@ -7,8 +9,8 @@ import pytest
 import structlog.testing
 
 from quorate.metadata.acls.spellings import RespelledPrincipal, all_spellings
-from quorate.metadata.errors import ErrorCode, InvariantViolated, RequestRejected
-from quorate.metadata.network.call import Call, envelope_of, open_envelope, respond_to_read
+from quorate.metadata.errors import ErrorCode, InvariantViolated, RemoteProtocolError, RequestRejected
+from quorate.metadata.network.call import Call, decoded_ahead, envelope_of, open_envelope, respond_to_read
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse
 from quorate.metadata.protocol.principal import decode_principal
@@ -237,3 +239,17 @@ def test_second_response_violates_an_invariant() -> None:
     with pytest.raises(InvariantViolated):
         call.relay_response(b"again")
     assert len(sink.responses) == 1
+
+
+@pytest.mark.parametrize("version", [b"\0\5", b"\0\x63"], ids=["cut short", "unsupported version"])
+def test_a_request_that_fails_to_decode_is_freed_without_a_garbage_collection(version: bytes) -> None:
+    frame = b"\0\x13" + version + b"\0\0\0\1\0\0\0\x09"
+    references = sys.getrefcount(frame)
+
+    gc.disable()
+    try:
+        with pytest.raises(RemoteProtocolError):
+            decoded_ahead(frame)(frame)
+        assert sys.getrefcount(frame) == references
+    finally:
+        gc.enable()
