@@ -11,6 +11,8 @@ import shutil
 import subprocess
 from typing import Final
 
+import typer
+
 from quorate.admin.cli.errors import Refused, TimedOut
 
 DEFAULT_VERSION: Final = "4.3.1"
@@ -134,6 +136,7 @@ def from_maven(version: str) -> str:
     unfinished = cached.with_suffix(f".{os.getpid()}")
     command = ["mvn", "-q", "-B", "-f", str(pom), f"-Dkafka={version}"]
     command += ["dependency:build-classpath", f"-Dmdep.outputFile={unfinished}"]
+    typer.echo(f"Maven downloads Apache Kafka {version}. This happens once, and can take minutes.", err=True)
     _run_maven(command, version)
     unfinished.rename(cached)
     return cached.read_text().strip()

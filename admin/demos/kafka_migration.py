@@ -54,7 +54,6 @@ def kafka_demo(version: str) -> None:
             param_hint="--kafka",
         )
     kafka_distribution.java()
-    typer.echo(f"Getting Apache Kafka {version} and {NEW_RELEASE} with Maven. The first time takes a while.")
     old, new = (Release(one, kafka_distribution.from_maven(one)) for one in (version, NEW_RELEASE))
 
     async def run() -> None:
