@@ -16,6 +16,9 @@ from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.raft.core.log_interface import LogUse, SnapshotUse
 
 _BYTES_PER_GRACE_S: Final = 5_000_000
+_CONVERSION_FACTOR: Final = 15
+"""Kafka's brokers need this many times as long, because the leader first converts the snapshot in its spare time."""
+_MAX_CONVERSION_GRACE_S: Final = 120
 _MAX_SNAPSHOTS_IN_GRACE: Final = 3
 """With more snapshots than this, the limits apply at once."""
 
@@ -60,7 +63,8 @@ def _too_large(use: LogUse, kept: list[SnapshotUse], limits: RetentionLimits) ->
 
 def _is_in_grace(kept: list[SnapshotUse], wall_ms: int) -> bool:
     successor = kept[1]
-    grace_ms = successor.byte_count // _BYTES_PER_GRACE_S * 1000
+    fetch_s = successor.byte_count // _BYTES_PER_GRACE_S
+    grace_ms = 1000 * max(fetch_s, min(_CONVERSION_FACTOR * fetch_s, _MAX_CONVERSION_GRACE_S))
     return len(kept) <= _MAX_SNAPSHOTS_IN_GRACE and 0 <= wall_ms - successor.time_ms < grace_ms
 
 

@@ -56,13 +56,22 @@ def test_retention_by_size_deletes_the_oldest_snapshots_and_keeps_the_newest(
 
 @pytest.mark.parametrize(
     ("count", "wall_ms", "kept"),
-    [(2, 20_999, None), (2, 21_000, 20), (2, 999, 20), (3, 1_000, None), (4, 1_000, 20)],
+    [(2, 120_999, None), (2, 121_000, 20), (2, 999, 20), (3, 1_000, None), (4, 1_000, 20)],
 )
 def test_a_large_snapshot_replaces_the_log_after_the_time_to_fetch_it(
     count: int, wall_ms: int, kept: int | None
 ) -> None:
     use = held(*(snapshot(10 * number, 100_000_000, 1_000) for number in range(1, count + 1)))
     assert end_of(use, RetentionLimits(max_bytes=100_000_000), wall_ms) == kept
+
+
+@pytest.mark.parametrize(("megabytes", "grace_s"), [(5, 15), (30, 90), (600, 120), (1_000, 200)])
+def test_the_log_stays_for_as_long_as_kafkas_brokers_would_wait_for_the_snapshot(
+    megabytes: int, grace_s: int
+) -> None:
+    use = held(*(snapshot(end, megabytes * 1_000_000, 0) for end in (10, 20)))
+    assert end_of(use, RetentionLimits(max_bytes=0), 1_000 * grace_s - 1) is None
+    assert end_of(use, RetentionLimits(max_bytes=0), 1_000 * grace_s) == 20
 
 
 @pytest.mark.parametrize(("wall_ms", "kept"), [(11_000, None), (11_001, 20), (12_001, 30), (99_000, 30)])
