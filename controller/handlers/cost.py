@@ -84,9 +84,11 @@ def _of_resource(
     resource: configs.AlterConfigsResource | configs.IncrementalAlterConfigsResource, image: MetadataImage
 ) -> int:
     """Its present configs are validated too. A change of min.insync.replicas clears eligible leader replicas."""
-    if resource.resource_type == ResourceType.CLIENT_METRICS:
-        return LONG + 1  # its regular expressions are compiled
     current = image.configs.of(resource.resource_type, resource.resource_name)
+    if resource.resource_type == ResourceType.CLIENT_METRICS and (
+        "match" in current or any(one.name == "match" for one in resource.configs)
+    ):
+        return LONG + 1  # its regular expressions are compiled
     cost, concerns_min_isr = len(current), MIN_ISR in current
     if cost <= LONG:
         cost += sum(map(len, current.values())) // _VALUE_BYTES_PER_UNIT

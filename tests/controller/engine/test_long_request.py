@@ -14,6 +14,11 @@ from quorate.controller.handlers.cost import LONG, cost_of
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.protocol.brokers import AlterPartitionRequest
+from quorate.metadata.protocol.configs import (
+    IncrementalAlterableConfig,
+    IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResource,
+)
 from quorate.metadata.protocol.topics import (
     CreatePartitionsRequest,
     CreatePartitionsTopic,
@@ -256,3 +261,18 @@ def test_only_large_isr_changes_and_deletions_are_long(node: SteppedController) 
     node.turn()
     node.commit()
     assert is_long(DeleteTopicsRequest(topics=topics[:2], timeout_ms=1))
+
+
+def test_a_change_of_client_metrics_is_long_only_with_regular_expressions(node: SteppedController) -> None:
+    def change(name: str, value: str) -> IncrementalAlterConfigsRequest:
+        configs = (IncrementalAlterableConfig(name=name, config_operation=0, value=value),)
+        resource = IncrementalAlterConfigsResource(resource_type=16, resource_name="apps", configs=configs)
+        return IncrementalAlterConfigsRequest(resources=(resource,), validate_only=False)
+
+    def is_long(request: Any) -> bool:
+        return cost_of(request, 100, node.controller.newest_image, config()) > LONG
+
+    assert not is_long(change("metrics", "org.apache"))
+    assert is_long(change("match", "client_id=a.*"))
+    ask_long(node, change("match", "client_id=a.*"))
+    assert is_long(change("metrics", "org.apache"))
