@@ -1,8 +1,8 @@
 """CreateTopics and DeleteTopics (KIP-4, KIP-464, KIP-516, KIP-525): every check in Kafka's order, with its code.
 
 Like every handler, these change nothing. They read `context.image`, the cluster's metadata, and return records for the
-log with a response, which is sent once the records are committed. The image includes uncommitted records; otherwise
-two requests in a row could both create the same topic.
+log with a response, which is sent once the records are committed. The image includes this leader's uncommitted
+records; otherwise two requests in a row could both create the same topic.
 
 A request is one atomic batch. Each topic is validated by itself: the others are created even if one is rejected. The
 records of a topic are in the order topic, configs, partitions, so that its configs are known when its partitions are
@@ -47,7 +47,6 @@ from quorate.metadata.protocol.writing import Repeated
 from quorate.metadata.records import RemoveTopicRecord, TopicRecord
 from quorate.metadata.topic_names import ILLEGAL_CHARACTER, MAX_NAME_LENGTH
 
-"""A topic's name is part of a directory's name on Kafka's brokers."""
 FIRST_VERSION_WITH_CONFIGS: Final = 5
 """The CreateTopics response has configs and counts since this version (KIP-525)."""
 FIRST_VERSION_WITH_DELETION_DISABLED: Final = 3

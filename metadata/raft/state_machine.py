@@ -43,7 +43,7 @@ class StateMachine(Protocol):
         """Works on the next committed batch in steps, before `on_committed` gets that batch alone.
 
         It is called only for a batch with more records than `ReplicaLimits.records_at_once`. A machine that does all
-        its applying here, as the ensemble's does, must set that limit to 0.
+        its applying here, as the ZooKeeper tree's does, must set that limit to 0.
 
         Changes may show early, because the batch is already committed. But `on_leader_change`, `take_turn`,
         `snapshot_source` and `next_deadline` may run between two steps. `load_snapshot` may too: then the remaining

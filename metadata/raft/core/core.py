@@ -1,5 +1,7 @@
 """The entry to the Raft algorithm: it passes each event to the module that has the rules for it (pure).
 
+"Pure" means without I/O and without a clock: the time is an argument.
+
 A rule module is a set of functions that read and change one `CoreState`. Its docstring ends with the fields that it
 writes, and a test checks that list. `elections`, `fetching` and `replication` are Raft itself; the others can wait for
 a second reading. A module imports only those below it:
@@ -13,7 +15,7 @@ a second reading. A module imports only those below it:
 - `replication`   log replication, the leader's side; the high watermark
 - `resignation`   a leader steps down · `takeover` voters that still replay their log do not lead
 - `duplicates`    detection of a second process with the same directory · `history_ids` and of a second restore
-- `addresses`     the addresses of the other voters
+- `addresses`     the addresses of the other voters · `pacing` observers get frequent commits in batches
 - `transfers`     the sizes of responses on slow links · `holds` the snapshots that are kept for their readers
 
 Writes: `disk_low`, `duplicate`, `outstanding`, `prompt_until_ms`, `replaying`, `shutting_down`.

@@ -126,6 +126,7 @@ class Flush:
 
     end_offset: Offset
     generation: int
+    """Rises with each truncation, so that the report of an earlier flush is ignored."""
 
 
 @attrs.frozen

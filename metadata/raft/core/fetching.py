@@ -207,7 +207,7 @@ def _follow_high_watermark(core: CoreState, reported: Offset | None) -> None:
 
     Safety rule: only a response that has found the two logs matching may move the high watermark. Otherwise: B has x at
     offset 10 from a deposed leader, and the new leader has committed y there. B hears "committed below 11" before it
-    has truncated, and applies x.
+    has truncated, and applies x. So `on_fetch_response` calls this only when the logs match.
     """
     if reported is None:
         return

@@ -68,7 +68,7 @@ def append(core: CoreState, batches: Iterable[RecordBatch]) -> None:
         core.effects.append.append(batch)
         core.counters.batches_appended += 1
         core.counters.records_appended += batch.record_count
-    if not core.config.durable:
+    if not core.config.durable:  # a broker: it has no vote, so no commit rests on its copy
         log.flushed_end = log.end.offset
 
 
@@ -79,11 +79,12 @@ def is_unelected(records: Sequence[Record]) -> bool:
 
 
 def check_overlap(core: CoreState, voters: VoterSet) -> None:
-    """Checks that the voters do not change by a leap, unless the old set is the one that an operator formatted.
+    """Checks that at most one voter joins and one leaves, unless the old set is the initial one.
 
     Safety rule: voters change one at a time, so that each old majority shares a voter with each new one. Otherwise: D
     and E join A, B and C in one record. A and B, who lack it, elect one leader, while C, D and E elect another.
-    `membership` enforces the rule; this is a looser second check.
+    `membership` enforces the rule, and lets no change begin before the last one and a record of this epoch are
+    committed. This second check is looser: it would let a swap pass.
 
     Raises:
         InvariantViolated: more than one replica added, or more than one removed.
@@ -152,7 +153,7 @@ def on_flushed(core: CoreState, event: LogFlushed, now_ms: int) -> None:
 
     Safety rule: a flush from before a truncation counts for nothing; `generation` tells them apart. Otherwise: a flush
     up to offset 20 ends, but its report is late. The log is cut to 10, and grows to 20 again. The report would then
-    acknowledge ten records that are not on disk.
+    acknowledge ten records that are not on disk. This is a second defence: `may_fetch` already waits for the report.
     """
     log = core.log
     log.flush_running = core.flush_overdue = False
@@ -174,14 +175,14 @@ def _advance_high_watermark(core: CoreState, now_ms: int) -> None:
     8). Otherwise, with voters A, B and C:
 
     1. A leads epoch 2, appends x at offset 10, and crashes before any follower has fetched it.
-    2. C wins epoch 3 with B's vote, appends y at offset 10, and crashes likewise.
+    2. C wins epoch 3 with B's vote, appends y (its LeaderChange) at offset 10, and crashes likewise.
     3. A returns, and wins epoch 4 with B's vote. B fetches only x. A counts two copies, commits x, and crashes.
     4. C returns, and wins epoch 5 with B's vote: its last record has epoch 3, and B's has epoch 2. So y replaces x.
 
     Once B also has a record of epoch 4, it rejects C. That record is therefore safe, and so is all before it.
 
-    Safety rule: the leader counts only what it has flushed itself. Otherwise: A commits x, which is on B's disk and in
-    A's memory. A loses power, restarts without x, and elects C, which never had it.
+    Safety rule: the leader counts its own copy only once it is flushed. Otherwise: A commits x, which is on B's disk
+    and in A's memory. A loses power, restarts without x, and elects C, which never had it.
     """
     role = core.role
     if not isinstance(role, Leader):
@@ -405,7 +406,7 @@ def _valid_fetch(
 def _limit(core: CoreState, *, is_voter: bool) -> Offset:
     """The end of what a replica may read: the log end offset for voters, otherwise the high watermark.
 
-    Voters need uncommitted records in order to commit them. Observers do not, and so they never have to truncate.
+    Voters need uncommitted records in order to commit them. Observers do not, so what they fetch is never truncated.
     """
     if is_voter:
         return core.log.end.offset
