@@ -4,6 +4,7 @@ import re
 from typing import Final
 
 MAX_NAME_LENGTH: Final = 249
+"""A topic's name is part of a directory's name on Kafka's brokers."""
 ILLEGAL_CHARACTER: Final = re.compile(r"[^a-zA-Z0-9._-]")
 
 
