@@ -159,7 +159,7 @@ class Nemesis:
     async def listens(self, node: PipedNode) -> None:
         """Waits until the node has read its settings and opened its port."""
         with trio.move_on_after(_ANSWERS_WITHIN_S):
-            while not await node.send(b""):  # noqa: ASYNC110  another process opens it
+            while not await node.has_open_port():  # noqa: ASYNC110  another process opens it
                 await trio.sleep(0.1)
             return
         self.problems.append(f"{node.name} did not listen within {_ANSWERS_WITHIN_S:g} s")

@@ -16,6 +16,7 @@ from quorate.admin.clusters.cluster_files import NodeFiles
 from quorate.metadata.network.addresses import Address
 
 _FILLER: Final = b"\0"
+_REFUSES_WITHIN_S: Final = 10.0
 _READ_EVERY_S: Final = 0.05
 
 
@@ -64,6 +65,13 @@ class PipedNode(NodeProcess):
                 await stream.send_all(data)
         except (OSError, trio.BrokenResourceError):
             return False
+        return True
+
+    async def has_open_port(self) -> bool:
+        """A closed port on loopback refuses at once. A connection that hangs has met a full backlog, as that of a
+        broker which is still fenced and accepts nothing."""
+        with trio.move_on_after(_REFUSES_WITHIN_S):
+            return await self.send(b"")
         return True
 
     async def collect(self) -> None:
