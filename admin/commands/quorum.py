@@ -232,7 +232,8 @@ def _watch_line(session: Session, view: QuorumView) -> CommandError | None:
     verdict = "healthy" if not problems else "; ".join(problems)
     if view.warnings:
         verdict += f" ({plural(len(view.warnings), 'warning')}: see `quorate quorum status`)"
-    text = f"{_now()}  leader {leader}  hw {view.high_watermark}  {lags}  {verdict}"
+    committed = "?" if view.high_watermark is None else view.high_watermark
+    text = f"{_now()}  leader {leader}  hw {committed}  {lags}  {verdict}"
     session.printer.line({"time": _now(), **view.document()}, text)
     try:
         _end(view)
