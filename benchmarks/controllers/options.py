@@ -54,6 +54,13 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         help="the last phase of a side, as kafka=return",
     )
     group.add_argument(
+        "--tenth",
+        nargs="+",
+        default=[],
+        metavar="SIDE",
+        help="sides with a tenth of the partitions; the ratio to such a side is the growth of a phase",
+    )
+    group.add_argument(
         "--kills", type=int, default=1, metavar="N", help="failover: the median of N kills (1)"
     )
     group.add_argument(
@@ -105,7 +112,16 @@ def plan(arguments: argparse.Namespace) -> Plan:
         times=arguments.times or 3,
         kills=arguments.kills,
         repeat=arguments.repeat,
+        smaller=_smaller(names, arguments.tenth, arguments.partitions),
     )
+
+
+def _smaller(sides: Sequence[str], chosen: Sequence[str], partitions: int) -> dict[str, int]:
+    if not set(chosen) <= set(sides):
+        raise InvalidOptions("--tenth: give names of --sides")
+    if chosen and partitions % (10 * PARTITIONS_PER_TOPIC):
+        raise InvalidOptions(f"--tenth: --partitions must be a multiple of {10 * PARTITIONS_PER_TOPIC}")
+    return dict.fromkeys(chosen, partitions // 10)
 
 
 def _phases(sides: Sequence[str], wanted: Sequence[str], limits: Sequence[str]) -> dict[str, list[str]]:

@@ -69,8 +69,8 @@ _RECORDS_WITHIN_S: Final = 300
 """After the last response."""
 
 # All sides and rounds send the same requests, so they are encoded once.
-_creations: Final = functools.lru_cache(maxsize=4)(requests.create_topics)
-_deletions: Final = functools.lru_cache(maxsize=4)(requests.delete_topics)
+_creations: Final = functools.lru_cache(maxsize=6)(requests.create_topics)
+_deletions: Final = functools.lru_cache(maxsize=6)(requests.delete_topics)
 
 
 @contextlib.asynccontextmanager

@@ -34,6 +34,8 @@ class Plan:
     kills: int = 1
     repeat: int = 0
     """Repetitions of create and delete, before the phases."""
+    smaller: Mapping[str, int] = attrs.field(factory=dict)
+    """The partitions of sides that have fewer."""
 
 
 async def run(directory: pathlib.Path, *, plan: Plan) -> dict[str, Any]:
@@ -80,7 +82,7 @@ async def run_side(
             )
             if plan.repeat and isinstance(plan.sides[name], Quorate):
                 await _repeat(one, plan, label, found.setdefault("repetitions", []))
-            one.plan_topics("topic", plan.partitions)
+            one.plan_topics("topic", plan.smaller.get(name, plan.partitions))
             for phase in possible(plan.phases[name], cluster):
                 if cluster.is_mixed and list(found["phases"]) == ["create"]:
                     await one.mix_epochs()
