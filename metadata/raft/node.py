@@ -28,7 +28,7 @@ from quorate.metadata.raft.disk.flush_thread import FlushThread
 from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.replica import Replica
 from quorate.metadata.raft.retention import RetentionLimits
-from quorate.metadata.raft.snapshot_writer import SnapshotSchedule, SnapshotWrite
+from quorate.metadata.raft.snapshot_writer import REST_IF_QUIET, SnapshotSchedule, SnapshotWrite
 from quorate.metadata.raft.state_machine import StateMachine
 from quorate.metadata.slices import Slices
 
@@ -38,10 +38,6 @@ _TURNS_OF_OTHERS: Final = 4
 it would wait for as many turns of the node."""
 _DISK_CHECK_S: Final = 1.0
 _RETENTION_CHECK_S: Final = 5.0
-_SNAPSHOT_REST: Final = 0.25
-_SNAPSHOT_REST_IF_BUSY: Final = 7
-"""After each slice, writing a snapshot pauses this many times as long. A burst of records, such as a failover, goes
-first."""
 _ROUNDING_S: Final = 1e-5
 
 
@@ -290,19 +286,19 @@ class RaftNode(Replica):
     async def _attempt_snapshot(self, write: SnapshotWrite) -> None:
         failure = None
         try:
-            await write_in_slices(write, lambda: self.snapshots.schedule.is_log_busy(self.now_ms()))
+            await write_in_slices(write, lambda: self.snapshots.schedule.rest(self.now_ms()))
         except Exception as error:  # noqa: BLE001  the replica reports it and tries again
             failure = error
         self.on_snapshot_ended(write.snapshot_id, failure)
 
 
-async def write_in_slices(write: SnapshotWrite, is_log_busy: Callable[[], bool] = lambda: False) -> None:
+async def write_in_slices(write: SnapshotWrite, rest: Callable[[], float] = lambda: REST_IF_QUIET) -> None:
     """Writes a snapshot with pauses, which leave the event loop to elections and heartbeats."""
     with closing(write):
         slices = Slices()
         for flush in write.steps():
             if flush is None:
-                await slices.pause_if_due(_SNAPSHOT_REST_IF_BUSY if is_log_busy() else _SNAPSHOT_REST)
+                await slices.pause_if_due(rest())
             else:
                 await trio.to_thread.run_sync(flush)
                 slices.restart()

@@ -36,6 +36,12 @@ _QUIET_MS: Final = 1_500
 _QUIET_BYTES: Final = 60 * 1024
 """The log is quiet if it has grown by less in that time. The time is longer than the gap between two large requests of
 one client; otherwise each of them would end a burst, and cause a snapshot."""
+_BURST_MS: Final = 30_000
+"""For this long a burst of records goes before a large snapshot. It is often a failover, for which clients wait.
+A log that is busy for longer may stay so, and needs snapshots all the same."""
+REST_IF_QUIET: Final = 0.25
+_REST_IF_BUSY: Final = 7
+_REST_IN_BURST: Final = 50
 
 
 @attrs.define(eq=False)
@@ -62,6 +68,9 @@ class SnapshotSchedule:
     _busy_ms: int = -_QUIET_MS
     _busy_bytes: int = 0
     """The time and `bytes_since` when the log was last found not quiet."""
+    _burst_began_ms: int = 0
+    yielded_ms: int = 0
+    """When a snapshot last made way for a burst. The time until then says nothing about its cost."""
 
     @classmethod
     def of(cls, node_id: int, max_bytes: int, max_interval_ms: int) -> "SnapshotSchedule":
@@ -85,21 +94,38 @@ class SnapshotSchedule:
         old = self.max_interval_ms > 0 and now_ms - self.last_ms >= self.max_interval_ms - self.early_ms
         return self.bytes_since > 0 and old
 
-    def is_log_busy(self, now_ms: int) -> bool:
+    def rest(self, now_ms: int) -> float:
+        """After each slice of work, the writer of a snapshot pauses this many times as long."""
+        if not self._is_log_busy(now_ms):
+            return REST_IF_QUIET
+        if not self._burst_goes_first(now_ms):
+            return _REST_IF_BUSY
+        self.yielded_ms = now_ms
+        return _REST_IN_BURST
+
+    def _is_log_busy(self, now_ms: int) -> bool:
         """Whether a burst of records is under way. It must be asked regularly."""
-        if abs(self.bytes_since - self._busy_bytes) >= _QUIET_BYTES:
+        if self.bytes_since - self._busy_bytes >= _QUIET_BYTES:
+            if now_ms - self._busy_ms >= _QUIET_MS:
+                self._burst_began_ms = now_ms
             self._busy_ms, self._busy_bytes = now_ms, self.bytes_since
         return now_ms - self._busy_ms < _QUIET_MS
 
+    def _burst_goes_first(self, now_ms: int) -> bool:
+        return self.snapshot_bytes >= _LARGE_BYTES and now_ms - self._burst_began_ms < _BURST_MS
+
     def _is_large_one_due(self, now_ms: int) -> bool:
         pause_ms = self.snapshot_bytes * 1000 // _LARGE_BYTES
-        if not self.is_log_busy(now_ms):
+        if not self._is_log_busy(now_ms):
             return self.bytes_since > self.max_bytes // 16 and now_ms - self.last_ms >= pause_ms // 8
+        if self._burst_goes_first(now_ms):
+            return False
         pause_ms = max(pause_ms, self.duration_ms * _PAUSE_PER_DURATION)
         return self.bytes_since > self.max_bytes // 4 and now_ms - self.last_ms >= pause_ms
 
     def taken(self, now_ms: int, *, bytes_after: int = 0) -> None:
         """`bytes_after` were applied while it was written: they count for the next one."""
+        self._busy_bytes -= self.bytes_since - bytes_after
         self.bytes_since, self.early_bytes, self.early_ms = bytes_after, 0, 0
         self.last_ms = now_ms
 
@@ -185,7 +211,8 @@ class Snapshotter:
         return None
 
     def on_written(self, now_ms: int) -> None:
-        self.schedule.duration_ms = min(now_ms - self._began_ms, _MAX_DURATION_MS)
+        began_ms = max(self._began_ms, self.schedule.yielded_ms)
+        self.schedule.duration_ms = min(now_ms - began_ms, _MAX_DURATION_MS)
         self.schedule.taken(now_ms, bytes_after=self.schedule.bytes_since - (self._covered_bytes or 0))
         self._covered_bytes, self._backoff_ms = None, _RETRY_MS
 

@@ -184,9 +184,10 @@ def first_due_ms(schedule: SnapshotSchedule, burst_bytes: int, bytes_per_s: int)
     [
         pytest.param(4_000_000, 0, 0, 10_000_000, 2_000, id="small: after the configured bytes"),
         pytest.param(4_000_000, 0, 19_000_000, 0, None, id="small: not earlier"),
-        pytest.param(100_000_000, 0, 0, 10_000_000, 20_000, id="large, busy: in proportion to the size"),
+        pytest.param(5_000_000, 0, 0, 10_000_000, 30_100, id="large, busy: a burst goes first"),
+        pytest.param(200_000_000, 0, 0, 10_000_000, 40_000, id="large, busy: in proportion to the size"),
         pytest.param(100_000_000, 15_000, 0, 10_000_000, 60_000, id="large, busy: and to the duration"),
-        pytest.param(100_000_000, 0, 0, 200_000, 25_100, id="large, busy: after a quarter of the bytes"),
+        pytest.param(100_000_000, 0, 0, 100_000, 50_100, id="large, busy: after a quarter of the bytes"),
         pytest.param(100_000_000, 0, 1_300_000, 100, 2_500, id="large: soon after a burst"),
         pytest.param(100_000_000, 0, 1_200_000, 100, None, id="large: not after a small burst"),
     ],
@@ -196,6 +197,26 @@ def test_snapshots_of_a_large_state_follow_the_log_at_a_bounded_cost(
 ) -> None:
     schedule = SnapshotSchedule(20_000_000, 0, snapshot_bytes=snapshot_bytes, duration_ms=duration_ms)
     assert first_due_ms(schedule, burst_bytes, bytes_per_s) == due_ms
+
+
+@pytest.mark.parametrize(("snapshot_bytes", "in_burst"), [(4_999_999, 7), (5_000_000, 50)])
+def test_a_large_snapshot_makes_way_for_the_beginning_of_each_burst(snapshot_bytes, in_burst) -> None:
+    schedule = SnapshotSchedule(20_000_000, 0, snapshot_bytes=snapshot_bytes)
+    rests = []
+    for second, size in enumerate([0, *[100_000] * 40, 0, 0, 100_000]):
+        schedule.applied(size)
+        rests.append(schedule.rest(second * 1_000))
+    assert rests == [0.25, *[in_burst] * 30, *[7] * 11, 0.25, in_burst]
+
+
+def test_the_end_of_a_snapshot_neither_begins_nor_hides_a_burst() -> None:
+    schedule = SnapshotSchedule(20_000_000, 0, snapshot_bytes=5_000_000)
+    schedule.applied(2_000_000)
+    assert [schedule.due(0), schedule.due(2_000)] == [False, True]
+    schedule.taken(3_000)
+    assert schedule.rest(3_000) == 0.25
+    schedule.applied(100_000)
+    assert schedule.rest(3_100) == 50
 
 
 def test_the_gap_between_two_large_requests_does_not_end_a_burst() -> None:
