@@ -5,9 +5,9 @@ thousand partitions that takes a tenth of a second.
 """
 
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from functools import cache, cached_property
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 from quorate.metadata.protocol.convert import Source, StructPlan, UnencodableValue, WireField, message_plan
 from quorate.metadata.protocol.reading import FIXED_FORMATS, MAX_STRING_BYTES
@@ -40,6 +40,22 @@ class Repeated(tuple[_T, ...]):
                 raise _over_limit(max_bytes)
             write_item(out, item, max_bytes)
         self._encoded[write_item] = out[start:]
+
+
+class Streamed(Generic[_T]):
+    """A list of structures, each of which is made when it is written. Only a writer takes it in place of a tuple.
+
+    The objects of a long list take ten times as much memory as its bytes, and `max_bytes` does not bound them.
+    """
+
+    def __init__(self, make: Callable[[Any], _T], keys: Sequence[Any]) -> None:
+        self._make, self._keys = make, keys
+
+    def __len__(self) -> int:
+        return len(self._keys)
+
+    def __iter__(self) -> Iterator[_T]:
+        return map(self._make, self._keys)
 
 
 def write_message(

@@ -4,8 +4,8 @@ As in Kafka, a partition whose leader the client cannot reach has an error and n
 and ISR. A topic that is requested twice is listed once.
 """
 
-from collections.abc import Iterator, Set
-from typing import Final
+from collections.abc import Set
+from typing import Final, cast
 
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permits, Resource, permit_everything
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -22,6 +22,8 @@ from quorate.metadata.protocol.cluster import (
     MetadataResponsePartition,
     MetadataResponseTopic,
 )
+from quorate.metadata.protocol.writing import Streamed
+from quorate.metadata.server.queries.cost import SLOW_PARTITIONS
 from quorate.metadata.server.queries.operations import operations_on_cluster, operations_on_topic
 from quorate.metadata.server.queries.partitions import INTERNAL_TOPICS, PartitionView, unknown_topic
 from quorate.metadata.server.queries.viewpoint import NO_NODE, Viewpoint, visible_nodes
@@ -58,7 +60,7 @@ def metadata_response(
         ),
         cluster_id=viewpoint.cluster_id,
         controller_id=controller_id,
-        topics=tuple(describer.topics()),
+        topics=describer.topics(),
         cluster_authorized_operations=(
             operations_on_cluster(permits) if request.include_cluster_authorized_operations else NOT_ASKED
         ),
@@ -109,22 +111,30 @@ class _TopicDescriber:
         self._permits = permits
         self._may_not_make = may_not_create
 
-    def topics(self) -> Iterator[MetadataResponseTopic]:
+    def topics(self) -> tuple[MetadataResponseTopic, ...]:
         wanted = self._request.topics
         # v0 has no null: there an empty list asks for all.
         if wanted is None or (self._version == 0 and not wanted):
-            return (
-                self._known(topic)
-                for topic in self._image.topics
-                if self._permits(Operation.DESCRIBE, Resource.TOPIC, topic.name, log_if_denied=False)
-            )
+            return self._all()
         for topic in wanted:
             if self._version < _FIRST_WITH_TOPIC_IDS and (topic.topic_id != ZERO_UUID or topic.name is None):
                 raise RequestRejected(
                     ErrorCode.invalid_request,
                     f"Metadata version {self._version} cannot ask for topics by id; use version 12 or names",
                 )
-        return (self._one(topic) for topic in dict.fromkeys(wanted))
+        return tuple(map(self._one, dict.fromkeys(wanted)))
+
+    def _all(self) -> tuple[MetadataResponseTopic, ...]:
+        topics = self._image.topics
+        names = [
+            name
+            for name in topics.names()
+            if self._permits(Operation.DESCRIBE, Resource.TOPIC, name, log_if_denied=False)
+        ]
+        listed = Streamed(lambda name: self._known(cast(TopicImage, topics.by_name(name))), names)
+        if topics.partition_count > SLOW_PARTITIONS:  # nothing but the writer sees the result of a slow read
+            return cast("tuple[MetadataResponseTopic, ...]", listed)
+        return tuple(listed)
 
     def _one(self, wanted: MetadataRequestTopic) -> MetadataResponseTopic:
         if wanted.topic_id != ZERO_UUID:

@@ -17,6 +17,8 @@ from quorate.metadata.protocol.cluster import (
     MetadataResponse,
 )
 from quorate.metadata.protocol.table import decode_response, encode_response
+from quorate.metadata.protocol.writing import TooLongToWrite
+from quorate.metadata.server.queries.cost import SLOW_PARTITIONS, cost_of
 from quorate.metadata.server.queries.metadata import metadata_response, unknown_names
 from quorate.metadata.server.queries.viewpoint import AtBroker, AtController, Viewpoint
 from tests.metadata.server.queries import naive
@@ -192,3 +194,38 @@ def test_only_valid_topic_names_are_auto_created() -> None:
     )
     assert unknown_names(TWO.image(), request) == ("new",)
     assert unknown_names(MetadataImage.EMPTY, ALL) == ()
+
+
+@pytest.fixture(scope="module")
+def large():
+    return attrs.evolve(TWO, topics={f"t{n:02}": TWO.topics["ab"[n % 2]] * 100 for n in range(21)}).image()
+
+
+@pytest.mark.parametrize("version", range(NEWEST + 1))
+def test_a_streamed_list_of_all_topics_equals_the_visible_topics_by_name(large, version) -> None:
+    def permits(_operation, _resource, name, **_):
+        return name != "t07"
+
+    def frame(request):
+        return encode_response(
+            3, version, 1, metadata_response(large, request, at_broker(), version, permits)
+        )
+
+    visible = tuple(MetadataRequestTopic(name=name) for name in large.topics.names() if name != "t07")
+
+    assert cost_of(ALL, large) > SLOW_PARTITIONS
+    assert frame(ALL) == frame(MetadataRequest(topics=visible))
+
+
+def test_topics_beyond_the_limit_of_bytes_are_never_described(large, monkeypatch) -> None:
+    described = []
+    monkeypatch.setattr(
+        "quorate.metadata.server.queries.metadata.operations_on_topic",
+        lambda _, name: described.append(name) or 0,
+    )
+    request = MetadataRequest(topics=None, include_topic_authorized_operations=True)
+
+    with pytest.raises(TooLongToWrite):
+        encode_response(3, NEWEST, 1, metadata_response(large, request, at_broker(), NEWEST), 1_000)
+
+    assert described == ["t00"]
