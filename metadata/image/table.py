@@ -266,12 +266,12 @@ class TableEdit:
     def free_removed(self) -> None:
         rows, self._removed = self._removed, ()
         for place, begin, end in in_pages(rows):
-            page = self._with_own_states(place)
-            self._uncount(page, begin, end)
-            page.patterns[begin:end] = [FREE] * (end - begin)
+            self._uncount(page := self.pages[place], begin, end)
             self._full &= ~(1 << place)
-            if page.patterns[-1] is FREE and page.patterns == [FREE] * len(page.patterns):
+            if all(one is FREE for one in page.patterns[end:] + page.patterns[:begin]):
                 self.pages[place] = Page()
+            else:
+                self._with_own_states(place).patterns[begin:end] = [FREE] * (end - begin)
 
     def change(
         self,

@@ -17,6 +17,8 @@ _LARGE_TOPICS: Final = 2_000
 _LARGE_PARTITIONS: Final = 100_000
 _RECORDS: Final = 5_000
 """Between two freezes."""
+_RECORDS_WITHOUT_GROWTH: Final = 200_000
+"""New leaders and deletions leave few objects. But they copy many pages, which each freeze would visit."""
 _FREEZES: Final = 1_000
 """Between two collections of everything."""
 _CHECK_S: Final = 1.0
@@ -34,15 +36,17 @@ _ALL: Final = 2
 
 async def freeze_as_topics_change(current: Callable[[], MetadataImage | None]) -> None:
     """Runs until cancelled."""
-    seen, due_offset, freezes, has_just_frozen = id(MetadataImage.EMPTY.topics), 0, 0, False
+    seen, partitions = id(MetadataImage.EMPTY.topics), 0
+    frozen_offset, freezes, has_just_frozen = 0, 0, False
     while True:
         await trio.sleep(_CHECK_S)
         image = current() or MetadataImage.EMPTY
-        is_due = id(image.topics) != seen and _is_large(image) and image.offset >= due_offset
-        seen, offset = id(image.topics), image.offset
+        records = _RECORDS if image.topics.partition_count > partitions else _RECORDS_WITHOUT_GROWTH
+        is_due = id(image.topics) != seen and _is_large(image) and image.offset >= frozen_offset + records
+        seen, partitions, offset = id(image.topics), image.topics.partition_count, image.offset
         del image  # it would keep every page alive that changes before the next check
         if is_due:
-            due_offset, freezes = offset + _RECORDS, freezes + 1
+            frozen_offset, freezes = offset, freezes + 1
             if freezes % _FREEZES == 0:
                 gc.unfreeze()
             # Within a burst the older generations hold little but the new parts of the image.

@@ -14,21 +14,24 @@ from quorate.metadata.server import old_objects
 
 
 def topics(count: int) -> TopicsImage:
-    return attrs.evolve(TopicsImage.EMPTY, by_key=Map(dict.fromkeys(range(count))))
+    return attrs.evolve(TopicsImage.EMPTY, by_key=Map(dict.fromkeys(range(count))), partition_count=count)
 
 
 async def test_objects_are_frozen_only_after_many_records_that_change_topics(
     autojump_clock: trio.abc.Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    same = topics(2000)
+    same = topics(2002)
     steps = [
         (topics(1999), 9000, []),
         (topics(2000), 10_000, ["collect 2", "freeze"]),
-        (topics(2000), 14_999, []),
+        (topics(2001), 14_999, []),
         (same, 15_000, ["collect 2", "freeze"]),
         (same, 90_000, []),
-        (topics(2000), 90_001, ["unfreeze", "collect 2", "freeze"]),
-        (topics(2000), 95_001, ["collect 0", "freeze"]),
+        (topics(2003), 90_001, ["unfreeze", "collect 2", "freeze"]),
+        (topics(2004), 95_001, ["collect 0", "freeze"]),
+        (topics(2004), 200_000, []),
+        (topics(2000), 295_000, []),
+        (topics(2000), 295_001, ["collect 2", "freeze"]),
     ]
     calls: list[list[str]] = []
 
