@@ -4,9 +4,11 @@ import pytest
 import trio
 from hypothesis import given, settings
 
-from benchmarks.shortcuts import operations, plain_codecs, turns
+from benchmarks import large_cluster
+from benchmarks.shortcuts import nodes, operations, plain_codecs, turns
 from benchmarks.shortcuts.variants import SHIPPED, VARIANTS, applied, edited
 from quorate.metadata.network.direct_socket import DirectSocket
+from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.table import encode_response
 from quorate.metadata.records.cbor_rows import FORMS
 from quorate.metadata.server.kafka_brokers.fetch import KafkaBatches
@@ -101,3 +103,25 @@ async def test_a_socket_carries_the_same_bytes_without_a_shortcut(variant):
                 await near.send_all(message[DirectSocket(near).write(message) :])
 
     assert received == b"".join(messages)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("variant", [SHIPPED, "pacing", "malloc-arena", "old-objects", "gc-thresholds"])
+async def test_brokers_serve_the_same_topics_without_a_shortcut_of_the_process(tmp_path, variant):
+    async with nodes.started(tmp_path, variant, "brokers") as cluster:
+        leader = large_cluster.address_of(cluster.controllers[0])
+        expected = {f"t{number}": large_cluster.PARTITIONS_PER_TOPIC for number in range(500)}
+        # The commits are frequent enough for pacing, and the topics many enough to be frozen.
+        for request in range(600):
+            names = [f"r{request}-{number}" for number in range(5)]
+            await large_cluster.ask(leader, create(*names, partitions=2, factor=3), 4)
+            expected |= dict.fromkeys(names, 2)
+        await large_cluster.until_caught_up(cluster, cluster.brokers)
+
+        first, *others = [
+            (await large_cluster.ask(large_cluster.address_of(broker), MetadataRequest(topics=None))).topics
+            for broker in cluster.brokers
+        ]
+
+    assert {topic.name: len(topic.partitions) for topic in first} == expected
+    assert others == [first, first]
