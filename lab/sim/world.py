@@ -425,13 +425,16 @@ class World:
                     node.start()
 
     def _format_stranded_observers(self) -> None:
-        """Follows the advice of an observer whose log names only voters that exist no more: it trusts no server."""
+        """Follows docs/recovery.md for an observer whose log names no other voter that exists: it trusts no server.
+
+        The log may name the observer itself, which then has not learnt of its removal from the voters.
+        """
         leader = self.leader()
         for node in self.nodes:
             if leader is None or not node.up or leader.core.voters.contains(node.key):
                 continue
             voters = node.core.voters
-            if voters.ids and not any(voters.contains(one.key) for one in self.nodes):
+            if voters.ids and not any(voters.contains(one.key) for one in self.nodes if one is not node):
                 self.trace.fault(node.name, "knows no voter that still exists, and gets a new directory")
                 node.crash()
                 self._wipe(node)
