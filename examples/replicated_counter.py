@@ -129,7 +129,13 @@ class Cluster:
         epoch = counter.active_epoch
         counter.proposals.append(encode(request, amount))
         self.nodes[leader_id].request_turn()  # Raft then calls `take_turn`
-        await self.until(lambda: counter.last_request >= request or counter.active_epoch != epoch)
+        await self.until(
+            lambda: (
+                counter.last_request >= request
+                or counter.active_epoch != epoch
+                or leader_id not in self.nodes
+            )
+        )
         return counter.last_request >= request
 
     def leader_id(self):
