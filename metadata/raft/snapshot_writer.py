@@ -38,7 +38,8 @@ _QUIET_BYTES: Final = 60 * 1024
 one client; otherwise each of them would end a burst, and cause a snapshot."""
 _BURST_MS: Final = 30_000
 """For this long a burst of records goes before a large snapshot. It is often a failover, for which clients wait.
-A log that is busy for longer may stay so, and needs snapshots all the same."""
+A log that is busy for longer may stay so, and needs snapshots all the same. Many bursts together delay one snapshot
+no longer than this either."""
 REST_IF_QUIET: Final = 0.25
 _REST_IF_BUSY: Final = 7
 _REST_IN_BURST: Final = 50
@@ -70,7 +71,8 @@ class SnapshotSchedule:
     """The time and `bytes_since` when the log was last found not quiet."""
     _burst_began_ms: int = 0
     yielded_ms: int = 0
-    """When a snapshot last made way for a burst. The time until then says nothing about its cost."""
+    """How long the next snapshot has made way for bursts."""
+    _last_yield_ms: int = -_QUIET_MS
 
     @classmethod
     def of(cls, node_id: int, max_bytes: int, max_interval_ms: int) -> "SnapshotSchedule":
@@ -98,10 +100,7 @@ class SnapshotSchedule:
         """After each slice of work, the writer of a snapshot pauses this many times as long."""
         if not self._is_log_busy(now_ms):
             return REST_IF_QUIET
-        if not self._burst_goes_first(now_ms):
-            return _REST_IF_BUSY
-        self.yielded_ms = now_ms
-        return _REST_IN_BURST
+        return _REST_IN_BURST if self._yield_to_burst(now_ms) else _REST_IF_BUSY
 
     def _is_log_busy(self, now_ms: int) -> bool:
         """Whether a burst of records is under way. It must be asked regularly."""
@@ -111,23 +110,30 @@ class SnapshotSchedule:
             self._busy_ms, self._busy_bytes = now_ms, self.bytes_since
         return now_ms - self._busy_ms < _QUIET_MS
 
-    def _burst_goes_first(self, now_ms: int) -> bool:
-        return self.snapshot_bytes >= _LARGE_BYTES and now_ms - self._burst_began_ms < _BURST_MS
+    def _yield_to_burst(self, now_ms: int) -> bool:
+        """Whether the snapshot waits, which counts towards its limit."""
+        if (
+            self.snapshot_bytes < _LARGE_BYTES
+            or max(now_ms - self._burst_began_ms, self.yielded_ms) >= _BURST_MS
+        ):
+            return False
+        self.yielded_ms += min(now_ms - self._last_yield_ms, _QUIET_MS)
+        self._last_yield_ms = now_ms
+        return True
 
     def _is_large_one_due(self, now_ms: int) -> bool:
         pause_ms = self.snapshot_bytes * 1000 // _LARGE_BYTES
         if not self._is_log_busy(now_ms):
             return self.bytes_since > self.max_bytes // 16 and now_ms - self.last_ms >= pause_ms // 8
-        if self._burst_goes_first(now_ms):
-            return False
         pause_ms = max(pause_ms, self.duration_ms * _PAUSE_PER_DURATION)
-        return self.bytes_since > self.max_bytes // 4 and now_ms - self.last_ms >= pause_ms
+        is_due = self.bytes_since > self.max_bytes // 4 and now_ms - self.last_ms >= pause_ms
+        return is_due and not self._yield_to_burst(now_ms)
 
     def taken(self, now_ms: int, *, bytes_after: int = 0) -> None:
         """`bytes_after` were applied while it was written: they count for the next one."""
         self._busy_bytes -= self.bytes_since - bytes_after
         self.bytes_since, self.early_bytes, self.early_ms = bytes_after, 0, 0
-        self.last_ms = now_ms
+        self.last_ms, self.yielded_ms = now_ms, 0
 
 
 class SnapshotWrite:
@@ -202,7 +208,7 @@ class Snapshotter:
         elif source.snapshot_id in core.log.snapshots:
             self.schedule.taken(now_ms)
         else:
-            self._covered_bytes, self._began_ms = self.schedule.bytes_since, now_ms
+            self._covered_bytes, self._began_ms = self.schedule.bytes_since, self._working_ms(now_ms)
             appended_ms = append_time_before(self._log, source.snapshot_id.offset)
             batches = snapshot_batches(core.log.voters, source, self._limit, appended_ms)
             return SnapshotWrite(source, batches, self._log, self._space)
@@ -211,8 +217,7 @@ class Snapshotter:
         return None
 
     def on_written(self, now_ms: int) -> None:
-        began_ms = max(self._began_ms, self.schedule.yielded_ms)
-        self.schedule.duration_ms = min(now_ms - began_ms, _MAX_DURATION_MS)
+        self.schedule.duration_ms = min(self._working_ms(now_ms) - self._began_ms, _MAX_DURATION_MS)
         self.schedule.taken(now_ms, bytes_after=self.schedule.bytes_since - (self._covered_bytes or 0))
         self._covered_bytes, self._backoff_ms = None, _RETRY_MS
 
@@ -222,6 +227,10 @@ class Snapshotter:
         wait_ms, self._backoff_ms = self._backoff_ms, min(2 * self._backoff_ms, _MAX_RETRY_MS)
         self._covered_bytes, self._not_before_ms = None, now_ms + wait_ms
         return wait_ms
+
+    def _working_ms(self, now_ms: int) -> int:
+        """A clock that stops while the snapshot makes way for a burst: that time says nothing about its cost."""
+        return now_ms - self.schedule.yielded_ms
 
 
 def snapshot_batches(

@@ -184,7 +184,7 @@ def first_due_ms(schedule: SnapshotSchedule, burst_bytes: int, bytes_per_s: int)
     [
         pytest.param(4_000_000, 0, 0, 10_000_000, 2_000, id="small: after the configured bytes"),
         pytest.param(4_000_000, 0, 19_000_000, 0, None, id="small: not earlier"),
-        pytest.param(5_000_000, 0, 0, 10_000_000, 30_100, id="large, busy: a burst goes first"),
+        pytest.param(20_000_000, 0, 0, 10_000_000, 30_100, id="large, busy: a burst goes first"),
         pytest.param(200_000_000, 0, 0, 10_000_000, 40_000, id="large, busy: in proportion to the size"),
         pytest.param(100_000_000, 15_000, 0, 10_000_000, 60_000, id="large, busy: and to the duration"),
         pytest.param(100_000_000, 0, 0, 100_000, 50_100, id="large, busy: after a quarter of the bytes"),
@@ -200,13 +200,24 @@ def test_snapshots_of_a_large_state_follow_the_log_at_a_bounded_cost(
 
 
 @pytest.mark.parametrize(("snapshot_bytes", "in_burst"), [(4_999_999, 7), (5_000_000, 50)])
-def test_a_large_snapshot_makes_way_for_the_beginning_of_each_burst(snapshot_bytes, in_burst) -> None:
+def test_a_large_snapshot_makes_way_for_bursts_for_a_limited_time(snapshot_bytes, in_burst) -> None:
     schedule = SnapshotSchedule(20_000_000, 0, snapshot_bytes=snapshot_bytes)
     rests = []
     for second, size in enumerate([0, *[100_000] * 40, 0, 0, 100_000]):
         schedule.applied(size)
         rests.append(schedule.rest(second * 1_000))
-    assert rests == [0.25, *[in_burst] * 30, *[7] * 11, 0.25, in_burst]
+    assert rests == [0.25, *[in_burst] * 30, *[7] * 11, 0.25, 7]
+    schedule.taken(43_000)
+    assert schedule.rest(43_000) == in_burst
+
+
+def test_bursts_without_end_do_not_starve_a_large_snapshot() -> None:
+    schedule = SnapshotSchedule(20_000_000, 0, snapshot_bytes=5_000_000, bytes_since=5_000_000)
+    due = []
+    for at_ms in range(1_500, 31_501, 1_500):
+        schedule.applied(500_000)
+        due.append(schedule.due(at_ms))
+    assert due == [*[False] * 20, True]
 
 
 def test_the_end_of_a_snapshot_neither_begins_nor_hides_a_burst() -> None:
