@@ -475,7 +475,9 @@ def observe(core: CoreState, hint: LeaderAndEpoch, now_ms: int) -> None:
         )
     endpoint = _endpoint_of(core, leader_id, hint.endpoint)
     if leader_id is not None and endpoint is not None:
-        known = isinstance(core.role, Follower | Prospective) and mine.leader_id == leader_id
+        # The stored id is not enough: a replica restarts without the address of a leader that its log lacks.
+        followed = core.role.leader if isinstance(core.role, Prospective) else core.role
+        known = isinstance(followed, Follower) and mine.leader_id == leader_id
         if hint.epoch > mine.epoch or not known:
             leader = ReplicaKey(leader_id, hint.directory_id)
             _to_follower(core, Why.LEADER_FOUND, hint.epoch, leader, endpoint, now_ms)

@@ -25,6 +25,7 @@ from quorate.metadata.raft.core.messages import (
     VersionsRequest,
     VersionsResponse,
     VoteRequest,
+    VoteResponse,
 )
 from tests.paper.rig import KEYS, CoreRig, endpoint
 
@@ -363,6 +364,18 @@ def test_after_a_timeout_an_observer_searches_all_addresses_at_once() -> None:
     assert {one.peer.endpoint for one, _ in rig.sent(VersionsRequest)} == {*map(endpoint, (2, 3))}
     rig.find(KEYS[2], endpoint(3))
     assert next_fetch(rig).peer == Peer(NodeId(2), endpoint(3), KEYS[2])
+
+
+def test_a_restarted_voter_follows_a_leader_that_its_log_lacks_once_a_peer_reports_the_address() -> None:
+    rig = CoreRig(election=ElectionState(Epoch(3), NodeId(9)))
+    rig.until_timeout()
+    assert rig.role == "prospective"
+
+    response = VoteResponse(leader=LeaderAndEpoch(Epoch(3), NodeId(9), NEW), granted=False)
+    rig.step(ResponseReceived(rig.sent(VoteRequest)[0][0].correlation, response))
+
+    assert rig.role == "follower"
+    assert [one.peer.endpoint for one, _ in rig.sent(FetchRequest)] == [NEW]
 
 
 def test_a_restarted_follower_passes_on_the_address_that_its_leader_announces() -> None:
