@@ -25,6 +25,7 @@ from quorate.metadata.ids import ReplicaKey
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.call import Call, handle_envelope, respond_to_read
 from quorate.metadata.protocol import brokers, cluster, configs, envelope, migration, raft, tokens
+from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records import MigrationState
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
@@ -259,9 +260,11 @@ class ControllerServer:
                 node_id=call.forwarded_by.broker_id,
                 listener_name=call.forwarded_by.listener_name,
             )
-        return AtController(
-            cluster_id=self._cluster_id, leader=self._node.active_controller, listener_name=call.listener_name
-        )
+        leader = self._node.active_controller
+        if not self._node.has_heard_of_commits and self._machine.caught_up_image is None:
+            # The image is only the last snapshot, and the leader may be long gone. A client must be able to tell.
+            leader = LeaderAndEpoch(leader.epoch)
+        return AtController(cluster_id=self._cluster_id, leader=leader, listener_name=call.listener_name)
 
     def _describe_quorum(self, call: Call, _image: MetadataImage) -> Any:
         response, findings = self._quorum.describe_quorum(call.request), self._findings()

@@ -36,6 +36,10 @@ CLUSTER_OPTIONS: Final[tuple[Common, ...]] = (
     ("timeout", options.TimeoutOption, None),
     ("command_config", options.CommandConfigOption, None),
 )
+_LEADERLESS: Final = (
+    "knows no active controller, so this result may lack committed changes: after a restart, a controller shows only "
+    "its last snapshot. Check `quorate quorum status`."
+)
 
 
 @attrs.frozen(kw_only=True)
@@ -48,6 +52,7 @@ class Session:
     security: ClientSecurity
     client: ClusterClient
     printer: Printer
+    _has_read: trio.Event = attrs.field(factory=trio.Event, init=False)
 
     @property
     def request_options(self) -> RequestOptions:
@@ -73,8 +78,13 @@ class Session:
                 raise belongs_to_ensemble("This port", ",".join(map(str, self.servers)))
 
     async def read(self, request: Any) -> Any:
-        """Sends a request to any node, and returns its response."""
-        return await self.client.call_any(request, self.timeout_ms)
+        """Sends a request to any node, and returns its response. The first read warns of a node without a leader."""
+        response = await self.client.call_any(request, self.timeout_ms)
+        if not self._has_read.is_set():
+            self._has_read.set()
+            if address := await self.client.leaderless_responder(self.timeout_ms):
+                self.printer.warn([f"{address} {_LEADERLESS}"])
+        return response
 
     async def write(self, request: Any) -> Any:
         """Sends a request to the active controller, directly or through a broker, and returns its response."""

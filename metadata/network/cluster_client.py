@@ -12,7 +12,7 @@ and raise `OutcomeUnknown`: a second CreateTopics would fail because the topic e
 import random
 from collections import Counter
 from collections.abc import AsyncIterator, Collection, Iterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Any, Final
 
 import attrs
@@ -237,6 +237,18 @@ class ClusterClient:
                     return view
                 attempts.check_deadline()
             await attempts.pause()
+
+    async def leaderless_responder(self, timeout_ms: int) -> Address | None:
+        """The node that responded last, if it says that it knows no active controller. It is asked once."""
+        if (address := self._preferred) is None:
+            return None
+        with suppress(CallFailed, RequestRejected):
+            view = await self._describe_at(
+                address, _Attempts(DescribeClusterRequest(), timeout_ms, self._rng)
+            )
+            if view is not None and view.controller_id < 0:
+                return address
+        return None
 
     async def _look_for_controller(
         self, attempts: "_Attempts", unable: Collection[Address] = ()

@@ -1,5 +1,7 @@
 """Acknowledged writes survive leaders that are killed, paused and shut down."""
 
+import sys
+
 import pytest
 import trio
 
@@ -8,6 +10,7 @@ from quorate.admin.demos.failover_parts import Writer, create_topics, replicated
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.writer import digest
+from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster, full
 
 pytestmark = pytest.mark.e2e
@@ -50,6 +53,25 @@ async def test_every_acknowledged_write_survives_when_all_nodes_are_killed_at_on
             await progress(writer)
             await writer.stop()
         await _check_nothing_is_lost(cluster, writer)
+
+
+@pytest.mark.slow
+async def test_a_read_at_a_follower_that_restarts_alone_has_a_warning(make_cluster: MakeCluster) -> None:
+    async def warnings() -> str:
+        options = [*reach(cluster.files, cluster.files.bootstrap_controllers), "--timeout", str(WITHIN_S)]
+        command = [sys.executable, "-m", "quorate.admin", "topics", "list", *options]
+        return (await trio.run_process(command, capture_stdout=True, capture_stderr=True)).stderr.decode()
+
+    async with make_cluster(brokers=0) as cluster:
+        assert await warnings() == ""
+        leader = await _leader(cluster)
+        followers = [node for node in cluster.nodes.values() if node is not leader]
+        for node in (*followers, leader):
+            node.kill()
+            await node.wait()
+        await followers[0].start()
+
+        assert "knows no active controller, so this result may lack committed changes" in await warnings()
 
 
 @pytest.mark.slow
