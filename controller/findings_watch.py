@@ -59,14 +59,23 @@ class FindingsWatch:
             await self._log_news()
 
     async def _scan_values(self) -> None:
+        """The active controller validates what it writes, except a copy of ZooKeeper. So after a scan without findings,
+        only a new activation or a migration calls for the next one."""
+        sessions: object = None
+        migration: object = None
         configs: object = None
         quotas: object = None
         while True:
-            image = self._machine.caught_up_image
+            image, before = self._machine.caught_up_image, self._values.findings
             if image is None or self._machine.active.sessions is None:
-                self._values, configs, quotas = InvalidValues(), None, None
-            elif image.configs is not configs or image.quotas is not quotas:
-                configs, quotas, before = image.configs, image.quotas, self._values.findings
+                self._values, sessions, configs, quotas = InvalidValues(), None, None, None
+            elif (
+                self._machine.active.sessions is not sessions
+                or image.migration is not migration
+                or (before and (image.configs is not configs or image.quotas is not quotas))
+            ):
+                sessions, migration = self._machine.active.sessions, image.migration
+                configs, quotas = image.configs, image.quotas
                 await in_slices(self._values.scan(image.configs, image.quotas), _REST)
                 if self._values.findings != before:
                     self._changed.set()

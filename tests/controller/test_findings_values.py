@@ -7,6 +7,7 @@ import trio
 import trio.testing
 from structlog.testing import capture_logs
 
+from quorate.controller.engine.events import LeaderChanged
 from quorate.controller.findings_values import InvalidValues
 from quorate.controller.findings_watch import FindingsWatch
 from quorate.controller.handlers.configs import config_record, incremental_alter_configs
@@ -15,6 +16,7 @@ from quorate.metadata.configs.java_syntax import check_pattern
 from quorate.metadata.configs.keys import BROKER_KEYS
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.configs import IncrementalAlterConfigsRequest
+from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records import ClientQuotaRecord, QuotaEntity
 from tests.controller.cluster_state import ClusterState, config
 from tests.controller.handlers import test_quotas as quotas
@@ -112,6 +114,27 @@ async def test_the_log_names_the_first_invalid_values_once(
     node.call(IncrementalAlterConfigsRequest(resources=(resource(GROUP, "g0", (DELETE, RESET, None)),)))
     await trio.sleep(60)
     assert "'g1'" in watch.findings()[0].text
+
+
+async def test_valid_values_are_scanned_again_only_after_another_leader_has_written(
+    nursery: trio.Nursery, autojump_clock: trio.testing.MockClock
+) -> None:
+    node = HostedController()
+    node.lead()
+    watch = FindingsWatch(node.config, node.machine)
+    with mock.patch.object(InvalidValues, "scan", autospec=True, side_effect=InvalidValues.scan) as scan:
+        nursery.start_soon(watch.run)
+        await trio.sleep(61)
+        node.call(IncrementalAlterConfigsRequest(resources=(resource(GROUP, "g", (SET, RESET, "latest")),)))
+        await trio.sleep(60)
+    assert scan.call_count == 1
+
+    node.step(LeaderChanged(LeaderAndEpoch(2, 2)))
+    node.log.append(data_batch(node.log_end, 2, [config_record(GROUP, "g", RESET, "LATEST")]))
+    node.commit()
+    node.lead(3)
+    await trio.sleep(60)
+    assert "'g' is invalid" in watch.findings()[0].text
 
 
 @pytest.mark.parametrize(
