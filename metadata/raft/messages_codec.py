@@ -109,7 +109,7 @@ def request_from_wire(request: WireRequest) -> raft.Request:
         case wire.EndQuorumEpochRequest():
             return _end_from_wire(request)
         case wire.FetchRequest():
-            return _fetch_from_wire(request)
+            return fetch_from_wire(request)
         case wire.FetchSnapshotRequest():
             return _fetch_snapshot_from_wire(request)
         case wire.AddRaftVoterRequest():
@@ -255,9 +255,10 @@ def _fetch_to_wire(request: raft.FetchRequest, cluster_id: str) -> wire.FetchReq
     )
 
 
-def _fetch_from_wire(request: wire.FetchRequest) -> raft.FetchRequest:
+def fetch_from_wire(request: wire.FetchRequest, topic_id: uuid.UUID = QUORATE_TOPIC_ID) -> raft.FetchRequest:
+    """Raises: RequestRejected: it does not ask for exactly the one partition of that topic."""
     topic = _only(request.topics)
-    if topic.topic_id != QUORATE_TOPIC_ID:
+    if topic.topic_id != topic_id:
         raise RequestRejected(
             ErrorCode.unknown_topic_id,
             f"topic {topic.topic_id} is unknown: this node serves the metadata log only",
@@ -375,7 +376,8 @@ def response_to_wire(response: raft.Response) -> WireResponse:
                 receiving=response.receiving,
             )
         case raft.FetchResponse():
-            return _fetched_to_wire(response, leader_id, nodes)
+            records = b"".join(batch.data for batch in response.batches)
+            return fetched_to_wire(response, response.recovery_id or QUORATE_TOPIC_ID, records)
         case raft.FetchSnapshotResponse():
             return _snapshot_to_wire(response, leader_id, nodes)
         case raft.AddVoterResponse():
@@ -397,9 +399,9 @@ def response_to_wire(response: raft.Response) -> WireResponse:
             assert_never(response)
 
 
-def _fetched_to_wire(
-    response: raft.FetchResponse, leader_id: int, nodes: tuple[wire.NodeEndpoint, ...]
-) -> wire.FetchResponse:
+def fetched_to_wire(response: raft.FetchResponse, topic_id: uuid.UUID, records: bytes) -> wire.FetchResponse:
+    """`records`: the response's batches, in the form that the readers of that topic expect."""
+    leader_id = _NONE if response.leader.leader_id is None else response.leader.leader_id
     diverging = response.diverging
     watermark = _NONE if response.high_watermark is None else response.high_watermark
     partition = wire.FetchPartitionData(
@@ -413,14 +415,11 @@ def _fetched_to_wire(
         else wire.EpochEndOffset(epoch=diverging.epoch, end_offset=diverging.offset),
         current_leader=wire.LeaderIdAndEpoch(leader_id=leader_id, leader_epoch=response.leader.epoch),
         snapshot_id=_snapshot_id(response.snapshot_id),
-        records=b"".join(batch.data for batch in response.batches),
-    )
-    topic = wire.FetchableTopicResponse(
-        topic_id=response.recovery_id or QUORATE_TOPIC_ID, partitions=(partition,)
+        records=records,
     )
     return wire.FetchResponse(
-        responses=(topic,),
-        node_endpoints=nodes,
+        responses=(wire.FetchableTopicResponse(topic_id=topic_id, partitions=(partition,)),),
+        node_endpoints=_nodes(response.leader),
         history_id=_time_to_wire(response.history_id),
         began_ms=_time_to_wire(response.began_ms),
     )

@@ -26,7 +26,6 @@ from quorate.metadata.ids import (
     METADATA_TOPIC,
     METADATA_TOPIC_ID,
     QUORATE_TOPIC,
-    QUORATE_TOPIC_ID,
     Epoch,
     NodeId,
     Offset,
@@ -35,7 +34,12 @@ from quorate.metadata.image.kafka_runs import RecentBatches, encode_in_steps
 from quorate.metadata.image.runs import read_in_steps
 from quorate.metadata.protocol import raft as wire
 from quorate.metadata.raft.core import messages as raft
-from quorate.metadata.raft.messages_codec import request_from_wire, response_to_wire
+from quorate.metadata.raft.messages_codec import (
+    fetch_from_wire,
+    fetched_to_wire,
+    request_from_wire,
+    response_to_wire,
+)
 from quorate.metadata.records import AnyRecord, LeaderChangeRecord, LeaderChangeVoter
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.steps import Steps, finish
@@ -61,11 +65,10 @@ def fetch_from_kafka(request: wire.FetchRequest) -> raft.FetchRequest:
     Raises:
         RequestRejected: not exactly the one existing partition. Never INVALID_REQUEST.
     """
-    topics = tuple(attrs.evolve(topic, topic_id=QUORATE_TOPIC_ID) for topic in request.topics)
-    asked = _from_wire(attrs.evolve(request, topics=topics))
-    if not isinstance(asked, raft.FetchRequest):
-        raise InvariantViolated("a Fetch was decoded as another request")
-    return asked
+    try:
+        return fetch_from_wire(request, METADATA_TOPIC_ID)
+    except RequestRejected as rejection:
+        raise RequestRejected(_never_fatal(rejection.code), rejection.message) from None
 
 
 def fetch_snapshot_from_kafka(request: wire.FetchSnapshotRequest) -> raft.FetchSnapshotRequest:
@@ -75,17 +78,13 @@ def fetch_snapshot_from_kafka(request: wire.FetchSnapshotRequest) -> raft.FetchS
         RequestRejected: not exactly the one existing partition. Never INVALID_REQUEST.
     """
     topics = tuple(attrs.evolve(topic, name=QUORATE_TOPIC) for topic in request.topics)
-    asked = _from_wire(attrs.evolve(request, topics=topics))
+    try:
+        asked = request_from_wire(attrs.evolve(request, topics=topics))
+    except RequestRejected as rejection:
+        raise RequestRejected(_never_fatal(rejection.code), rejection.message) from None
     if not isinstance(asked, raft.FetchSnapshotRequest):
         raise InvariantViolated("a FetchSnapshot was decoded as another request")
     return asked
-
-
-def _from_wire(request: wire.FetchRequest | wire.FetchSnapshotRequest) -> raft.Request:
-    try:
-        return request_from_wire(request)
-    except RequestRejected as rejection:
-        raise RequestRejected(_never_fatal(rejection.code), rejection.message) from None
 
 
 class KafkaBatches:
@@ -168,19 +167,13 @@ def fetched_to_kafka(
     response: raft.FetchResponse, asked: raft.FetchRequest, batches: KafkaBatches
 ) -> wire.FetchResponse:
     """The core's response for a Kafka broker."""
-    response = attrs.evolve(response, leader=_reachable(response.leader, asked.replica.id), history_id=None)
-    found = response.batches
+    found, error = response.batches, _never_fatal(response.error)
     if found and found[0].base_offset != asked.offset:
         # The offset is inside a batch: the broker's log is not a copy of this one, whatever its epochs are.
-        response = attrs.evolve(response, error=ErrorCode.offset_out_of_range, read=None)
-        found = ()
-    converted = response_to_wire(attrs.evolve(response, error=_never_fatal(response.error), batches=()))
-    if not isinstance(converted, wire.FetchResponse):
-        raise InvariantViolated("the response to a Fetch is not a FetchResponse")
-    records = b"".join([batches.bytes_of(batch) for batch in found])
-    partition = attrs.evolve(converted.responses[0].partitions[0], records=records)
-    topic = wire.FetchableTopicResponse(topic_id=METADATA_TOPIC_ID, partitions=(partition,))
-    return attrs.evolve(converted, responses=(topic,))
+        found, error = (), ErrorCode.offset_out_of_range
+    leader = _reachable(response.leader, asked.replica.id)
+    response = attrs.evolve(response, leader=leader, error=error, history_id=None)
+    return fetched_to_wire(response, METADATA_TOPIC_ID, b"".join(map(batches.bytes_of, found)))
 
 
 def snapshot_to_kafka(response: raft.FetchSnapshotResponse, replica: NodeId) -> wire.FetchSnapshotResponse:

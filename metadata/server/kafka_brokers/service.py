@@ -11,6 +11,7 @@ then this node usually knows that epoch too.
 """
 
 from collections import deque
+from collections.abc import Sequence
 from functools import partial
 from itertools import chain
 from typing import Any, Final
@@ -32,6 +33,7 @@ from quorate.metadata.raft.core.messages import (
     Response,
 )
 from quorate.metadata.raft.node import RaftNode
+from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.server.kafka_brokers.fetch import (
     KafkaBatches,
     fetch_from_kafka,
@@ -115,10 +117,10 @@ class KafkaBrokerService:
     def _send_if_cheap(self, call: Call, asked: FetchRequest, response: FetchResponse) -> bool:
         """Sends the whole response, or the part of it that was converted for an earlier one."""
         batches = response.batches
-        cheap = tuple(self._batches.within(batches, RECORDS_AT_ONCE))
+        cheap = self._batches.within(batches, RECORDS_AT_ONCE)
         if len(cheap) < len(batches) and batches[0] not in self._batches:
             return False
-        self._send_fetched(call, asked, attrs.evolve(response, batches=cheap))
+        self._send_fetched(call, asked, response, cheap)
         return True
 
     async def _convert(self) -> None:
@@ -137,11 +139,13 @@ class KafkaBrokerService:
     async def _convert_and_send(self, call: Call, asked: FetchRequest, response: FetchResponse) -> None:
         batches = self._batches.within(response.batches, RECORDS_PER_RESPONSE) or response.batches[:1]
         await in_slices(chain.from_iterable(map(self._batches.convert, batches)), rest=0)
-        self._send_fetched(call, asked, attrs.evolve(response, batches=tuple(batches)))
+        self._send_fetched(call, asked, response, batches)
 
-    def _send_fetched(self, call: Call, asked: FetchRequest, response: FetchResponse) -> None:
-        leader = self._leader_at(call, response.leader)
-        call.respond(fetched_to_kafka(attrs.evolve(response, leader=leader), asked, self._batches))
+    def _send_fetched(
+        self, call: Call, asked: FetchRequest, response: FetchResponse, batches: Sequence[RecordBatch]
+    ) -> None:
+        sent = attrs.evolve(response, leader=self._leader_at(call, response.leader), batches=tuple(batches))
+        call.respond(fetched_to_kafka(sent, asked, self._batches))
 
     def _fetch_snapshot(self, call: Call, asked: FetchSnapshotRequest) -> None:
         self._check_replica(asked.replica)
