@@ -36,7 +36,6 @@ from quorate.metadata.server.converted_snapshots import OlderReaderService
 from quorate.metadata.server.image_machine import SNAPSHOT_FORMATS
 from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
 from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots
-from quorate.metadata.server.metrics.serving import serve_metrics
 from quorate.metadata.server.node_certificates import NodeCertificates
 from quorate.metadata.server.old_objects import freeze_as_topics_change
 from quorate.metadata.server.queries.read_scheduler import ReadScheduler
@@ -242,6 +241,8 @@ async def _serve_metrics(
     stop: trio.Event,
 ) -> None:
     active = machine.active
+    from quorate.metadata.server.metrics.serving import serve_metrics  # slow, so only for a node with metrics
+
     await nursery.start(
         partial(
             serve_metrics,

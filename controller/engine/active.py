@@ -70,7 +70,6 @@ from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED, describe_level
 from quorate.metadata.server.shared_ids import first_address, shared_ids
-from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, reject_unwritable
 
 LATE_MS: Final = 500
 """A turn this much later than its deadline means that the process was paused or overloaded."""
@@ -136,6 +135,9 @@ class _Leadership(Operations[UncommittedState]):
         """Replays and encodes the records. During a migration, ZooKeeper must be able to hold them too."""
         groups = self.uncommitted.prepare(result.records, atomic=result.atomic, wall_ms=context.wall_ms)
         if migration_guard.is_dual_written(context.image, request) and not isinstance(request, OwnOperation):
+            # Slow to import. A controller that migrates has done so at its start.
+            from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, reject_unwritable
+
             limits = ZnodeLimits(context.config.password_encoder_secret, context.config.jute_maxbuffer)
             for one in groups:
                 reject_unwritable(
