@@ -171,9 +171,8 @@ def equals_rebuild(image: TopicsImage) -> bool:
         for slot, pattern in enumerate(page.patterns)
         if pattern is not FREE
     }
-    full = sum(
-        1 << place for place, rows in Counter(row // PAGE_ROWS for row in owners).items() if rows == PAGE_ROWS
-    )
+    rows = Counter(row // PAGE_ROWS for row in owners)
+    full = bytes(rows[place] == PAGE_ROWS for place in range(len(pages)))
     return (counts, owners, full, len(owners)) == (
         dict(image.table.counts),
         stored,

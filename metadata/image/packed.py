@@ -227,8 +227,7 @@ class TopicsBuilder:
     def __init__(self) -> None:
         self._table = TableEdit(Table.EMPTY)
         self._topics = Map[bytes, Topic]().mutate()
-        self._keys = Map[str, bytes]().mutate()
-        self._names: list[str] = []
+        self._names: list[tuple[str, bytes]] = []
         self._count = 0
 
     def add(self, block: Block) -> None:
@@ -236,17 +235,15 @@ class TopicsBuilder:
         rows, at = self._table.add(block.page), 0
         self._count += len(rows)
         for name, key, first, count in block.parts:
-            if self._names[-1:] != [name]:
+            if self._names[-1:] != [(name, key)]:
                 if key in self._topics:
                     raise MalformedRecord(f"topic {name!r:.300} has the id of another topic")
-                self._topics[key], self._keys[name] = Topic(name, key), key
-                self._names.append(name)
+                self._topics[key] = Topic(name, key)
+                self._names.append((name, key))
             if count:
                 self._topics[key].add(first, rows[at : at + count])
             at += count
 
     def finish(self) -> TopicsImage:
-        names = SortedKeys[str]().extended(self._names)
-        return TopicsImage(
-            self._topics.finish(), self._keys.finish(), names, self._table.finish(), self._count
-        )
+        names = SortedKeys[tuple[str, bytes]]().extended(self._names)
+        return TopicsImage(self._topics.finish(), names, self._table.finish(), self._count)

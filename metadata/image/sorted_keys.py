@@ -11,7 +11,7 @@ from typing import Final, Generic, TypeVar
 
 import attrs
 
-K = TypeVar("K", bound=str | tuple[int, str])
+K = TypeVar("K", bound=tuple[str, bytes] | tuple[int, str])
 
 _PAGE_KEYS: Final = 128
 """A page is split when it has twice as many."""
@@ -30,6 +30,11 @@ class SortedKeys(Generic[K]):
         """The keys that are not below this one."""
         for page in map(self._pages.__getitem__, range(_page_of(self._pages, key), len(self._pages))):
             yield from page[bisect_left(page, key) :]
+
+    def floor(self, key: K) -> K | None:
+        """The highest key that is not above this one."""
+        page = self._pages[_page_of(self._pages, key)] if self._pages else ()
+        return page[at - 1] if (at := bisect_right(page, key)) else None
 
     def changed(self, removed: Iterable[K], added: Iterable[K]) -> "SortedKeys[K]":
         """Removes keys that are present, then adds keys that are absent."""

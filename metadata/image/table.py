@@ -51,6 +51,7 @@ SHARED_IDS: Final = Memo[bytes, bytes](bytes, small_entry)
 """Makes equal directory ids one object, so that a replica costs only a pointer."""
 
 _COUNTED_AT_ONCE: Final = 8 * PAGE_ROWS
+_ALL_FREE: Final = [FREE] * PAGE_ROWS
 
 
 @attrs.define(eq=False, repr=False)
@@ -171,8 +172,8 @@ class Table:
     EMPTY: ClassVar["Table"]
 
     pages: Sequence[Page]
-    full: int
-    """A bit for each page that has no room for a row."""
+    full: bytes
+    """A byte for each page, which is 1 if it has no room for a row."""
     counts: Map[tuple[Trait, int], int]
     """By trait and broker; without zeros."""
 
@@ -196,7 +197,7 @@ class Table:
         )
 
 
-Table.EMPTY = Table((), 0, Map())
+Table.EMPTY = Table((), b"", Map())
 
 
 def in_pages(rows: Sequence[int]) -> Iterator[tuple[int, int, int]]:
@@ -220,7 +221,7 @@ class TableEdit:
     def __init__(self, base: Table) -> None:
         self.pages = [*base.pages]
         self._base = base
-        self._full = base.full
+        self._full = bytearray(base.full)
         self._own_states: set[int] = set()
         self._own_assignments: set[int] = set()
         self._traits: defaultdict[tuple[Trait, int], int] = defaultdict(int)
@@ -236,15 +237,15 @@ class TableEdit:
         taken: list[range] = []
         begin, count = 0, len(new.patterns)
         while begin < count:
-            place = (~self._full & (self._full + 1)).bit_length() - 1  # of the lowest bit that is not set
-            if place == len(self.pages):
+            if (place := self._full.find(0)) < 0:
+                place = len(self.pages)
                 self.pages.append(Page())
+                self._full.append(0)
             page = self._with_own_assignments(place)
             slot, stop = _room(page.patterns)
             end = min(begin + stop - slot, count)
             page.write(slot, new, begin, end)
-            if len(page.patterns) == PAGE_ROWS and FREE not in page.patterns:
-                self._full |= 1 << place
+            self._full[place] = len(page.patterns) == PAGE_ROWS and FREE not in page.patterns[stop - 1 :]
             taken.append(range(first := place * PAGE_ROWS + slot, first + end - begin))
             begin = end
         self._count(new.patterns, new.brokers, 1)
@@ -272,12 +273,11 @@ class TableEdit:
     def free_removed(self) -> None:
         rows, self._removed = self._removed, ()
         for place, begin, end in in_pages(rows):
-            self._uncount(page := self.pages[place], begin, end)
-            self._full &= ~(1 << place)
-            if all(one is FREE for one in page.patterns[end:] + page.patterns[:begin]):
+            self._uncount(page := self._with_own_states(place), begin, end)
+            page.patterns[begin:end] = _ALL_FREE[begin:end]
+            if page.patterns[-1] is FREE and page.patterns == _ALL_FREE[: len(page.patterns)]:
                 self.pages[place] = Page()
-            else:
-                self._with_own_states(place).patterns[begin:end] = [FREE] * (end - begin)
+            self._full[place] = False
 
     def change(
         self,
@@ -324,7 +324,7 @@ class TableEdit:
                 self._traits[trait, broker_id] += sign * replicas
         before = self._base.counts
         counts = {key: before.get(key, 0) + more or None for key, more in self._traits.items()}
-        return Table(self.pages, self._full, patched(before, counts))
+        return Table(self.pages, bytes(self._full[: len(self.pages)]), patched(before, counts))
 
     def _count(self, patterns: list[Pattern], ids: bytearray, sign: int) -> None:
         """Counts the traits of rows that come (1) or go (-1). `ids`: their part of the column `brokers`."""

@@ -32,6 +32,7 @@ MAX_PARTITIONS_PER_TOPIC: Final = 1_000_000
 """Replay rejects a partition number at or above this, because a topic's rows are listed by number."""
 NO_ROW: Final = -1
 
+_HIGHEST_KEY: Final = b"\xff" * 16
 _changed_fields: Final = attrgetter(
     *[one.name for one in PartitionChangeRecord.fields() if one.may_be_unchanged]
 )
@@ -174,8 +175,8 @@ class TopicsImage:
     EMPTY: ClassVar["TopicsImage"]
 
     by_key: Map[bytes, Topic] = attrs.field(repr=False)
-    _keys: Map[str, bytes] = attrs.field(repr=False)
-    _names: SortedKeys[str] = attrs.field(repr=False)
+    _names: SortedKeys[tuple[str, bytes]] = attrs.field(repr=False)
+    """The name and the key of each topic."""
     table: Table = attrs.field(repr=False)
     partition_count: int
 
@@ -188,20 +189,24 @@ class TopicsImage:
         return None if topic is None else TopicImage(topic, self.table)
 
     def by_name(self, name: str) -> TopicImage | None:
-        key = self._keys.get(name)
+        key = self.key_of(name)
         return None if key is None else TopicImage(self.by_key[key], self.table)
+
+    def key_of(self, name: str) -> bytes | None:
+        found = self._names.floor((name, _HIGHEST_KEY))
+        return found[1] if found and found[0] == name else None
 
     def names(self) -> list[str]:
         """All names, sorted."""
-        return list(self._names)
+        return [name for name, _ in self._names]
 
     def names_from(self, first: str) -> Iterator[str]:
         """The sorted names, without those below `first`."""
-        return self._names.starting_at(first)
+        return (name for name, _ in self._names.starting_at((first, b"")))
 
     def __iter__(self) -> Iterator[TopicImage]:
         """All topics, by name."""
-        return (TopicImage(self.by_key[self._keys[name]], self.table) for name in self._names)
+        return (TopicImage(self.by_key[key], self.table) for _, key in self._names)
 
     def brokers_with_replicas(self) -> list[int]:
         """The ids of all brokers that hold a replica, ascending; registered or not."""
@@ -216,7 +221,7 @@ class TopicsImage:
         return self.partition_count
 
 
-TopicsImage.EMPTY = TopicsImage(Map(), Map(), SortedKeys(), Table.EMPTY, 0)
+TopicsImage.EMPTY = TopicsImage(Map(), SortedKeys(), Table.EMPTY, 0)
 
 
 class TopicsDelta:
@@ -229,11 +234,9 @@ class TopicsDelta:
         """Each deleted topic as the base image has it."""
         self.unclean: list[UncleanElection] = []
         self._base = self._applied = base
-        self._topics, self._keys, self._count = (
-            base.by_key.mutate(),
-            base._keys.mutate(),
-            base.partition_count,
-        )
+        self._topics, self._count = base.by_key.mutate(), base.partition_count
+        self._keys: dict[str, bytes] = {}
+        """name -> key of the new topics."""
         self._edit: TableEdit | None = None
         """Of the records since the last `apply`."""
         self._own: set[bytes] = set()
@@ -258,15 +261,16 @@ class TopicsDelta:
         if self._edit is not None or self._own or self._new:
             table, names = self._table().finish(), self._base._names
             if self.created or self.deleted:
-                names = names.changed([topic.name for topic in self.deleted.values()], self.created.values())
-            topics, keys = self._topics.finish(), self._keys.finish()
-            self._applied = TopicsImage(topics, keys, names, table, self._count)
-            self._topics, self._keys = topics.mutate(), keys.mutate()
+                names = names.changed(
+                    [(one.name, one.key) for one in self.deleted.values()], self._keys.items()
+                )
+            self._applied = TopicsImage(self._topics.finish(), names, table, self._count)
+            self._topics = self._applied.by_key.mutate()
             self._edit, self._own = None, set()
         return self._applied
 
     def replay_topic(self, record: TopicRecord) -> None:
-        if record.name in self._keys:
+        if self._by_name(record.name):
             raise ReplayError(f"{record} creates a second topic named {record.name!r}")
         if (key := record.topic_id.bytes) in self._topics:
             raise ReplayError(f"{record} creates a second topic with that id")
@@ -280,9 +284,11 @@ class TopicsDelta:
         if (topic := self._topics.get(record.topic_id.bytes)) is None:
             raise ReplayError(f"{record} removes a topic that does not exist")
         table.remove(topic.rows)
-        del self._topics[topic.key], self._keys[topic.name]
+        del self._topics[topic.key]
         self._count -= topic.count
-        if not self.created or self.created.pop(record.topic_id, None) is None:
+        if self._keys.pop(topic.name, None):
+            del self.created[record.topic_id]
+        else:
             self.deleted[record.topic_id] = TopicImage(self._base.by_key[topic.key], self._base.table)
         return topic.name
 
@@ -338,10 +344,10 @@ class TopicsDelta:
         pages = table.pages
         if not record.topic_name:
             found = [(page, slot) for page in pages for slot in page.slots_with(Trait.HAS_ELR)]
-        elif record.topic_name in self._keys:
+        elif topic := self._by_name(record.topic_name):
             found = [
                 (pages[place], slot)
-                for place, begin, end in in_pages(self._topics[self._keys[record.topic_name]].rows)
+                for place, begin, end in in_pages(topic.rows)
                 for slot in pages[place].slots_with(Trait.HAS_ELR)
                 if begin <= slot < end
             ]
@@ -386,6 +392,10 @@ class TopicsDelta:
             at += len(flats)
         self._written.extend(rows)
         self._count += len(rows)
+
+    def _by_name(self, name: str) -> Topic | None:
+        topic = self._topics.get(self._keys.get(name) or self._base.key_of(name) or b"")
+        return topic if topic and topic.name == name else None  # the id of a deleted topic may be used again
 
     def _row(self, key: bytes, index: int) -> int:
         try:

@@ -24,3 +24,4 @@ def test_sorted_keys_stay_in_order_after_every_change(monkeypatch: pytest.Monkey
         assert all(0 < len(page) < 4 for page in keys._pages)
         for first in ("", rng.choice(names), "u"):
             assert list(keys.starting_at(first)) == [name for name in present if name >= first]
+            assert keys.floor(first) == max((name for name in present if name <= first), default=None)
