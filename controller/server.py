@@ -261,8 +261,8 @@ class ControllerServer:
                 listener_name=call.forwarded_by.listener_name,
             )
         leader = self._node.active_controller
-        if not self._node.has_heard_of_commits and self._machine.caught_up_image is None:
-            # The image is only the last snapshot, and the leader may be long gone. A client must be able to tell.
+        if self._machine.caught_up_image is None:
+            # The image may be only the last snapshot, and the leader long gone. A client must be able to tell.
             leader = LeaderAndEpoch(leader.epoch)
         return AtController(cluster_id=self._cluster_id, leader=leader, listener_name=call.listener_name)
 

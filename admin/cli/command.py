@@ -79,11 +79,11 @@ class Session:
 
     async def read(self, request: Any) -> Any:
         """Sends a request to any node, and returns its response. The first read warns of a node without a leader."""
-        response = await self.client.call_any(request, self.timeout_ms)
-        if not self._has_read.is_set():
-            self._has_read.set()
-            if address := await self.client.leaderless_responder(self.timeout_ms):
-                self.printer.warn([f"{address} {_LEADERLESS}"])
+        if self._has_read.is_set():
+            return await self.client.call_any(request, self.timeout_ms)
+        response, leaderless = await self.client.read_where_led(request, self.timeout_ms)
+        self._has_read.set()
+        self.printer.warn([f"{leaderless} {_LEADERLESS}"] if leaderless else [])
         return response
 
     async def write(self, request: Any) -> Any:

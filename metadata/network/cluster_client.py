@@ -238,17 +238,23 @@ class ClusterClient:
                 attempts.check_deadline()
             await attempts.pause()
 
-    async def leaderless_responder(self, timeout_ms: int) -> Address | None:
-        """The node that responded last, if it says that it knows no active controller. It is asked once."""
-        if (address := self._preferred) is None:
-            return None
-        with suppress(CallFailed, RequestRejected):
-            view = await self._describe_at(
-                address, _Attempts(DescribeClusterRequest(), timeout_ms, self._rng)
-            )
-            if view is not None and view.controller_id < 0:
-                return address
-        return None
+    async def read_where_led(self, request: Any, timeout_ms: int) -> tuple[Any, Address | None]:
+        """As `call_any`, but it prefers a node that names an active controller: the others may be far behind.
+
+        Returns the response, and its node if that names none.
+        """
+        response, address = await self.call_any(request, timeout_ms), self._preferred
+        attempts, leaderless = _Attempts(DescribeClusterRequest(), min(timeout_ms, READ_MS), self._rng), None
+        with suppress(NoResponse, CallFailed, RequestRejected):
+            view = response
+            if address is not None and not hasattr(response, "controller_id"):
+                view = await self._describe_at(address, attempts)
+            if view is not None and view.controller_id < 0 and not _has_error(view):
+                leaderless = address
+                if await self._look_for_controller(attempts) and self._reporter is not None:
+                    return await self.call_at(self._reporter, request, timeout_ms), None
+        self._preferred = address
+        return response, leaderless
 
     async def _look_for_controller(
         self, attempts: "_Attempts", unable: Collection[Address] = ()
@@ -419,6 +425,10 @@ class _Attempts:
             "executed. Check the result before you retry"
         )
         return OutcomeUnknown(what, self._reasons | {address: failure.text})
+
+
+def _has_error(response: Any) -> bool:
+    return getattr(response, "error_code", ErrorCode.none) is not ErrorCode.none
 
 
 def _needs_broker(request: Any) -> bool:

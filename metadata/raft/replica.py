@@ -383,11 +383,6 @@ class Replica(ABC):
         return self._core.leader_and_epoch
 
     @property
-    def has_heard_of_commits(self) -> bool:
-        """Whether this process leads, or a leader has told it a high watermark."""
-        return self._core.leads or self._core.leader_high_watermark > 0
-
-    @property
     def active_controller(self) -> LeaderAndEpoch:
         """The leader, as clients may know it. This node names itself only once it is active: before that its state may
         lack the last records that former leaders acknowledged."""

@@ -57,21 +57,26 @@ async def test_every_acknowledged_write_survives_when_all_nodes_are_killed_at_on
 
 @pytest.mark.slow
 async def test_a_read_at_a_follower_that_restarts_alone_has_a_warning(make_cluster: MakeCluster) -> None:
-    async def warnings() -> str:
-        options = [*reach(cluster.files, cluster.files.bootstrap_controllers), "--timeout", str(WITHIN_S)]
+    async def warnings(*servers: str) -> str:
+        options = [
+            *reach(cluster.files, ",".join([cluster.files.bootstrap_controllers, *servers])),
+            "--timeout",
+            str(WITHIN_S),
+        ]
         command = [sys.executable, "-m", "quorate.admin", "topics", "list", *options]
         return (await trio.run_process(command, capture_stdout=True, capture_stderr=True)).stderr.decode()
 
-    async with make_cluster(brokers=0) as cluster:
+    async with make_cluster(brokers=1) as cluster:
         assert await warnings() == ""
         leader = await _leader(cluster)
-        followers = [node for node in cluster.nodes.values() if node is not leader]
+        followers = [node for node in cluster.controllers if node is not leader]
         for node in (*followers, leader):
             node.kill()
             await node.wait()
         await followers[0].start()
 
         assert "knows no active controller, so this result may lack committed changes" in await warnings()
+        assert await warnings(cluster.files.bootstrap) == ""
 
 
 @pytest.mark.slow

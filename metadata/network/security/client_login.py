@@ -128,7 +128,7 @@ async def _log_in(sasl: SaslClientSettings, ask: _Ask, address: Address) -> int:
             why = response.error_message or response.error_code.name.upper()
             raise AuthenticationFailed(
                 f"{address} rejected the user {sasl.login.username}: {why}. Check the name and the password in "
-                "sasl.jaas.config"
+                "sasl.jaas.config. A controller that has not caught up since its start may not know a SCRAM user yet"
             )
         lifetime_ms = response.session_lifetime_ms
         try:

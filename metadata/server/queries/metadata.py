@@ -126,12 +126,12 @@ class _TopicDescriber:
 
     def _all(self) -> tuple[MetadataResponseTopic, ...]:
         topics = self._image.topics
-        names = [
-            name
-            for name in topics.names()
-            if self._permits(Operation.DESCRIBE, Resource.TOPIC, name, log_if_denied=False)
+        keys = [
+            topic.key
+            for topic in topics
+            if self._permits(Operation.DESCRIBE, Resource.TOPIC, topic.name, log_if_denied=False)
         ]
-        listed = Streamed(lambda name: self._known(cast(TopicImage, topics.by_name(name))), names)
+        listed = Streamed(lambda key: self._known(TopicImage(topics.by_key[key], topics.table)), keys)
         if topics.partition_count > SLOW_PARTITIONS:  # nothing but the writer sees the result of a slow read
             return cast("tuple[MetadataResponseTopic, ...]", listed)
         return tuple(listed)
