@@ -184,7 +184,9 @@ class Leases:
         for one, _ in heard:
             del self._heard[one]
         self._touch_ms = now_ms if self._heard else None
-        self._in_flight = heard
+        # The leader refuses by session, so the touch of a replaced connection would void that of its successor.
+        newest = dict(sorted([(one.session, one.attachment) for one, _ in heard]))
+        heard = self._in_flight = [(one, at) for one, at in heard if one.attachment == newest[one.session]]
         touches = [Touch(one.session, one.attachment, now_ms - heard_ms) for one, heard_ms in heard]
         self._send(leader, Forward(leader.epoch, touches=touches), partial(self._on_result, heard))
 

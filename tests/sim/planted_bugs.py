@@ -381,7 +381,7 @@ def half_is_enough() -> Iterator[None]:
 
 @planted(
     "A restarted leader keeps its epoch and reuses lost offsets (KRaft: Resigned).",
-    within=5,
+    within=3,
     only="epoch … is led twice",
 )
 def restarted_leader_leads_the_same_epoch() -> Iterator[None]:
