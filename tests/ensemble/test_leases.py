@@ -497,3 +497,18 @@ def test_full_connection_is_touched_again_if_its_lease_is_over_when_it_begins(
     rig.answer(2500 + LEASE + late_ms)
 
     assert len(rig.sent) == touches
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_resumed_session_is_confirmed_although_its_former_connection_is_refused(order: int) -> None:
+    rig = Rig()
+    former, resumed = rig.one, rig.connect()
+    resumed.session = former.session
+    for connection in (former, resumed)[::order]:
+        rig.leases.on_heard(connection, START + 1)
+    rig.leases.poll(START + 1 + TOUCH_WAIT)
+
+    ((_, touches, answer),) = rig.sent
+    answer(Taken(0, [one.session for one in touches if one.attachment != resumed.attachment]))
+
+    assert (former.confirmed_ms, resumed.confirmed_ms) == (START, START + 1)
