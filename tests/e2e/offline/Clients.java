@@ -83,8 +83,10 @@ public class Clients {
         }
     }
 
+    /** A controller on ZooKeeper tells each broker of the brokers first, and of the topics later. */
     static boolean inSync(Admin admin) throws Exception {
         var names = admin.listTopics(new ListTopicsOptions().listInternal(true)).names().get();
+        if (names.isEmpty()) return false;
         try {
             return admin.describeTopics(names).allTopicNames().get().values().stream().flatMap(t -> t.partitions().stream())
                 .allMatch(p -> p.leader() != null && p.isr().size() == p.replicas().size());

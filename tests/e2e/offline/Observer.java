@@ -166,7 +166,8 @@ public class Observer extends Clients {
 
     /** `offline`: topics without a leader. */
     static void data(Admin admin, List<String> offline) throws Exception {
-        var topics = topics(admin);
+        var topics = new TreeSet<String>();
+        until(() -> topics.addAll(topics(admin)));  // another broker than that of `inSync` may respond
         for (var topic : admin.describeTopics(topics).allTopicNames().get().values())
             for (var one : topic.partitions()) fact("replicas " + topic.name() + "-" + one.partition(), one.replicas().stream().map(Node::id).toList());
         topics.removeAll(offline);

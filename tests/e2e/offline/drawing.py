@@ -203,6 +203,11 @@ def draw(seed: int) -> Drawn:
         2,
     ):  # a dynamic change drops the hours (KAFKA-17584)
         static["log.retention.ms"] = str(100 * _DAY_MS)
+    history = (*_retention(rng, kept_by, _brokers(mishap)), *_history(rng, _brokers(mishap)))
+    passwords = tuple(_passwords(rng))
+    if numbers(release) >= (3, 0) and any(one.mechanism == PLAIN for one in passwords):
+        # Kafka 3.6 rejects this default on a listener with dynamic users: "Configs cannot be updated dynamically".
+        history = tuple(one for one in history if (one.name, one.key) != ("", "num.network.threads"))
     return Drawn(
         seed=seed,
         release=release,
@@ -216,9 +221,9 @@ def draw(seed: int) -> Drawn:
         mishap=mishap,
         static=static,
         kept_by=kept_by,
-        history=(*_retention(rng, kept_by, _brokers(mishap)), *_history(rng, _brokers(mishap))),
+        history=history,
         has_dynamic_listener=dealt("listener", (True, False, False, False)),
-        passwords=tuple(_passwords(rng)),
+        passwords=passwords,
         acls=tuple(_acls(rng)) if has_authorizer else None,
         has_transactions=rng.random() < 0.5,
         orders=rng.randrange(300, 900),
