@@ -289,12 +289,19 @@ def fingerprint_of(directory: LogDir, progress: Progress) -> str:
     return fingerprint.text()
 
 
-def is_unchanged(directory: LogDir, fingerprint: str, progress: Progress) -> bool:
+def is_unchanged(
+    directory: LogDir, fingerprint: str, progress: Progress, *, may_have_led: bool = False
+) -> bool:
+    """`may_have_led`: only the messages count, and new leader epochs without any do not."""
     if is_of_times(fingerprint):
         return fingerprint == _fingerprint_of_times(directory)
     digest, _, epochs = fingerprint.partition(":")
     now, _, epochs_now = fingerprint_of(directory, progress).partition(":")
-    return bool(now) and now == digest and (len(epochs_now), epochs_now) <= (len(epochs), epochs)
+    return (
+        bool(now)
+        and now == digest
+        and (may_have_led or (len(epochs_now), epochs_now) <= (len(epochs), epochs))
+    )
 
 
 def is_of_times(fingerprint: str) -> bool:

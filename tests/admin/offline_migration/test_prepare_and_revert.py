@@ -294,6 +294,21 @@ def test_prepare_keeps_the_directory_id_of_an_early_start_unless_it_is_anothers(
     assert meta.read_text().endswith(f"directory.id={id_of('drawn')}\n")
 
 
+def test_prepare_accepts_new_leader_epochs_only_of_an_early_start_that_wrote_no_message(host, manifest):
+    replica, meta = host.dirs[0] / "orders-0", host.dirs[0] / "meta.properties"
+    (replica / "leader-epoch-checkpoint").write_text("0\n1\n99 1000\n")
+    assert host.blocked(host.prepare, manifest).code == "changed"
+
+    meta.write_text(f"{meta.read_text()}directory.id={id_of('drawn')}\n")
+    segment = max(replica.glob("*.log"))
+    segment.write_bytes((messages := segment.read_bytes()) * 2)
+    assert host.blocked(host.prepare, manifest).code == "changed"
+
+    segment.write_bytes(messages)
+    host.prepare(manifest)
+    assert host.new_config.exists()
+
+
 def test_prepare_refuses_a_second_manifest_and_a_broker_that_has_started(host, manifest):
     host.prepare(manifest)
     assert host.blocked(host.prepare, attrs.evolve(manifest, tokens=1)).code == "other-manifest"
