@@ -31,7 +31,6 @@ from quorate.metadata.image.patterns import MAX_LIST, NOBODY, PATTERNS, Numbers,
 from quorate.metadata.image.sorted_keys import SortedKeys
 from quorate.metadata.image.table import SHARED_IDS, Page, Span, Table, TableEdit, columns
 from quorate.metadata.image.topics import MAX_PARTITIONS_PER_TOPIC, Topic, TopicImage, TopicsImage
-from quorate.metadata.memo import ENTRY_BYTES, Memo
 from quorate.metadata.records import RECOVERED, RECOVERING, OpaqueRecord
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.records.declare import MAX_STRING_BYTES
@@ -46,9 +45,6 @@ _PART: Final = struct.Struct(">16sIIH")
 _PATTERN_HEAD: Final = 9
 _ID: Final = struct.Struct("16s")
 _weight: Final = attrgetter("weight")
-_RANGES: Final = Memo[range, bytes](
-    lambda of: array("i", of).tobytes(), lambda _, data: ENTRY_BYTES + len(data)
-)
 _T = TypeVar("_T", bound=Hashable)
 
 
@@ -160,7 +156,7 @@ class BlockReader:
         self.is_complete = block == b"E"
         try:
             return [] if self.is_complete else [self._read_page(block)]
-        except (struct.error, ValueError, IndexError, OverflowError) as error:
+        except (struct.error, ValueError, IndexError) as error:
             raise MalformedRecord(f"a page cannot be read: {error}") from error
 
     def _read_page(self, block: bytes) -> Block:
@@ -169,18 +165,15 @@ class BlockReader:
         parts = [*self._read_parts(entries)]
         known = tuple(_read_patterns(_unpacked("i", values), len(brokers) // 4))
         patterns = _decoded(known, of_rows)
-        if len({one.size for one in known}) == 1 and known[0].size:
-            starts = array("i", _RANGES[range(0, known[0].size * len(patterns) + 1, known[0].size)])
-        else:
-            starts = array("i", [*accumulate([one.size for one in patterns], initial=0)])
+        starts = [*accumulate([one.size for one in patterns], initial=0)]
         sizes = (len(block), sum([part.size for part in parts]), len(epochs), len(brokers), len(of_replicas))
         if sizes != (ends[-1], len(patterns), 8 * len(patterns), 4 * starts[-1], 2 * starts[-1]):
             raise MalformedRecord("its sections do not have the same rows")
         directories = [SHARED_IDS[one] for (one,) in _ID.iter_unpack(ids)]
         page = Page(
             [*chain(*[[part.key] * part.size for part in parts])],
-            array("i", b"".join([_RANGES[range(part.first, part.first + part.size)] for part in parts])),
-            starts,
+            array("i", [*chain(*[range(part.first, part.first + part.size) for part in parts])]),
+            array("i", starts),
             bytearray(brokers),
             _decoded(directories, of_replicas),
             patterns,

@@ -31,7 +31,6 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate, chain, compress
 from struct import pack, unpack
-from sys import byteorder
 from typing import ClassVar, Final, TypeAlias
 
 import attrs
@@ -139,14 +138,9 @@ class Page:
         self.patterns[slot:stop] = source.patterns[begin:end]
         self.epochs[2 * slot : 2 * stop] = source.epochs[2 * begin : 2 * end]
         if growth := (last - first) - (old_end - old_first):
-            starts[stop:] = _shifted(starts[stop:], growth)
-        starts[slot:stop] = _shifted(source.starts[begin:end], old_first - first)
-
-
-def _shifted(places: "array[int]", by: int) -> "array[int]":
-    """Adds to all places at once, as to the digits of one long number. No result may be negative."""
-    whole = int.from_bytes(places, byteorder) + by * int.from_bytes(array("i", [1]) * len(places), byteorder)
-    return array("i", whole.to_bytes(4 * len(places), byteorder))
+            starts[stop:] = array("i", [start + growth for start in starts[stop:]])
+        shift = old_first - first
+        starts[slot:stop] = array("i", [start + shift for start in source.starts[begin:end]])
 
 
 Span: TypeAlias = tuple[Page, int, int]
