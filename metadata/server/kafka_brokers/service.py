@@ -82,7 +82,7 @@ class KafkaBrokerService:
                 due, call, asked, response = self._later[0]
                 await trio.sleep_until(due)
                 self._later.popleft()
-                call.guard(self._send_fetched)(call, asked, response)
+                call.guard(self._send_fetched)(call, asked, response, ())
 
     def handles(self, request: Any) -> bool:
         """Whether this class handles the request."""

@@ -207,7 +207,11 @@ def draw(seed: int) -> Drawn:
     passwords = tuple(_passwords(rng))
     if numbers(release) >= (3, 0) and any(one.mechanism == PLAIN for one in passwords):
         # Kafka 3.6 rejects this default on a listener with dynamic users: "Configs cannot be updated dynamically".
-        history = tuple(one for one in history if (one.name, one.key) != ("", "num.network.threads"))
+        first = str(_brokers(mishap)[0])
+        history = tuple(
+            one._replace(name=first) if (one.name, one.key) == ("", "num.network.threads") else one
+            for one in history
+        )
     return Drawn(
         seed=seed,
         release=release,
