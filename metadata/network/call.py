@@ -9,7 +9,7 @@ import ipaddress
 import json
 from collections.abc import Callable, Mapping, Set
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final, ParamSpec, Protocol
 
 import attrs
 import structlog
@@ -57,6 +57,7 @@ Decode = Callable[[bytes], RequestFrame]
 """As `decode_request`, with the same exceptions."""
 
 _log = structlog.get_logger(__name__)
+_P = ParamSpec("_P")
 
 
 class Sink(Protocol):
@@ -278,12 +279,12 @@ class Call:
             self._reject_for_bug("The request failed because of a bug; the node's log has the details.")
         self._failed = True
 
-    def guard(self, callback: Callable[..., object]) -> Callable[..., None]:
+    def guard(self, callback: Callable[_P, object]) -> Callable[_P, None]:
         """The callback, with its errors passed to `fail`: for one that runs in a turn of the Raft node."""
 
-        def guarded(*arguments: Any) -> None:
+        def guarded(*arguments: _P.args, **keywords: _P.kwargs) -> None:
             try:
-                callback(*arguments)
+                callback(*arguments, **keywords)
             except Exception as error:  # noqa: BLE001  `fail` decides
                 self.fail(error)
 

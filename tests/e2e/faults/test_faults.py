@@ -153,7 +153,7 @@ async def test_a_cluster_survives_slow_and_failing_flushes(tmp_path: pathlib.Pat
 
     _skip_what_is_impossible(finding)
     said = [node.log.read_text() for node in finding.nemesis.cluster.files.controllers]
-    assert any("fsync" in text or "flush" in text for text in said)
+    assert any("failed: Input/output error (EIO)" in text for text in said)
 
 
 def _skip_what_is_impossible(finding: Finding) -> None:
