@@ -64,8 +64,6 @@ def oldest_release(inventories: Sequence[Inventory]) -> str:
 
     def at_least(inventory: Inventory) -> tuple[int, int, int]:
         protocol = parse_release(inventory.settings.get("inter.broker.protocol.version", "")) or (0, 0, 0)
-        if any(one.directory_id for one in inventory.directories):
-            return max(protocol, (3, 7, 0))
         return max(protocol, (2, 0, 0) if inventory.cluster_id is None else (2, 4, 0))
 
     return release_text(min(map(at_least, inventories), default=(0, 0, 0)))

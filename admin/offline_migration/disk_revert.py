@@ -48,7 +48,6 @@ from quorate.metadata.zookeeper.interface import ZooKeeper
 _RELEASE = re.compile(r"([0-9]{1,2})\.([0-9]{1,2})(?:\.([0-9]{1,2}))?")
 _OLDEST: Release = (2, 0, 0)
 _WRITES_CLUSTER_ID: Release = (2, 4, 0)
-_WRITES_DIRECTORY_ID: Release = (3, 7, 0)
 _KNOWS_STRAYS: Release = (3, 7, 0)
 """An older broker does not start with a directory of such a name."""
 _T = TypeVar("_T")
@@ -150,12 +149,12 @@ def _decide(broker: Broker, given: Release | None, progress: Progress) -> Revers
     for words, change in () if given is None else unfit(broker.settings, given):
         blockers.append(Blocker(code="old-config", path=str(broker.config), words=words, remedy=change))
     renames: dict[str, str] = {}
-    if after_start:
-        blockers += log_dirs.unexpected_directories(broker)
+    blockers += log_dirs.unexpected_directories(broker) if after_start else log_dirs.falsely_clean(broker)
+    # A directory id may be the only trace of a start before `prepare`.
+    if after_start or any(one.meta.directory_id for one in broker.directories):
         blockers += _lost_records(broker, release, given is not None, progress) if release < TOLERANT else ()
-        renames = _stray_renames(broker, blockers) if release < _KNOWS_STRAYS else {}
-    else:
-        blockers += log_dirs.falsely_clean(broker)
+        if release < _KNOWS_STRAYS and (after_start or not journals):
+            renames = _stray_renames(broker, blockers)
     raise_if_any(broker.id, blockers)
     return Reversal(
         broker_id=broker.id,
@@ -174,12 +173,13 @@ def _has_own_values(path: pathlib.Path, after_start: bool) -> bool:
 
 
 def _oldest_possible(broker: Broker) -> Release:
-    """From what the old broker wrote, and from the protocol that it spoke."""
+    """From what the old broker wrote, and from the protocol that it spoke.
+
+    A directory id shows no release, because a new broker that was started too early draws one.
+    """
     bounds = [_OLDEST]
     if broker.cluster_id is not None:
         bounds.append(_WRITES_CLUSTER_ID)
-    if any(one.meta.directory_id for one in broker.directories):
-        bounds.append(_WRITES_DIRECTORY_ID)
     if protocol := _RELEASE.match(broker.settings.get("inter.broker.protocol.version", "")):
         bounds.append((int(protocol[1]), int(protocol[2]), 0))
     return max(bounds)

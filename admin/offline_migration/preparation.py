@@ -161,7 +161,8 @@ def _work(
 ) -> DirectoryWork | None:
     ran = directory.reverted if directory.reverted and directory.reverted.manifest == digest else None
     fingerprint = plan.fingerprint if ran is None else ran.fingerprint
-    # A new id shows a start in KRaft mode. That broker may have led the replicas that have a topic id.
+    # A new id shows a start in KRaft mode: on ZooKeeper, a broker draws one only for an online migration.
+    # That broker may have led the replicas that have a topic id.
     started_early = ran is None and directory.meta.directory_id not in (None, plan.directory_id)
     is_unchanged = log_dirs.is_unchanged(directory, fingerprint, progress, may_have_led=started_early)
     if not is_unchanged and not _is_complete(directory, fingerprint, manifest):
