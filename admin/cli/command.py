@@ -52,7 +52,6 @@ class Session:
     security: ClientSecurity
     client: ClusterClient
     printer: Printer
-    _has_read: trio.Event = attrs.field(factory=trio.Event, init=False)
 
     @property
     def request_options(self) -> RequestOptions:
@@ -78,11 +77,8 @@ class Session:
                 raise belongs_to_ensemble("This port", ",".join(map(str, self.servers)))
 
     async def read(self, request: Any) -> Any:
-        """Sends a request to any node, and returns its response. The first read warns of a node without a leader."""
-        if self._has_read.is_set():
-            return await self.client.call_any(request, self.timeout_ms)
+        """Sends a request to any node, and returns its response. Warns of a node without a leader."""
         response, leaderless = await self.client.read_where_led(request, self.timeout_ms)
-        self._has_read.set()
         self.printer.warn([f"{leaderless} {_LEADERLESS}"] if leaderless else [])
         return response
 

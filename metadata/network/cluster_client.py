@@ -143,6 +143,7 @@ class ClusterClient:
         self._connecting: dict[Address, trio.Lock] = {}
         self._nodes: tuple[Node, ...] = ()
         self._controller: Node | None = None
+        self._checked: Address | None = None
         self._preferred: Address | None = None  # the last address that responded
         self._reporter: Address | None = None  # the address that reported the controller
         # Asked last, because the reported controller does not respond: a partitioned node reports a dead leader for
@@ -241,9 +242,11 @@ class ClusterClient:
     async def read_where_led(self, request: Any, timeout_ms: int) -> tuple[Any, Address | None]:
         """As `call_any`, but it prefers a node that names an active controller: the others may be far behind.
 
-        Returns the response, and its node if that names none.
+        Returns the response, and its node if that names none. A node is checked once, until another one responds.
         """
         response, address = await self.call_any(request, timeout_ms), self._preferred
+        if address == self._checked:
+            return response, None
         attempts, leaderless = _Attempts(DescribeClusterRequest(), min(timeout_ms, READ_MS), self._rng), None
         with suppress(NoResponse, CallFailed, RequestRejected):
             view = response
@@ -253,7 +256,7 @@ class ClusterClient:
                 leaderless = address
                 if await self._look_for_controller(attempts) and self._reporter is not None:
                     return await self.call_at(self._reporter, request, timeout_ms), None
-        self._preferred = address
+        self._preferred = self._checked = address
         return response, leaderless
 
     async def _look_for_controller(

@@ -15,9 +15,10 @@ from quorate.metadata.configs import validation
 from quorate.metadata.configs.java_syntax import check_pattern
 from quorate.metadata.configs.keys import BROKER_KEYS
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.protocol.configs import IncrementalAlterConfigsRequest
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.records import ClientQuotaRecord, QuotaEntity
+from quorate.metadata.records import ClientQuotaRecord, QuotaEntity, ZkMigrationStateRecord
 from tests.controller.cluster_state import ClusterState, config
 from tests.controller.handlers import test_quotas as quotas
 from tests.controller.handlers.test_alter_configs import (
@@ -135,6 +136,24 @@ async def test_valid_values_are_scanned_again_only_after_another_leader_has_writ
     node.lead(3)
     await trio.sleep(60)
     assert "'g' is invalid" in watch.findings()[0].text
+
+
+async def test_values_that_a_migration_has_copied_are_scanned(
+    nursery: trio.Nursery, autojump_clock: trio.testing.MockClock
+) -> None:
+    node = HostedController()
+    node.lead()
+    delta = MetadataDelta(node.machine.caught_up_image)
+    delta.replay(config_record(GROUP, "g", RESET, "LATEST"))
+    delta.replay(ZkMigrationStateRecord(zk_migration_state=1))
+    watch = FindingsWatch(node.config, node.machine)
+    nursery.start_soon(watch.run)
+    await trio.sleep(60)
+    assert watch.findings() == []
+
+    with mock.patch.object(type(node.machine), "caught_up_image", delta.apply(delta.image.provenance)):
+        await trio.sleep(60)
+        assert "'g' is invalid" in watch.findings()[0].text
 
 
 @pytest.mark.parametrize(

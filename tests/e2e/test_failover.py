@@ -1,6 +1,7 @@
 """Acknowledged writes survive leaders that are killed, paused and shut down."""
 
 import sys
+from functools import partial
 
 import pytest
 import trio
@@ -10,6 +11,9 @@ from quorate.admin.demos.failover_parts import Writer, create_topics, replicated
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.writer import digest
+from quorate.metadata.network.addresses import parse_servers
+from quorate.metadata.network.cluster_client import open_client
+from quorate.metadata.protocol.quotas import DescribeClientQuotasRequest
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster, full
 
@@ -77,6 +81,15 @@ async def test_a_read_at_a_follower_that_restarts_alone_has_a_warning(make_clust
 
         assert "knows no active controller, so this result may lack committed changes" in await warnings()
         assert await warnings(cluster.files.bootstrap) == ""
+
+        alone, broker = parse_servers(one.files.address for one in (followers[0], cluster.brokers[0]))
+        request = DescribeClientQuotasRequest(components=(), strict=False)  # its response names no controller
+        async with open_client([alone, broker], security=cluster.files.login()) as client:
+            read = partial(client.read_where_led, request, int(WITHIN_S * 1000))
+            assert (await read())[1] is None
+            cluster.brokers[0].kill()
+            await cluster.brokers[0].wait()
+            assert [(await read())[1] for _ in range(2)] == [alone, None]
 
 
 @pytest.mark.slow
