@@ -61,7 +61,24 @@ async def test_a_released_directory_is_served_with_its_stats_acls_and_sessions(
 
 @pytest.mark.full
 @pytest.mark.e2e
-def test_the_previous_release_refuses_a_converted_directory_and_serves_the_kept_one(
+@pytest.mark.parametrize("release", ["7ec3180"], indirect=True)
+def test_the_first_release_with_ensembles_serves_a_converted_directory(
+    release: Path,  # noqa: F811
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    served, data = artefacts.unpack("2c718cc", tmp_path), tmp_path / "data"
+    prepare_directory(MemberConfig(directory=data))
+    monkeypatch.setenv("PYTHONPATH", str(release))
+
+    with server(data) as ready, client(int(ready["address"].rpartition(":")[2])) as zk:
+        assert served_by(zk) == served["tree"]
+
+
+@pytest.mark.full
+@pytest.mark.e2e
+@pytest.mark.parametrize("release", ["2c718cc"], indirect=True)
+def test_the_last_release_with_a_journal_refuses_a_converted_directory_and_serves_the_kept_one(
     release: Path,  # noqa: F811
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
