@@ -65,6 +65,8 @@ async def _run_scenario(cluster: BrokerCluster) -> dict[str, bool]:
     there["one"] = False
     await _retry(cluster, "create", "four")
     there["four"] = True
+    await _retry(cluster, "delete", "three")
+    there["three"] = False
     return there
 
 
