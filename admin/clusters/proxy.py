@@ -29,6 +29,8 @@ CLIENTS: Final = Party("clients")
 _CHUNK_BYTES: Final = 64 * 1024
 _CHUNKS: Final = 64
 """The most bytes in flight in one direction; beyond it the proxy stops reading from the sender."""
+_ROUNDS_PER_ADMISSION: Final = 16
+"""Of trio's scheduler: about as many as a new connection needs for its first response."""
 _HEAD: Final = struct.Struct(">ihhih")
 """Of a request: length, API, version, correlation id, length of the client id."""
 
@@ -121,18 +123,25 @@ class Network:
     ) -> None:
         """Runs the proxy of one node."""
         async with trio.open_nursery() as nursery:
+            admission = Admission()
 
             async def accepted(stream: trio.SocketStream) -> None:
-                await self._carry(stream, target, real_port)
+                await self._carry(stream, admission, target, real_port)
 
+            nursery.start_soon(admission.run)
             await nursery.start(functools.partial(trio.serve_tcp, accepted, port, host=LOOPBACK))
             task_status.started()
 
-    async def _carry(self, stream: trio.SocketStream, target: Party, real_port: int) -> None:
+    async def _carry(
+        self, stream: trio.SocketStream, admission: "Admission", target: Party, real_port: int
+    ) -> None:
         """Forwards one connection until it ends."""
         async with stream:
             try:
                 first = await _first_request(stream)
+                if not await admission.admits(stream):
+                    self.counts["closed by the caller while the proxy was busy"] += 1
+                    return
                 source = self._party_of(client_id_of(first))
                 await self.passable(source, target)
                 upstream = await trio.open_tcp_stream(LOOPBACK, real_port)
@@ -156,6 +165,39 @@ class Network:
 
     def delay_s(self, rule: Rule) -> float:
         return self._rng.uniform(*rule.delay_s) if rule.delay_s[1] else 0.0
+
+
+class Admission:
+    """Lets new connections in one at a time, the newest first.
+
+    A caller that times out connects again. A proxy that is short of CPU time, and takes the oldest connection first,
+    would spend all of it on callers that have left. It would never catch up, and cut all nodes off without any rule.
+    """
+
+    def __init__(self) -> None:
+        self._waiting: dict[trio.CancelScope, None] = {}
+        self._arrivals = trio.Semaphore(0)
+
+    async def admits(self, stream: trio.SocketStream) -> bool:
+        """Waits for the connection's turn, or for more bytes. False: the caller has closed it meanwhile."""
+        with trio.CancelScope() as waiting:
+            self._waiting[waiting] = None
+            self._arrivals.release()
+            try:
+                return bool(await stream.socket.recv(1, socket.MSG_PEEK))
+            finally:
+                self._waiting.pop(waiting, None)
+        return True
+
+    async def run(self) -> None:
+        """Until cancelled."""
+        while True:
+            await self._arrivals.acquire()
+            while self._waiting:
+                newest, _ = self._waiting.popitem()
+                newest.cancel()
+                for _ in range(_ROUNDS_PER_ADMISSION):
+                    await trio.lowlevel.checkpoint()
 
 
 async def _first_request(stream: trio.SocketStream) -> bytes:

@@ -2,13 +2,14 @@
 
 import random
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 
 import pytest
 import trio
+import trio.testing
 
 from quorate.admin.cli.ports import LOOPBACK
-from quorate.admin.clusters.proxy import CLIENTS, Network, Party, Rule, client_id_of
+from quorate.admin.clusters.proxy import CLIENTS, Admission, Network, Party, Rule, client_id_of
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.table import encode_request
 from tests.e2e.faults.parties import party_of
@@ -164,3 +165,24 @@ async def test_the_proxy_resets_a_connection_to_a_node_that_does_not_listen() ->
                 with pytest.raises(trio.BrokenResourceError):
                     await stream.receive_some(1)
             nursery.cancel_scope.cancel()
+
+
+async def test_a_busy_proxy_admits_the_newest_connection_first_and_none_that_its_caller_has_closed() -> None:
+    admission, results = Admission(), []
+
+    async def arrive(number: int, far: trio.socket.SocketType) -> None:
+        results.append((number, await admission.admits(trio.SocketStream(far))))
+
+    with trio.fail_after(WITHIN_S), ExitStack() as stack:
+        pairs = [[*map(stack.enter_context, trio.socket.socketpair())] for _ in range(4)]
+        async with trio.open_nursery() as background:
+            async with trio.open_nursery() as arrivals:
+                for number, (_, far) in enumerate(pairs):
+                    arrivals.start_soon(arrive, number, far)
+                    await trio.testing.wait_all_tasks_blocked()
+                pairs[1][0].close()
+                await trio.testing.wait_all_tasks_blocked()
+                background.start_soon(admission.run)
+            background.cancel_scope.cancel()
+
+    assert results == [(1, False), (3, True), (2, True), (0, True)]
