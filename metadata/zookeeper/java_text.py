@@ -1,4 +1,4 @@
-"""Reads text and numbers as Java does, where a client of ZooKeeper can tell (pure)."""
+"""Treats text and numbers as Java does, where a client of ZooKeeper can tell (pure)."""
 
 import re
 from typing import Final
@@ -16,6 +16,12 @@ def decoded(data: bytes) -> str:
         return data.decode()
     except UnicodeDecodeError:
         return _SURROGATE.sub(b"\xff", data).decode(errors="replace")
+
+
+def encoded(text: str) -> bytes:
+    """As jute writes a string: UTF-8, but a character above U+FFFF becomes two encoded surrogates."""
+    units = memoryview(text.encode("utf-16")).cast("H")[1:]  # without the byte order mark
+    return (text if len(units) == len(text) else "".join(map(chr, units))).encode(errors="surrogatepass")
 
 
 def number(text: str, base: int = 10) -> int | None:

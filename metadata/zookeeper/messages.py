@@ -13,6 +13,7 @@ import attrs
 
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.steps import STEP_ZNODES, Steps, is_step_end
+from quorate.metadata.zookeeper import java_text
 from quorate.metadata.zookeeper.acls import MAX_ACL_ENTRIES, Acl, Identity, shown_name
 from quorate.metadata.zookeeper.jute import Reader, RequestReader, Writer
 from quorate.metadata.zookeeper.pending_write import InvalidCreate, SetAcl, Write
@@ -486,7 +487,8 @@ def write_acl(xid: int, zxid: int, acl: tuple[Acl, ...], stat: Stat) -> bytes:
 
 
 def write_path(xid: int, zxid: int, path: str) -> bytes:
-    return framed(_header(xid, zxid).text(path))
+    """The response to `sync`, whose path is not checked."""
+    return framed(_header(xid, zxid).buffer(java_text.encoded(path)))
 
 
 def write_number(xid: int, zxid: int, number: int) -> bytes:

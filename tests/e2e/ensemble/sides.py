@@ -13,6 +13,7 @@ from kazoo.protocol import serialization as kazoo
 
 from quorate.metadata.zookeeper.jute import Reader, Writer
 from quorate.metadata.zookeeper.messages import WATCH_XID, Kind
+from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.raw_client import Port, RawClient
 from tests.ensemble.requests import Raw, Reply, encoded
 
@@ -54,8 +55,9 @@ def auth(scheme: str, secret: bytes | None) -> Raw:
 
 
 class Side:
-    def __init__(self, ports: Sequence[Port]) -> None:
-        self._ports = ports
+    def __init__(self, ports: Sequence[Port], *, closes_late: bool = False) -> None:
+        """`closes_late`: after a request of an unknown type, a busy server of Apache may answer one more."""
+        self._ports, self._closes_late = ports, closes_late
         self._clients: dict[int, RawClient] = {}
         self._events: dict[int, list[Reply]] = {client: [] for client in range(len(SECRETS))}
         self._step = 0
@@ -81,6 +83,8 @@ class Side:
         self._note_zxid(reply)
         is_ending = request.type == Kind.CLOSE
         is_closed = is_ending or not await self._catch_up(client)
+        if self._closes_late and not is_closed and reply and reply.error == ErrorCode.UNIMPLEMENTED:
+            is_closed = not await self._catch_up(client)
         if is_closed:
             await self._connect(client, resumes=not is_ending)
         events = await self._take_events(has_caught_up=client)

@@ -63,7 +63,7 @@ class Pair(NamedTuple):
     quorate: Sequence[Port]
 
     async def observe(self, steps: Iterable[Step]) -> AsyncIterator[tuple[Step, Observed, Observed]]:
-        theirs, ours = Side(self.apache), Side(self.quorate)
+        theirs, ours = Side(self.apache, closes_late=True), Side(self.quorate)
         await theirs.open()
         await ours.open()
         for step in steps:
@@ -184,6 +184,7 @@ def odd_reads(top: str) -> Iterator[Any]:
         for kind in (Kind.EXISTS, Kind.GET_DATA, Kind.GET_CHILDREN, Kind.GET_CHILDREN_2):
             yield of_path(kind, path, b"\1")
         yield from (of_path(kind, path) for kind in (Kind.GET_ACL, Kind.GET_ALL_CHILDREN_NUMBER))
+    yield from map(kazoo.Sync, ("a", "/\0", "\ufeffé", "/é\U0001f600\uffff\U0010ffff"))
     yield create(f"{top}/e", EPHEMERAL)
     yield from map(get_ephemerals, ("", " ", " / ", "\0", "\u2003", f" {top}"))
     yield from (of_path(Kind.GET_EPHEMERALS, None), add_watch("", 1), add_watch(f"{top}/", 1), set_data(top))
@@ -335,3 +336,18 @@ async def test_each_difference_is_real_and_documented(apache: int, tmp_path: pat
 
             assert (set(before), last) == ({(0, 0)}, difference[2:]), difference.documented
             assert difference.documented in page
+
+
+async def test_an_acl_id_above_the_basic_plane_is_returned_in_utf_8(
+    apache: int, tmp_path: pathlib.Path
+) -> None:
+    """A client could not read what Apache's server returns, and so could not write the ACL back."""
+    top, found = new_top(), []
+    async with paired(apache, tmp_path) as pair:
+        for port in (*pair.apache, *pair.quorate):
+            client = await port.connected(timeout_ms=40_000)
+            await client.do(with_acl(top, ("world", "anyone"), ("digest", "\U0001f600:x")))
+            found.append((await client.call(kazoo.GetACL(top))).body)
+
+    assert b"\xed\xa0\xbd\xed\xb8\x80:x" in found[0]
+    assert "\U0001f600:x".encode() in found[1]
