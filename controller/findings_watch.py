@@ -1,6 +1,7 @@
 """Keeps a controller's findings, and logs new ones (shell).
 
 They cost a pass over all brokers, so they are made in a task of their own, and not in the turn that changes a broker.
+No task holds an image while it waits: that would keep every partition alive that has changed or was deleted since.
 """
 
 from typing import Final
@@ -66,7 +67,7 @@ class FindingsWatch:
         configs: object = None
         quotas: object = None
         while True:
-            image, before = self._machine.caught_up_image, self._values.findings
+            image, before, scan = self._machine.caught_up_image, self._values.findings, None
             if image is None or self._machine.active.sessions is None:
                 self._values, sessions, configs, quotas = InvalidValues(), None, None, None
             elif (
@@ -76,7 +77,10 @@ class FindingsWatch:
             ):
                 sessions, migration = self._machine.active.sessions, image.migration
                 configs, quotas = image.configs, image.quotas
-                await in_slices(self._values.scan(image.configs, image.quotas), _REST)
+                scan = self._values.scan(image.configs, image.quotas)
+            del image
+            if scan is not None:
+                await in_slices(scan, _REST)
                 if self._values.findings != before:
                     self._changed.set()
             await trio.sleep(_SCAN_EVERY_S)
@@ -88,6 +92,7 @@ class FindingsWatch:
                 self._judged = image.cluster, image.acls, machine.active.sessions
                 for warning in self._logged.news(self.findings(), machine.node.now_ms()):
                     _log.warning(warning)
+            del image
             await trio.sleep((trio.current_time() - began) * _REST)
             await self._changed.wait()
 

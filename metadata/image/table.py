@@ -143,6 +143,7 @@ class Page:
         starts[slot:stop] = array("i", [start + shift for start in source.starts[begin:end]])
 
 
+_NO_ROWS: Final = Page()
 Span: TypeAlias = tuple[Page, int, int]
 """A page, and the beginning and the end of consecutive slots."""
 
@@ -270,7 +271,9 @@ class TableEdit:
             self._uncount(page := self._with_own_states(place), begin, end)
             page.patterns[begin:end] = _ALL_FREE[begin:end]
             if page.patterns[-1] is FREE and page.patterns == _ALL_FREE[: len(page.patterns)]:
-                self.pages[place] = Page()
+                self.pages[place] = _NO_ROWS
+                self._own_states.discard(place)
+                self._own_assignments.discard(place)
             self._full[place] = False
 
     def change(

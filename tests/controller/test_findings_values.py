@@ -1,5 +1,7 @@
 """Values that brokers cannot parse: new ones are rejected or warned of, and stored ones are named."""
 
+import uuid
+import weakref
 from unittest import mock
 
 import pytest
@@ -18,7 +20,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.protocol.configs import IncrementalAlterConfigsRequest
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.records import ClientQuotaRecord, QuotaEntity, ZkMigrationStateRecord
+from quorate.metadata.records import ClientQuotaRecord, QuotaEntity, TopicRecord, ZkMigrationStateRecord
 from tests.controller.cluster_state import ClusterState, config
 from tests.controller.handlers import test_quotas as quotas
 from tests.controller.handlers.test_alter_configs import (
@@ -186,3 +188,28 @@ def test_a_pattern_is_read_once_for_its_check_and_its_warning() -> None:
 
 def test_a_double_that_overflows_is_described_as_infinity() -> None:
     assert BROKER_KEYS["log.cleaner.io.max.bytes.per.second"].canonical("1e999") == "Infinity"
+
+
+@pytest.mark.parametrize("idle_s", [0, 61], ids=["while it scans", "while it waits"])
+async def test_the_watch_keeps_no_former_topics_alive(
+    nursery: trio.Nursery, autojump_clock: trio.testing.MockClock, idle_s: int
+) -> None:
+    async def scan_slowly(*_: object) -> None:
+        await trio.sleep(10)
+
+    node = HostedController()
+    node.lead()
+    delta = MetadataDelta(node.machine.caught_up_image)
+    delta.replay(TopicRecord(name="former", topic_id=uuid.UUID(int=77)))
+    images = [delta.apply(delta.image.provenance)]
+    former = weakref.ref(images[0].topics)
+    with (
+        mock.patch.object(type(node.machine), "caught_up_image", property(lambda _: images[0])),
+        mock.patch("quorate.controller.findings_watch.in_slices", scan_slowly),
+    ):
+        nursery.start_soon(FindingsWatch(node.config, node.machine).run)
+        await trio.sleep(1.5 + idle_s)
+        images[0] = delta.image
+        del delta
+
+        assert former() is None
