@@ -2,7 +2,7 @@
 
 import datetime
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from quorate.admin.offline_migration.config_rules import VENDORS_TIERING, block_tiered_storage
@@ -59,14 +59,19 @@ def parse_release(text: str) -> tuple[int, int, int] | None:
     return None if found is None else (int(found[1]), int(found[2]), int(found[3] or 0))
 
 
+def oldest_possible(settings: Mapping[str, str], cluster_id: str | None) -> tuple[int, int, int]:
+    """The oldest release that a broker can have run: by its protocol, and by whether it stored the cluster id.
+
+    A directory id shows no release, because a new broker that was started too early draws one.
+    """
+    protocol = parse_release(settings.get("inter.broker.protocol.version", "")) or (0, 0, 0)
+    return max((*protocol[:2], 0), (2, 0, 0) if cluster_id is None else (2, 4, 0))
+
+
 def oldest_release(inventories: Sequence[Inventory]) -> str:
-    """The oldest release that any of the brokers can have run, judged by their files."""
-
-    def at_least(inventory: Inventory) -> tuple[int, int, int]:
-        protocol = parse_release(inventory.settings.get("inter.broker.protocol.version", "")) or (0, 0, 0)
-        return max(protocol, (2, 0, 0) if inventory.cluster_id is None else (2, 4, 0))
-
-    return release_text(min(map(at_least, inventories), default=(0, 0, 0)))
+    """The oldest release that any of the brokers can have run."""
+    releases = (oldest_possible(one.settings, one.cluster_id) for one in inventories)
+    return release_text(min(releases, default=(0, 0, 0)))
 
 
 def place(broker_id: int, path: str) -> str:

@@ -27,6 +27,7 @@ from quorate.admin.offline_migration import (
     segments,
     server_properties,
 )
+from quorate.admin.offline_migration.broker_rules import oldest_possible
 from quorate.admin.offline_migration.claims import Claim
 from quorate.admin.offline_migration.coordinator_logs import (
     OFFSETS,
@@ -47,7 +48,6 @@ from quorate.metadata.zookeeper.interface import ZooKeeper
 
 _RELEASE = re.compile(r"([0-9]{1,2})\.([0-9]{1,2})(?:\.([0-9]{1,2}))?")
 _OLDEST: Release = (2, 0, 0)
-_WRITES_CLUSTER_ID: Release = (2, 4, 0)
 _KNOWS_STRAYS: Release = (3, 7, 0)
 """An older broker does not start with a directory of such a name."""
 _T = TypeVar("_T")
@@ -144,7 +144,7 @@ def _decide(broker: Broker, given: Release | None, progress: Progress) -> Revers
     path = log_dirs.kraft_config_path(broker.config)
     path = next((pathlib.Path(journal.kraft_config) for journal in journals.values()), path)
     has_config = bool(journals) and path.exists()
-    release = given or _oldest_possible(broker)
+    release = given or oldest_possible(broker.settings, broker.cluster_id)
     blockers = list(_other_directories(broker, path)) if has_config else []
     for words, change in () if given is None else unfit(broker.settings, given):
         blockers.append(Blocker(code="old-config", path=str(broker.config), words=words, remedy=change))
@@ -153,7 +153,7 @@ def _decide(broker: Broker, given: Release | None, progress: Progress) -> Revers
     # A directory id may be the only trace of a start before `prepare`.
     if after_start or any(one.meta.directory_id for one in broker.directories):
         blockers += _lost_records(broker, release, given is not None, progress) if release < TOLERANT else ()
-        if release < _KNOWS_STRAYS and (after_start or not journals):
+        if release < _KNOWS_STRAYS and (after_start or not journals or given is not None):
             renames = _stray_renames(broker, blockers)
     raise_if_any(broker.id, blockers)
     return Reversal(
@@ -170,19 +170,6 @@ def _decide(broker: Broker, given: Release | None, progress: Progress) -> Revers
 def _has_own_values(path: pathlib.Path, after_start: bool) -> bool:
     content = path.read_bytes()
     return not server_properties.is_unedited(content) or (after_start and f"\n{CHOSEN}".encode() in content)
-
-
-def _oldest_possible(broker: Broker) -> Release:
-    """From what the old broker wrote, and from the protocol that it spoke.
-
-    A directory id shows no release, because a new broker that was started too early draws one.
-    """
-    bounds = [_OLDEST]
-    if broker.cluster_id is not None:
-        bounds.append(_WRITES_CLUSTER_ID)
-    if protocol := _RELEASE.match(broker.settings.get("inter.broker.protocol.version", "")):
-        bounds.append((int(protocol[1]), int(protocol[2]), 0))
-    return max(bounds)
 
 
 def _free_name(path: pathlib.Path) -> pathlib.Path:
@@ -244,6 +231,11 @@ def _stray_renames(broker: Broker, blockers: list[Blocker]) -> dict[str, str]:
             else:
                 words = f"Kafka before {release_text(_KNOWS_STRAYS)} does not start with a stray directory"
                 remedy = "move it out of the log directory, or name a newer release with --release"
+                if not (broker.has_started and one.journal):
+                    remedy = (
+                        "if a broker in KRaft mode ran here before `prepare`, this may be the last copy of the "
+                        f"messages: move the empty {name} away, and give this one that name. Otherwise {remedy}"
+                    )
                 blockers.append(Blocker(code="stray", path=f"{one.path}/{stray}", words=words, remedy=remedy))
     return renames
 

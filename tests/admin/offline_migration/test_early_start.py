@@ -54,3 +54,17 @@ def test_revert_after_an_early_start_refuses_what_the_old_release_cannot_read(ho
     (host.dirs[1] / "doomed-0").rename(host.dirs[1] / f"doomed-0.{HEX}-stray")
     assert host.blocked(host.revert, release).code == "stray"
     host.revert((3, 9, 2))
+
+
+@pytest.mark.parametrize("is_prepared", [False, True])
+def test_revert_says_that_the_stray_of_an_early_start_may_be_the_last_copy(host, manifest, is_prepared):
+    meta = host.dirs[0] / "meta.properties"
+    meta.write_text(f"{meta.read_text()}directory.id={id_of('drawn')}\n")
+    host.replica(f"orders-0.{HEX}-stray")
+    if is_prepared:
+        host.prepare(manifest)
+
+    assert (
+        "last copy of the messages: move the empty orders-0 away"
+        in host.blocked(host.revert, (2, 8, 2)).remedy
+    )
