@@ -474,5 +474,5 @@ def _response(request: Request, entry: Entry, results: list[Applied]) -> Steps[l
     if isinstance(body, Multi):
         return (yield from messages.write_multi(xid, zxid, body.kinds, results))
     if isinstance(body, str):
-        return [messages.write_path(xid, zxid, body)]
+        return (yield from messages.write_synced(xid, zxid, body))
     return [messages.write_written(xid, zxid, request.kind, results[0])]

@@ -139,10 +139,10 @@ class Network:
         async with stream:
             try:
                 first = await _first_request(stream)
-                if not await admission.admits(stream):
+                source = self._party_of(client_id_of(first))
+                if not self.rule(source, target).stalled and not await admission.admits(stream):
                     self.counts["closed by the caller while the proxy was busy"] += 1
                     return
-                source = self._party_of(client_id_of(first))
                 await self.passable(source, target)
                 upstream = await trio.open_tcp_stream(LOOPBACK, real_port)
             except (OSError, trio.BrokenResourceError, ValueError):
@@ -168,10 +168,11 @@ class Network:
 
 
 class Admission:
-    """Lets new connections in one at a time, the newest first.
+    """Lets new connections in one at a time, mostly the newest first.
 
     A caller that times out connects again. A proxy that is short of CPU time, and takes the oldest connection first,
     would spend all of it on callers that have left. It would never catch up, and cut all nodes off without any rule.
+    Every fourth turn goes to the oldest, so that callers which connect often do not starve the others.
     """
 
     def __init__(self) -> None:
@@ -179,23 +180,25 @@ class Admission:
         self._arrivals = trio.Semaphore(0)
 
     async def admits(self, stream: trio.SocketStream) -> bool:
-        """Waits for the connection's turn, or for more bytes. False: the caller has closed it meanwhile."""
+        """Waits for the connection's turn, or for more bytes. False: the caller has closed it, and others wait."""
         with trio.CancelScope() as waiting:
             self._waiting[waiting] = None
             self._arrivals.release()
             try:
-                return bool(await stream.socket.recv(1, socket.MSG_PEEK))
+                return bool(await stream.socket.recv(1, socket.MSG_PEEK)) or len(self._waiting) <= 1
             finally:
                 self._waiting.pop(waiting, None)
         return True
 
     async def run(self) -> None:
         """Until cancelled."""
+        takes_oldest = itertools.cycle((False, False, False, True))
         while True:
             await self._arrivals.acquire()
             while self._waiting:
-                newest, _ = self._waiting.popitem()
-                newest.cancel()
+                admitted = next(iter(self._waiting) if next(takes_oldest) else reversed(self._waiting))
+                del self._waiting[admitted]
+                admitted.cancel()
                 for _ in range(_ROUNDS_PER_ADMISSION):
                     await trio.lowlevel.checkpoint()
 

@@ -38,6 +38,7 @@ WATCH_XID: Final = -1
 PING_XID: Final = -2
 PASSWORD_BYTES: Final = 16
 _SYNC_CONNECTED: Final = 3
+_STEP_CHARACTERS: Final = 4_096
 """The KeeperState in every watch event."""
 _EPHEMERAL: Final = 1
 _SEQUENTIAL: Final = 2
@@ -486,9 +487,14 @@ def write_acl(xid: int, zxid: int, acl: tuple[Acl, ...], stat: Stat) -> bytes:
     return framed(_header(xid, zxid).acl(acl).stat(stat))
 
 
-def write_path(xid: int, zxid: int, path: str) -> bytes:
-    """The response to `sync`, whose path is not checked."""
-    return framed(_header(xid, zxid).buffer(java_text.encoded(path)))
+def write_synced(xid: int, zxid: int, path: str) -> Steps[list[bytes]]:
+    """The path of `sync` is not checked, so it may be as long as a request, and have any character."""
+    parts: list[bytes] = []
+    for at in range(0, len(path), _STEP_CHARACTERS):
+        if at:
+            yield
+        parts.append(java_text.encoded(path[at : at + _STEP_CHARACTERS]))
+    return [framed(_header(xid, zxid).buffer(b"".join(parts)))]
 
 
 def write_number(xid: int, zxid: int, number: int) -> bytes:

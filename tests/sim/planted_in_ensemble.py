@@ -210,7 +210,7 @@ def sync_answered_locally():
     def answer(self, connection, request):
         if request.kind is not Kind.SYNC:
             return (yield from honest(self, connection, request))
-        return self._output.send(connection, messages.write_path(request.xid, self._state.last_zxid, "/"))
+        return self._output.send(connection, messages.write_token(request.xid, self._state.last_zxid, b"/"))
 
     without = messages.THROUGH_LOG - {Kind.SYNC}
     with (

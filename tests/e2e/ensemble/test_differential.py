@@ -184,7 +184,7 @@ def odd_reads(top: str) -> Iterator[Any]:
         for kind in (Kind.EXISTS, Kind.GET_DATA, Kind.GET_CHILDREN, Kind.GET_CHILDREN_2):
             yield of_path(kind, path, b"\1")
         yield from (of_path(kind, path) for kind in (Kind.GET_ACL, Kind.GET_ALL_CHILDREN_NUMBER))
-    yield from map(kazoo.Sync, ("a", "/\0", "\ufeffé", "/é\U0001f600\uffff\U0010ffff"))
+    yield from map(kazoo.Sync, ("a", "/\0", "\ufeffé", "/é\U0001f600\uffff\U0010ffff" * 9_000))
     yield create(f"{top}/e", EPHEMERAL)
     yield from map(get_ephemerals, ("", " ", " / ", "\0", "\u2003", f" {top}"))
     yield from (of_path(Kind.GET_EPHEMERALS, None), add_watch("", 1), add_watch(f"{top}/", 1), set_data(top))

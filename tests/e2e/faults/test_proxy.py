@@ -167,14 +167,14 @@ async def test_the_proxy_resets_a_connection_to_a_node_that_does_not_listen() ->
             nursery.cancel_scope.cancel()
 
 
-async def test_a_busy_proxy_admits_the_newest_connection_first_and_none_that_its_caller_has_closed() -> None:
+async def test_a_busy_proxy_prefers_new_connections_starves_none_and_drops_closed_ones() -> None:
     admission, results = Admission(), []
 
     async def arrive(number: int, far: trio.socket.SocketType) -> None:
         results.append((number, await admission.admits(trio.SocketStream(far))))
 
     with trio.fail_after(WITHIN_S), ExitStack() as stack:
-        pairs = [[*map(stack.enter_context, trio.socket.socketpair())] for _ in range(4)]
+        pairs = [[*map(stack.enter_context, trio.socket.socketpair())] for _ in range(7)]
         async with trio.open_nursery() as background:
             async with trio.open_nursery() as arrivals:
                 for number, (_, far) in enumerate(pairs):
@@ -185,4 +185,4 @@ async def test_a_busy_proxy_admits_the_newest_connection_first_and_none_that_its
                 background.start_soon(admission.run)
             background.cancel_scope.cancel()
 
-    assert results == [(1, False), (3, True), (2, True), (0, True)]
+    assert results == [(1, False), *((number, True) for number in (6, 5, 4, 0, 3, 2))]

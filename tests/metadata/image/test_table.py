@@ -292,3 +292,23 @@ def test_clearing_all_elrs_skips_a_topic_removed_in_the_same_batch():
     ).topics
 
     assert topic.partition(0).eligible_leader_replicas == ()
+
+
+def test_a_page_that_one_delta_fills_empties_and_fills_again_leaves_other_empty_pages_empty():
+    model, (one, two, three) = Model(0), (UUID(int=1_000 + number) for number in range(3))
+
+    def created(topic_id, count):
+        yield TopicRecord(name=topic_id.hex, topic_id=topic_id)
+        yield from (partition_record(topic_id, index, model.partition(), 2) for index in range(count))
+
+    delta = MetadataDelta(MetadataImage.EMPTY)
+    for record in (
+        *created(one, 2 * PAGE_ROWS),
+        *created(two, 1),
+        RemoveTopicRecord(topic_id=one),
+        *created(three, 1),
+    ):
+        delta.replay(record)
+
+    pages = delta.apply(delta.image.provenance).topics.table.pages
+    assert [len(page.topic_ids) for page in pages] == [1, 0, 1]
