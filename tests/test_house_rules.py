@@ -136,6 +136,7 @@ def test_package_data_patterns_cover_every_data_file() -> None:
     assert [_name(path) for path in data if not any(map(path.match, patterns))] == []
 
 
+@pytest.mark.slow
 def test_every_module_has_a_docstring() -> None:
     assert [_name(path) for path in OURS if not (ast.get_docstring(_tree(path)) or "").strip()] == []
 
@@ -146,6 +147,7 @@ def _functions(tree: ast.Module) -> Iterator[ast.FunctionDef | ast.AsyncFunction
             yield node
 
 
+@pytest.mark.slow
 def test_functions_have_at_most_60_lines() -> None:
     lengths = {
         f"{_name(path)} {function.name}": (function.end_lineno or 0) - function.lineno + 1
@@ -239,6 +241,7 @@ def _retired_word(name: str) -> str | None:
     return found[1] if found else None
 
 
+@pytest.mark.slow
 def test_words_are_krafts() -> None:
     """No module or identifier has a retired word. Only the tests of the Raft paper use the paper's terms."""
     found = {
@@ -259,6 +262,7 @@ def test_retired_words_are_found_as_whole_words_in_any_case(name: str, word: str
     assert _retired_word(name) == word
 
 
+@pytest.mark.slow
 def test_test_names_begin_with_an_operation_or_a_subject() -> None:
     vague = re.compile(r"test_(?:what|whatever|who|whoever|to)_")
 

@@ -97,6 +97,7 @@ def test_released_configuration_files_load_without_warnings(
 
 
 @pytest.mark.parametrize("stored", ["0491d6f"], indirect=True)
+@pytest.mark.slow
 def test_a_released_backup_and_directory_give_the_same_image(stored: pathlib.Path) -> None:
     verified = quorate("snapshot", "verify", str(stored / "backup.snapshot"), "-o", "json")
     image = quorate("image", "tree", "-d", str(stored / "controller-1"), "-o", "json")

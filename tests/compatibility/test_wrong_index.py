@@ -26,6 +26,7 @@ def test_the_directory_has_a_fenced_leader_and_loads_without_its_index(data):
     assert equals_rebuild(image.topics)
 
 
+@pytest.mark.slow
 def test_log_verify_accepts_the_wrong_index_and_says_why(data):
     ran = quorate("log", "verify", str(data), "-o", "json")
 
@@ -34,6 +35,7 @@ def test_log_verify_accepts_the_wrong_index_and_says_why(data):
 
 
 @pytest.mark.e2e
+@pytest.mark.slow
 async def test_the_fenced_broker_loses_its_partition_after_the_start(data):
     def leader_and_isr(address):
         ran = quorate(

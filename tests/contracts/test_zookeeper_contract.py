@@ -490,6 +490,7 @@ class TestSessions:
 class TestRandomScript:
     """A long random script, drawn once, gives the same on every implementation."""
 
+    @pytest.mark.slow
     async def test_random_script_gives_the_same_results_as_the_model(self, rig: SessionRig) -> None:
         async with Embedded().connect() as model:
             expected = _normal(await _play(model, 400))

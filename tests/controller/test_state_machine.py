@@ -159,6 +159,7 @@ def machine_with_broken_worker(monkeypatch: pytest.MonkeyPatch, error: Exception
     return machine, token
 
 
+@pytest.mark.slow
 async def test_error_of_the_write_worker_costs_only_its_request(monkeypatch: pytest.MonkeyPatch) -> None:
     machine, token = machine_with_broken_worker(monkeypatch, MemoryError())
 

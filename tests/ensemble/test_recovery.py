@@ -248,6 +248,7 @@ async def test_restore_names_a_running_member_of_any_ensemble_also_with_tls(tmp_
     assert f"member 2 at {m.address(2)} responds: " in ran.err
 
 
+@pytest.mark.slow
 async def test_empty_log_is_not_saved_as_a_backup(tmp_path):
     plan = FormatPlan(
         directory=tmp_path / "1",

@@ -93,6 +93,7 @@ async def until_found(m: Members, member: int, why: str) -> None:
     await until(lambda: member in m.running and why in "".join(m.running[member].findings.problems), 0.02)
 
 
+@pytest.mark.slow
 async def test_former_standalone_servers_serve_nobody_until_one_tree_is_left(tmp_path) -> None:
     why = (
         "another ensemble answers at server.2, server.3, and its own has only 1 of the 3 listed participants"

@@ -143,6 +143,7 @@ async def test_events_are_sent_a_few_at_a_time(tmp_path) -> None:
         assert Counter([(await watcher.response())[0] for _ in range(6000)]) == {WATCH_XID: 6000}
 
 
+@pytest.mark.slow
 async def test_full_buffers_close_the_client_that_does_not_read_its_events(tmp_path) -> None:
     async with serving(tmp_path, buffer_bytes=2048 * KIB) as rig:
         watcher, writer = await rig.connected(), await rig.connected()

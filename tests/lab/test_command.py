@@ -38,6 +38,7 @@ def test_the_menu_loads_without_importing_the_controller():
     )
 
 
+@pytest.mark.slow
 def test_the_manuals_scenario_gives_the_same_page_in_every_process(scenario, tmp_path):
     option, export = ["--scenario", str(scenario)], ["export", str(tmp_path)]
     app.run(["lab", *option, *export])

@@ -110,6 +110,7 @@ def rules(broker):
 
 @settings(max_examples=size(60, full=600))
 @given(st.integers(0, 2**32), st.sampled_from([*rules(0)]), st.sampled_from([None, *Election]), st.booleans())
+@pytest.mark.slow
 def test_decisions_of_a_rule_equal_those_of_change_partition(seed, kind, election, is_unclean):
     rng = random.Random(seed)
     cluster, broker = drawn_cluster(rng), rng.choice(BROKERS)
@@ -130,6 +131,7 @@ def test_decisions_of_a_rule_equal_those_of_change_partition(seed, kind, electio
 
 @settings(max_examples=size(30, full=300))
 @given(st.integers(0, 2**32))
+@pytest.mark.slow
 def test_decisions_for_a_requested_isr_equal_those_of_change_partition(seed):
     rng = random.Random(seed)
     cluster = drawn_cluster(rng)

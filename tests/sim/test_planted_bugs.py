@@ -37,6 +37,7 @@ def test_the_same_seeds_pass_without_the_planted_bug(bug: PlantedBug) -> None:
         assert violation(bug, seed) is None, seed
 
 
+@pytest.mark.slow
 def test_fetching_during_a_flush_is_safe_if_stale_flushes_are_ignored() -> None:
     """The ground that one of the bugs stands on is no bug itself: the generation is what makes it safe."""
     seeds = range(1, size(8, full=30) + 1)

@@ -197,6 +197,7 @@ def test_the_seeds_cover_every_kind_of_fault() -> None:
     assert set(EXPECTED_MARKS) <= set(marks)
 
 
+@pytest.mark.slow
 def test_default_seeds_meet_the_edges_of_slices_workers_and_disk_calls() -> None:
     edges = {
         "turn leaves work for the next",

@@ -13,6 +13,7 @@ OPEN_FILES = 600
 
 
 @pytest.mark.e2e
+@pytest.mark.slow
 def test_nodes_in_one_process_share_its_limit_of_open_files(tmp_path):
     limited = [
         "sh",

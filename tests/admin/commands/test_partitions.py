@@ -42,6 +42,7 @@ def test_a_warning_for_each_dead_broker_names_its_partitions():
 
 
 @pytest.mark.e2e
+@pytest.mark.slow
 def test_reassign_execute_warns_of_an_offline_replica_and_still_prints_its_json(run, tmp_path):
     quick = {"broker.session.timeout.ms": "4000"}
     often = {"broker.heartbeat.interval.ms": "250"}  # a busy machine must not fence the live brokers

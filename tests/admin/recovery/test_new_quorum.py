@@ -124,6 +124,7 @@ def check_recovered(files: Disks) -> None:
     assert opened.meta.recovery_id == RECOVERY
 
 
+@pytest.mark.slow
 def test_power_loss_during_recovery_leaves_the_source_intact_and_no_partial_directory() -> None:
     stop, finished = 1, 0
     while not finished:

@@ -390,6 +390,7 @@ def test_recover_refuses_an_empty_directory_and_a_source_that_was_not_given(outp
     )
 
 
+@pytest.mark.slow
 def test_log_diff_prints_the_divergence_or_that_logs_are_equal(disks, output_of):
     check_golden("log-diff", output_of("log", "diff", "one", "other"))
     check_golden("log-diff-same", output_of("log", "diff", "one", "one"))

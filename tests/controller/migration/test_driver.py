@@ -519,6 +519,7 @@ def nothing_is_lost(made: Migration) -> None:
     assert before <= topics_there(made)
 
 
+@pytest.mark.slow
 async def test_migration_recovers_from_a_crash_at_every_write(autojump_clock: object) -> None:
     """After a crash between any two writes, to the log or to ZooKeeper, the next leader continues."""
     for moment in itertools.count(1):
@@ -582,6 +583,7 @@ async def test_paused_former_leader_writes_nothing_after_it_resumes(autojump_clo
     both_sides_are_equal(made)
 
 
+@pytest.mark.slow
 async def test_bug_in_a_step_is_reported_and_the_copy_is_tried_again(
     autojump_clock, unexpected_errors
 ) -> None:

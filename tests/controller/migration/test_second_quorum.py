@@ -88,6 +88,7 @@ async def test_crash_during_finalize_recovers_and_a_second_quorum_writes_nothing
     await assert_second_quorum_writes_nothing(made)
 
 
+@pytest.mark.slow
 async def test_crash_during_rollback_releases_the_claim_only_once(autojump_clock: object) -> None:
     for moment in itertools.count(1):
         made = await copied()

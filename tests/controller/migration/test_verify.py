@@ -324,6 +324,7 @@ def _tree_mutations(tree: Tree) -> Iterator[tuple[str, dict[str, Znode]]]:
 
 
 @pytest.mark.parametrize("name", ["small"])
+@pytest.mark.slow
 def test_verify_finds_any_changed_value_in_zookeeper(name: str) -> None:
     tree = real(name)
     image = _image(_records(tree))

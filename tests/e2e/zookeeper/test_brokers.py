@@ -20,6 +20,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.usefixtures("in_the_clear")]
 KILLS = 5 if full() else 1
 
 
+@pytest.mark.slow
 async def test_acknowledged_writes_survive_killed_controllers_in_zookeeper_mode(
     tmp_path: pathlib.Path,
 ) -> None:

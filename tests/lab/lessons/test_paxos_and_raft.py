@@ -30,6 +30,7 @@ def test_paxos_and_raft_wait_for_a_silent_leader_and_only_raft_detects_a_crash()
     assert raft < paxos * 2 / 3
 
 
+@pytest.mark.slow
 def test_loss_costs_raft_more_time() -> None:
     (paxos, raft), (calm, _), *_ = figures(LOSS)
 

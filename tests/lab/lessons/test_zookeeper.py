@@ -49,6 +49,7 @@ def test_a_running_leader_stops_before_its_session_ends(click: tuple[str, str]) 
     assert run.model.leaders() == []
 
 
+@pytest.mark.slow
 def test_one_candidate_leads_after_any_faults() -> None:
     for seed in range(30):
         run = Run(ZooKeeperElection(seed, {"herd": seed % 2}, draw_plain(seed)))

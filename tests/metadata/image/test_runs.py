@@ -201,6 +201,7 @@ def test_a_payload_with_a_wrong_record_count_is_rejected(count: int) -> None:
     assert outcome(records_and_runs, sealed(payload, count)) is MalformedRecord
 
 
+@pytest.mark.slow
 def test_both_codecs_give_the_same_outcome_for_every_flipped_bit() -> None:
     records = [
         TOPIC,

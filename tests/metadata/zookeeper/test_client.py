@@ -301,6 +301,7 @@ async def test_second_candidate_leads_when_the_first_session_closes(tmp_path: pa
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_loading_a_tree_keeps_its_data_and_versions(tmp_path: pathlib.Path) -> None:
     async with running_server(tmp_path) as running:
         port = running.address.port

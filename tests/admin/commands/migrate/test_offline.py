@@ -430,6 +430,7 @@ def test_verify_reads_the_settings_of_a_running_cluster(run, cluster, tmp_path):
     ]
 
 
+@pytest.mark.slow
 def test_each_broker_may_have_its_own_secret(run, convert, zookeeper, tmp_path):
     files, nodes = "", [Create("/config/brokers")]
     for id in (1, 2):

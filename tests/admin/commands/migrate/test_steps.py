@@ -499,6 +499,7 @@ def test_rehearsal_explains_a_reassignment_that_ends_and_accepts_a_missing_state
     _check("rehearse-reassignment", ran)
 
 
+@pytest.mark.slow
 def test_rehearsal_exits_1_after_its_time_limit(config):
     large = str(ARTEFACTS / "large.jsonl.gz")
 
@@ -508,6 +509,7 @@ def test_rehearsal_exits_1_after_its_time_limit(config):
     assert "took more than 1 s" in ran.err
 
 
+@pytest.mark.slow
 def test_the_rehearsal_as_json_is_as_documented(config):
     ran = _alone("rehearse", "--dump", SMALL, "--zookeeper-config", config, "-o", "json")
 

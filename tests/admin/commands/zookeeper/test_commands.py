@@ -76,6 +76,7 @@ def small() -> pathlib.Path:
     return found
 
 
+@pytest.mark.slow
 def test_real_tree_survives_load_ls_get_and_dump(tmp_path: pathlib.Path) -> None:
     tree = load_lines(small().read_text().splitlines()).tree
     with server(tmp_path / "zk") as ready:

@@ -89,6 +89,7 @@ def test_every_topic_is_reported_as_the_model_has_it(
 
 
 @given(clusters(), st.lists(st.sampled_from([*TOPIC_NAMES, "nowhere", "not legal"])))
+@pytest.mark.slow
 def test_a_named_topic_is_described_as_in_the_list_of_all_topics(cluster: Cluster, names: list[str]) -> None:
     image = cluster.image()
     whole = {t.name: t for t in metadata_response(image, ALL, at_broker(), api_version=NEWEST).topics}
