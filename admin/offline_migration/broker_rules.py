@@ -65,7 +65,7 @@ def oldest_possible(settings: Mapping[str, str], cluster_id: str | None) -> tupl
     A directory id shows no release, because a new broker that was started too early draws one.
     """
     protocol = parse_release(settings.get("inter.broker.protocol.version", "")) or (0, 0, 0)
-    return max((*protocol[:2], 0), (2, 0, 0) if cluster_id is None else (2, 4, 0))
+    return max((protocol[0], protocol[1], 0), (2, 0, 0) if cluster_id is None else (2, 4, 0))
 
 
 def oldest_release(inventories: Sequence[Inventory]) -> str:
