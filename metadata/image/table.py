@@ -144,6 +144,7 @@ class Page:
 
 
 _NO_ROWS: Final = Page()
+"""All tables share it for their emptied pages, so no edit may own it."""
 Span: TypeAlias = tuple[Page, int, int]
 """A page, and the beginning and the end of consecutive slots."""
 

@@ -38,8 +38,8 @@ WATCH_XID: Final = -1
 PING_XID: Final = -2
 PASSWORD_BYTES: Final = 16
 _SYNC_CONNECTED: Final = 3
-_STEP_CHARACTERS: Final = 4_096
 """The KeeperState in every watch event."""
+_STEP_CHARACTERS: Final = 4_096
 _EPHEMERAL: Final = 1
 _SEQUENTIAL: Final = 2
 _CONTAINER: Final = 4
