@@ -5,15 +5,18 @@ Hypothesis has no deadlines, because a loaded machine is not a failure. It draws
 Value classes are frozen in the test process. In the processes that tests start they are mutable, as in production.
 """
 
+import contextlib
+import fcntl
 import gc
 import itertools
 import math
 import os
 import pathlib
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from unittest import mock
 
 import pytest
+import structlog
 from hypothesis import HealthCheck, settings
 
 from tests.browser import browser, page  # noqa: F401 - fixtures
@@ -40,12 +43,41 @@ settings.load_profile("any-machine")
 
 os.environ["KAFKA_HEAP_OPTS"] = " ".join(("-Xmx256m", *QUICK_START))
 gc.set_threshold(20_000)  # the collected tests are a large heap, which each full collection traverses
+# The default renderer spends seconds on a traceback, because it colours the source and prints every local variable.
+structlog.configure(
+    processors=[
+        *structlog.get_config()["processors"][:-1],
+        structlog.dev.ConsoleRenderer(colors=False, exception_formatter=structlog.dev.plain_traceback),
+    ]
+)
 
 
 @pytest.fixture(scope="session", autouse=True)
 def fork_server():
     with forking():
         yield
+
+
+@contextlib.contextmanager
+def _one_worker_at_a_time(path: pathlib.Path) -> Iterator[None]:
+    """In a fresh clone the first worker fills a cache, and the others read it instead of repeating its work."""
+    file = os.open(path, os.O_RDONLY)
+    try:
+        with contextlib.suppress(OSError):  # a file system without locks only costs time
+            fcntl.flock(file, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(file)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector):
+    with _one_worker_at_a_time(collector.path):  # compiles the module and its imports
+        return (yield)
+
+
+def pytest_collection_finish() -> None:
+    gc.freeze()  # the tests stay until the end, so collections need not visit them
 
 
 @pytest.hookimpl(wrapper=True)
@@ -55,7 +87,8 @@ def pytest_collection_modifyitems(
     for item in items:  # before pytest applies -m
         if "browser" in item.fixturenames:
             item.add_marker("slow")
-    yield
+    with _one_worker_at_a_time(_TESTS):  # Hypothesis parses every module for its constants
+        yield
     named = [(config.invocation_params.dir / word.partition("::")[0]).resolve() for word in config.args]
     named = [path for path in named if path.is_relative_to(_TESTS) and path != _TESTS]
     left_out = {item for item in items if not _is_selected(item, named)}

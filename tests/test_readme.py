@@ -65,7 +65,7 @@ def test_the_gate_runs_the_readmes_command_lines(number: int) -> None:
     else:
         install, tests = wanted
         assert tests in run
-        (installed,) = [step for step in run if step[:4] == install[:4] and "-e" in step]
+        (installed,) = [step for step in run if step[:-1] == install[:-1] and "-e" in step]
         assert installed[-1] in (install[-1], install[-1].replace("[test]", "[test,lint]"))
 
 

@@ -327,10 +327,16 @@ def _unquoted(found: re.Match[str]) -> str:
 
 @cache
 def _in_categories(names: str) -> str:
-    wanted, ranges, first = tuple(names.split()), [], 0
+    wanted = tuple(names.split())
+    return "".join(text for category, text in _category_ranges() if category.startswith(wanted))
+
+
+@cache
+def _category_ranges() -> list[tuple[str, str]]:
+    """All code points, as ranges of one category. The pass over them takes a fifth of a second."""
+    ranges, first = [], 0
     for category, run in itertools.groupby(map(unicodedata.category, map(chr, range(sys.maxunicode + 1)))):
         count = len(list(run))
-        if category.startswith(wanted):
-            ranges.append(rf"\U{first:08x}-\U{first + count - 1:08x}")
+        ranges.append((category, rf"\U{first:08x}-\U{first + count - 1:08x}"))
         first += count
-    return "".join(ranges)
+    return ranges
