@@ -45,6 +45,11 @@ class Trait(enum.IntEnum):
     REASSIGNING = enum.auto()
 
 
+_OF_PARTITIONS: Final = tuple(one for one in Trait if one > Trait.ELIGIBLE)
+_REPLICA_BITS: Final = {Trait.OUT_OF_SYNC: 0x40, Trait.ELIGIBLE: 0x80}
+_HAS_BIT: Final = {one: bytes(bool(mark & bit) for mark in range(256)) for one, bit in _REPLICA_BITS.items()}
+
+
 class Positions(NamedTuple):
     """The value of a pattern. A position counts among the partition's *members*: its replicas, then `others`."""
 
@@ -68,7 +73,7 @@ class Pattern:
         "__weakref__",
         "isr",
         "leader",
-        "masks",
+        "marks",
         "others",
         "pickers",
         "positions",
@@ -84,15 +89,16 @@ class Pattern:
         self.leader: Final = positions.leader
         self.others: Final = positions.others
         self.isr: Final = positions.isr
-        traits, masks, read = _SHARED[self.size, _traits(positions)]
+        traits, marks, read = _SHARED[self.size, _traits(positions)]
         self.read: Final = read
         """Reads the replicas of a row from a page's brokers."""
         self.pickers: Final = tuple(map(picker, positions[4:]))
         """They take the members, and return the ISR and the four lists after it."""
         self.traits: Final = traits
         """(trait, position) of all but REPLICA. A trait of the partition has the last position, -1."""
-        self.masks: Final = masks
-        """For OUT_OF_SYNC and ELIGIBLE: a byte for each replica, which is 1 if it has that trait."""
+        self.marks: Final = marks
+        """The traits as bytes, which can be joined and counted for many rows at once. Each replica has one byte, with
+        the bits of `_REPLICA_BITS`. Then each trait of the partition has one, with its number."""
         self.weight: Final = 48 + 22 * self.size + 4 * sum(map(len, positions[3:]))
         """The most bytes that a row with this pattern adds to a snapshot."""
 
@@ -102,6 +108,14 @@ def picker(positions: Numbers) -> Callable[[Numbers], Numbers]:
     if len(positions) > 1:
         return itemgetter(*positions)
     return itemgetter(slice(positions[0], positions[0] + 1)) if positions else _PICK_NONE
+
+
+def traits_of(patterns: list[Pattern]) -> tuple[dict[Trait, int], dict[Trait, bytes]]:
+    """How many of these rows have each trait, and which of their replicas (a byte for each). Without absent traits."""
+    marks = b"".join([one.marks for one in patterns])
+    masks = {one: marks.translate(has, bytes(_OF_PARTITIONS)) for one, has in _HAS_BIT.items()}
+    counts = {one: marks.count(one) for one in _OF_PARTITIONS if one in marks}
+    return counts, {one: mask for one, mask in masks.items() if 1 in mask}
 
 
 _Traits: TypeAlias = frozenset[tuple[Trait, int]]
@@ -123,15 +137,12 @@ def _traits(of: Positions) -> _Traits:
     ])  # fmt: skip
 
 
-def _shared(
-    key: tuple[int, _Traits],
-) -> tuple[_Traits, dict[Trait, bytes], Callable[[bytearray, int], Numbers]]:
+def _shared(key: tuple[int, _Traits]) -> tuple[_Traits, bytes, Callable[[bytearray, int], Numbers]]:
     """What patterns with this size and these traits have in common."""
     size, traits = key
-    masks = {
-        one: bytes([(one, at) in traits for at in range(size)]) for one in (Trait.OUT_OF_SYNC, Trait.ELIGIBLE)
-    }
-    return traits, masks, Struct(f">{size}i").unpack_from
+    marks = [sum(bit for one, bit in _REPLICA_BITS.items() if (one, at) in traits) for at in range(size)]
+    marks += [one for one in _OF_PARTITIONS if (one, -1) in traits]
+    return traits, bytes(marks), Struct(f">{size}i").unpack_from
 
 
 _SHARED: Final = Memo(_shared, lambda key, _: ENTRY_BYTES * (4 + key[0]))

@@ -39,7 +39,7 @@ from immutables import Map
 from quorate.metadata.ids import uuid_from_bytes
 from quorate.metadata.image.partition import LAST_EPOCH, PartitionRegistration
 from quorate.metadata.image.patch import patched
-from quorate.metadata.image.patterns import FREE, SUCCESSORS, Numbers, Pattern, Trait, pattern_of
+from quorate.metadata.image.patterns import FREE, SUCCESSORS, Numbers, Pattern, Trait, pattern_of, traits_of
 from quorate.metadata.image.runs import PARTITION, Flat
 from quorate.metadata.memo import Memo, small_entry
 from quorate.metadata.records import NO_LEADER
@@ -269,9 +269,11 @@ class TableEdit:
     def free_removed(self) -> None:
         rows, self._removed = self._removed, ()
         for place, begin, end in in_pages(rows):
-            self._uncount(page := self._with_own_states(place), begin, end)
-            page.patterns[begin:end] = _ALL_FREE[begin:end]
-            if page.patterns[-1] is FREE and page.patterns == _ALL_FREE[: len(page.patterns)]:
+            self._uncount(page := self.pages[place], begin, end)
+            others = page.patterns[:begin] + page.patterns[end:]
+            if others != _ALL_FREE[: len(others)]:
+                self._with_own_states(place).patterns[begin:end] = _ALL_FREE[begin:end]
+            else:
                 self.pages[place] = _NO_ROWS
                 self._own_states.discard(place)
                 self._own_assignments.discard(place)
@@ -326,18 +328,12 @@ class TableEdit:
 
     def _count(self, patterns: list[Pattern], ids: bytearray, sign: int) -> None:
         """Counts the traits of rows that come (1) or go (-1). `ids`: their part of the column `brokers`."""
-        brokers, of_replicas = unpack(f">{len(ids) // 4}i", ids), set[Trait]()
+        brokers, (counts, masks) = unpack(f">{len(ids) // 4}i", ids), traits_of(patterns)
         self._tallies[Trait.REPLICA, sign].update(brokers)
-        for pattern, rows in Counter(patterns).items():
-            for trait, member in pattern.traits:
-                if member < 0:
-                    self._traits[trait, NO_LEADER] += sign * rows
-                else:
-                    of_replicas.add(trait)
-        for trait in of_replicas:
-            self._tallies[trait, sign].update(
-                compress(brokers, b"".join([one.masks[trait] for one in patterns]))
-            )
+        for trait, rows in counts.items():
+            self._traits[trait, NO_LEADER] += sign * rows
+        for trait, mask in masks.items():
+            self._tallies[trait, sign].update(compress(brokers, mask))
 
     def _uncount(self, page: Page, begin: int, end: int) -> None:
         """Rows that go are counted together, because a topic may have few."""
