@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from quorate.admin.offline_migration import segments
 from quorate.admin.offline_migration.segments import Batch, Unreadable
+from quorate.metadata.records.varints import LONG_BYTES, read_varint, signed
 
 Release = tuple[int, int, int]
 
@@ -98,13 +99,8 @@ def _versions(data: bytes, count: int) -> Iterator[tuple[int, int | None]]:
 
 def _varint(data: bytes, at: int) -> tuple[int, int]:
     """A signed one, and the position after it."""
-    value = 0
-    for shift in range(0, 70, 7):
-        value |= (data[at] & 0x7F) << shift
-        at += 1
-        if data[at - 1] < 0x80:
-            return (value >> 1) ^ -(value & 1), at
-    raise ValueError("a number does not end")
+    value, at = read_varint(data, at, LONG_BYTES)
+    return signed(value), at
 
 
 def release_text(release: Release) -> str:

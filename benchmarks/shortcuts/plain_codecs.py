@@ -11,6 +11,7 @@ from quorate.metadata.protocol import reading, writing
 from quorate.metadata.protocol.convert import StructPlan, WireField
 from quorate.metadata.protocol.sizes import ElementCount
 from quorate.metadata.records import cbor_rows
+from quorate.metadata.records.varints import put_varint, read_varint
 
 _FIXED: Final = {kind: struct.Struct(">" + letter) for kind, letter in reading.FIXED_FORMATS.items()}
 
@@ -21,10 +22,10 @@ def read_struct(plan: StructPlan, data: bytes, at: int, elements: ElementCount) 
         value, at = _read(field, plan.flexible, field.is_array, data, at, elements)
         values[field.name] = field.old_form.read(value) if field.old_form else value
     if plan.flexible:
-        count, at = reading.read_varint(data, at)
+        count, at = read_varint(data, at)
         for _ in range(count):
-            tag, at = reading.read_varint(data, at)
-            size, at = reading.read_varint(data, at)
+            tag, at = read_varint(data, at)
+            size, at = read_varint(data, at)
             for field in plan.tagged:
                 if field.tag == tag:
                     values[field.name] = _read(field, True, field.is_array, data, at, elements)[0]
@@ -48,7 +49,7 @@ def _read(
         return ErrorCode(value) if field.kind == "error_code" else value, at + layout.size
     is_text = field.kind == "string" and not is_array
     if flexible:
-        size, at = reading.read_varint(data, at)
+        size, at = read_varint(data, at)
         size -= 1
     else:
         length = _FIXED["int16" if is_text else "int32"]
@@ -97,7 +98,7 @@ def _write(field: WireField, flexible: bool, is_array: bool, out: bytearray, val
     content: Any = value.encode() if isinstance(value, str) else value
     size = -1 if content is None else len(content)
     if flexible:
-        writing.put_varint(out, size + 1)
+        put_varint(out, size + 1)
     else:
         out += _FIXED["int16" if field.kind == "string" and not is_array else "int32"].pack(size)
     if is_array:

@@ -19,6 +19,7 @@ from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.ids import ZERO_UUID, uuid_from_bytes
 from quorate.metadata.protocol.convert import Source, StructPlan, WireField, message_plan
 from quorate.metadata.protocol.sizes import NUMBERS_PER_ELEMENT, ElementCount
+from quorate.metadata.records.varints import VarintTooLong, read_varint
 
 Read = Callable[[bytes, int, ElementCount], tuple[Any, int]]
 
@@ -92,7 +93,7 @@ def read_whole(
     """As `read_message`, for a caller that has kept the reader. `lenient`: bytes may be left over."""
     try:
         value, end = read(buffer, position, elements)
-    except (Malformed, IndexError, UnicodeDecodeError, struct.error) as error:
+    except (Malformed, VarintTooLong, IndexError, UnicodeDecodeError, struct.error) as error:
         raise RemoteProtocolError(
             f"these bytes are not a valid {value_class.__name__} v{version}: {error}"
         ) from None
@@ -113,24 +114,6 @@ def _data_reader(plan: StructPlan) -> Read:
     return _struct_reader(plan)
 
 
-def read_varint(buffer: bytes, position: int) -> tuple[int, int]:
-    """An unsigned varint of at most five bytes (KIP-482)."""
-    value = buffer[position]
-    position += 1
-    if value < 0x80:
-        return value, position
-    value, shift = value & 0x7F, 7
-    while True:
-        byte = buffer[position]
-        position += 1
-        value |= (byte & 0x7F) << shift
-        if byte < 0x80:
-            return value, position
-        shift += 7
-        if shift > 28:
-            raise Malformed("a length has more than five bytes")
-
-
 def skip_tags(buffer: bytes, position: int, elements: ElementCount | None = None) -> int:
     """The end of a section of tagged fields none of which is known.
 
@@ -141,7 +124,7 @@ def skip_tags(buffer: bytes, position: int, elements: ElementCount | None = None
         if buffer[position] == 0:  # nearly always: there is none at all
             return position + 1
         _, position = _read_tags(buffer, position, elements or ElementCount(sys.maxsize), {})
-    except (Malformed, IndexError) as error:
+    except (Malformed, VarintTooLong, IndexError) as error:
         raise RemoteProtocolError(f"the tagged fields are truncated: {error}") from None
     return position
 

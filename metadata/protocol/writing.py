@@ -11,6 +11,7 @@ from typing import Any, Final, Generic, TypeVar
 
 from quorate.metadata.protocol.convert import Source, StructPlan, UnencodableValue, WireField, message_plan
 from quorate.metadata.protocol.reading import FIXED_FORMATS, MAX_STRING_BYTES
+from quorate.metadata.records.varints import put_varint
 
 Write = Callable[[bytearray, Any, int], None]
 
@@ -96,14 +97,6 @@ def message_writer(value_class: type, version: int, is_request: bool) -> Write:
 @cache
 def plan_writer(plan: StructPlan) -> Write:
     return _struct_writer(plan)
-
-
-def put_varint(out: bytearray, value: int) -> None:
-    """An unsigned varint (KIP-482)."""
-    while value > 0x7F:
-        out.append(value & 0x7F | 0x80)
-        value >>= 7
-    out.append(value)
 
 
 def _put_tags(out: bytearray, tags: list[tuple[int, bytearray]]) -> None:

@@ -16,7 +16,6 @@ from quorate.metadata.errors import RemoteProtocolError, RequestRejected
 from quorate.metadata.ids import Offset
 from quorate.metadata.protocol import raft as wire
 from quorate.metadata.protocol.convert import UnencodableValue
-from quorate.metadata.protocol.reading import Malformed, read_varint
 from quorate.metadata.protocol.table import (
     RequestFrame,
     decode_request,
@@ -24,7 +23,6 @@ from quorate.metadata.protocol.table import (
     encode_request,
     encode_response,
 )
-from quorate.metadata.protocol.writing import put_varint
 from quorate.metadata.raft.core.messages import FetchRequest, FetchResponse
 from quorate.metadata.raft.messages_codec import (
     request_from_wire,
@@ -33,6 +31,7 @@ from quorate.metadata.raft.messages_codec import (
     response_to_wire,
 )
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch, decode_batches
+from quorate.metadata.records.varints import VarintTooLong, put_varint, read_varint
 
 FETCH: Final = wire.FetchRequest.api_key
 
@@ -351,7 +350,7 @@ class _ResponseLayout:
         """High watermark and records. None: another byte differs.
 
         Raises:
-            IndexError, Malformed: the frame is too short, or the length of the records is invalid.
+            IndexError, VarintTooLong: the frame is too short, or the length of the records is invalid.
         """
         if (
             frame[self.watermark_at + 2 * _LONG.size : self.records_at] != self.between
@@ -443,7 +442,7 @@ class _ResponseTemplate:
                 return None
             watermark, records = found
             batches = tuple(decode_batches(records))
-        except (CorruptBatch, IndexError, Malformed):
+        except (CorruptBatch, IndexError, VarintTooLong):
             return None
         return FetchResponse(
             leader=self.like.leader,

@@ -47,6 +47,7 @@ from quorate.metadata.records.declare import (
     Scalar,
     StructOf,
 )
+from quorate.metadata.records.varints import LONG_BYTES, VarintTooLong, put_varint, read_varint, signed
 
 FRAME_VERSION: Final = 1
 _CONTROL_KEY: Final = Struct(">hh")
@@ -61,7 +62,6 @@ _FIXED: Final[Mapping[Scalar, Struct]] = {
     Scalar.FLOAT64: Struct(">d"),
 }
 _UUID_BYTES: Final = 16
-_VARINT_BYTES: Final = 10
 
 
 class _Reader:
@@ -86,35 +86,27 @@ class _Reader:
 
     def varint(self) -> int:
         """An unsigned varint."""
-        value = 0
-        for shift in range(0, 7 * _VARINT_BYTES, 7):
-            byte = self.take(1)[0]
-            value |= (byte & 0x7F) << shift
-            if byte < 0x80:
-                return value
-        raise MalformedRecord("a varint that does not end")
+        try:
+            value, self.at = read_varint(self.data, self.at, LONG_BYTES)
+        except IndexError:
+            raise MalformedRecord("1 bytes needed, 0 left") from None
+        except VarintTooLong as error:
+            raise MalformedRecord(str(error)) from None
+        return value
 
     def zigzag(self) -> int:
         """A signed varint."""
-        value = self.varint()
-        return (value >> 1) ^ -(value & 1)
+        return signed(self.varint())
 
     def finish(self) -> None:
         if self.at != len(self.data):
             raise MalformedRecord(f"{len(self.data) - self.at} bytes left over")
 
 
-def _write_varint(out: bytearray, value: int) -> None:
-    while value >= 0x80:
-        out.append(value & 0x7F | 0x80)
-        value >>= 7
-    out.append(value)
-
-
 def _zigzag(value: int) -> bytes:
     """A signed varint of a number that is not negative."""
     out = bytearray()
-    _write_varint(out, value << 1)
+    put_varint(out, value << 1)
     return bytes(out)
 
 
@@ -159,7 +151,7 @@ def _sized(to_bytes: Callable[[Any], bytes], from_bytes: Callable[[bytes], Any])
             out.append(0)
             return
         raw = to_bytes(value)
-        _write_varint(out, len(raw) + 1)
+        put_varint(out, len(raw) + 1)
         out += raw
 
     def read(r: _Reader) -> Any:
@@ -174,7 +166,7 @@ def _array(item: _Codec) -> _Codec:
         if value is None:
             out.append(0)
             return
-        _write_varint(out, len(value) + 1)
+        put_varint(out, len(value) + 1)
         for v in value:
             item.write(out, v)
 
@@ -266,12 +258,12 @@ class _Body:
             return
         values = [(tag, getattr(source, name), default, codec) for tag, name, default, codec in self.tagged]
         said = [(tag, value, codec) for tag, value, default, codec in values if value != default]
-        _write_varint(out, len(said))
+        put_varint(out, len(said))
         for tag, value, codec in said:
             raw = bytearray()
             codec.write(raw, value)
-            _write_varint(out, tag)
-            _write_varint(out, len(raw))
+            put_varint(out, tag)
+            put_varint(out, len(raw))
             out += raw
 
     def read(self, r: _Reader) -> dict[str, Any]:
@@ -305,7 +297,7 @@ def encode_record(record: DataRecord) -> bytes:
     if not record.in_kafka:
         return _NO_OP
     out = bytearray((FRAME_VERSION, record.api_key))
-    _write_varint(out, record.version)
+    put_varint(out, record.version)
     _BODIES[record.type_number, record.version].write(out, record)
     return bytes(out)
 

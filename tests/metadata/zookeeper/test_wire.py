@@ -17,6 +17,7 @@ from quorate.metadata.zookeeper.messages import (
     Read,
     read_connect,
     read_request,
+    write_synced,
 )
 from quorate.metadata.zookeeper.multi_read import MultiRead as Theirs
 from quorate.metadata.zookeeper.pending_write import InvalidCreate, SetAcl
@@ -130,3 +131,10 @@ def test_frame_with_an_invalid_length_is_a_protocol_error(size: int) -> None:
     frames.feed(size.to_bytes(4, "big", signed=True))
     with pytest.raises(RemoteProtocolError, match=str(size)):
         frames.next_frame()
+
+
+def test_sync_of_a_long_path_is_written_in_steps():
+    path = "/" + "\U0001f600" * 50_000
+
+    assert len([*write_synced(1, 2, path)]) >= 10
+    assert b"".join(finish(write_synced(1, 2, path)))[24:] == b"/" + b"\xed\xa0\xbd\xed\xb8\x80" * 50_000
