@@ -150,10 +150,10 @@ def _decide(broker: Broker, given: Release | None, progress: Progress) -> Revers
         blockers.append(Blocker(code="old-config", path=str(broker.config), words=words, remedy=change))
     renames: dict[str, str] = {}
     blockers += log_dirs.unexpected_directories(broker) if after_start else log_dirs.falsely_clean(broker)
-    # A directory id may be the only trace of a start before `prepare`.
-    if after_start or any(one.meta.directory_id for one in broker.directories):
+    # A directory id may be the only trace of a start before `prepare`. A second `revert` may name an older release.
+    if after_start or any(one.meta.directory_id or (given and one.reverted) for one in broker.directories):
         blockers += _lost_records(broker, release, given is not None, progress) if release < TOLERANT else ()
-        if release < _KNOWS_STRAYS and (after_start or not journals or given is not None):
+        if release < _KNOWS_STRAYS:
             renames = _stray_renames(broker, blockers)
     raise_if_any(broker.id, blockers)
     return Reversal(
@@ -230,12 +230,11 @@ def _stray_renames(broker: Broker, blockers: list[Blocker]) -> dict[str, str]:
                 renames[f"{one.path}/{stray}"] = f"{one.path}/{name}"
             else:
                 words = f"Kafka before {release_text(_KNOWS_STRAYS)} does not start with a stray directory"
-                remedy = "move it out of the log directory, or name a newer release with --release"
-                if not (broker.has_started and one.journal):
-                    remedy = (
-                        "if a broker in KRaft mode ran here before `prepare`, this may be the last copy of the "
-                        f"messages: move the empty {name} away, and give this one that name. Otherwise {remedy}"
-                    )
+                remedy = (
+                    "move it out of the log directory and keep it, or name a newer release with --release. If a broker "
+                    "in KRaft mode ran here before `prepare`, it may be the last copy of the messages: compare it with "
+                    f"{name} on every broker before any starts. Those may lack its messages, and have newer ones"
+                )
                 blockers.append(Blocker(code="stray", path=f"{one.path}/{stray}", words=words, remedy=remedy))
     return renames
 

@@ -56,15 +56,25 @@ def test_revert_after_an_early_start_refuses_what_the_old_release_cannot_read(ho
     host.revert((3, 9, 2))
 
 
-@pytest.mark.parametrize("is_prepared", [False, True])
-def test_revert_says_that_the_stray_of_an_early_start_may_be_the_last_copy(host, manifest, is_prepared):
+@pytest.mark.parametrize("release", [None, (2, 8, 2)])
+@pytest.mark.parametrize("stage", ["unprepared", "prepared", "started"])
+def test_revert_says_that_the_stray_of_an_early_start_may_be_the_last_copy(host, manifest, stage, release):
     meta = host.dirs[0] / "meta.properties"
     meta.write_text(f"{meta.read_text()}directory.id={id_of('drawn')}\n")
     host.replica(f"orders-0.{HEX}-stray")
-    if is_prepared:
+    if stage != "unprepared":
         host.prepare(manifest)
+    if stage == "started":
+        (host.dirs[0] / "__cluster_metadata-0").mkdir()
 
-    assert (
-        "last copy of the messages: move the empty orders-0 away"
-        in host.blocked(host.revert, (2, 8, 2)).remedy
-    )
+    assert "last copy of the messages: compare it with orders-0" in host.blocked(host.revert, release).remedy
+
+
+def test_revert_checks_a_reverted_disk_against_an_older_release(host, manifest):
+    host.prepare(manifest)
+    (host.dirs[0] / "__cluster_metadata-0").mkdir()
+    host.replica(f"orders-0.{HEX}-stray")
+    host.revert((3, 9, 2))
+
+    assert host.blocked(host.revert, (2, 8, 2)).code == "stray"
+    host.revert(None)
