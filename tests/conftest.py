@@ -63,8 +63,9 @@ def _one_worker_at_a_time(path: pathlib.Path) -> Iterator[None]:
     """In a fresh clone the first worker fills a cache, and the others read it instead of repeating its work."""
     file = os.open(path, os.O_RDONLY)
     try:
-        with contextlib.suppress(OSError):  # a file system without locks only costs time
-            fcntl.flock(file, fcntl.LOCK_EX)
+        if "PYTEST_XDIST_WORKER" in os.environ:
+            with contextlib.suppress(OSError):  # a file system without locks only costs time
+                fcntl.flock(file, fcntl.LOCK_EX)
         yield
     finally:
         os.close(file)
@@ -72,6 +73,8 @@ def _one_worker_at_a_time(path: pathlib.Path) -> Iterator[None]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_make_collect_report(collector: pytest.Collector):
+    if not isinstance(collector, pytest.Module):  # the collectors of folders nest, and could share a path
+        return (yield)
     with _one_worker_at_a_time(collector.path):  # compiles the module and its imports
         return (yield)
 

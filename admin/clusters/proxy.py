@@ -140,6 +140,7 @@ class Network:
             try:
                 first = await _first_request(stream)
                 source = self._party_of(client_id_of(first))
+                # A stall delivers late, also for a caller that has left: that is the fault which it imitates.
                 if not self.rule(source, target).stalled and not await admission.admits(stream):
                     self.counts["closed by the caller while the proxy was busy"] += 1
                     return

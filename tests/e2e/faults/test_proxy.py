@@ -186,3 +186,11 @@ async def test_a_busy_proxy_prefers_new_connections_starves_none_and_drops_close
             background.cancel_scope.cancel()
 
     assert results == [(1, False), *((number, True) for number in (6, 5, 4, 0, 3, 2))]
+
+
+async def test_an_idle_proxy_admits_a_caller_that_has_closed_its_connection() -> None:
+    near, far = trio.socket.socketpair()
+    near.close()
+
+    with trio.fail_after(WITHIN_S), far:
+        assert await Admission().admits(trio.SocketStream(far))
