@@ -26,10 +26,10 @@ from quorate.controller.handlers.assignments import check_manual_assignment
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Electorate
 from quorate.controller.handlers.isr import default_directory
-from quorate.controller.handlers.partition_change import Target, change_partition, without
+from quorate.controller.handlers.partition_change import UNCHANGED_TARGET, Target, change_partition, without
 from quorate.controller.handlers.result import ControllerResult, TooLarge, reject
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration, merge
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.protocol.topics import (
     AlterPartitionReassignmentsRequest,
@@ -64,12 +64,11 @@ def alter_partition_reassignments(
                     # The second one would not see the record of the first.
                     reject(ErrorCode.invalid_request, "The request names this partition twice.")
                 seen.add(key)
-                record = _alter(
+                changes = _alter(
                     context, topic.name, wanted, may_resize=request.allow_replication_factor_change
                 )
-                if record is not None:
-                    context.check_record_limit(records, 1, "this reassignment")
-                    records.append(record)
+                context.check_record_limit(records, len(changes), "this reassignment")
+                records += changes
             except TooLarge:
                 raise
             except RequestRejected as rejection:
@@ -94,7 +93,7 @@ def alter_partition_reassignments(
 
 def _alter(
     context: Context, name: str, wanted: ReassignablePartition, *, may_resize: bool
-) -> PartitionChangeRecord | None:
+) -> list[PartitionChangeRecord]:
     topic = context.image.topics.by_name(name)
     if topic is None:
         reject(ErrorCode.unknown_topic_or_partition, f"Unable to find a topic named {name}.")
@@ -104,12 +103,11 @@ def _alter(
             ErrorCode.unknown_topic_or_partition, f"Unable to find partition {name}:{wanted.partition_index}."
         )
     if wanted.replicas is None:
-        target = _cancelled(context, name, wanted.partition_index, partition)
-    else:
-        check_manual_assignment(context, wanted.replicas, _ANY_NUMBER)
-        if not may_resize:
-            _require_same_size(partition, wanted.replicas)
-        target = _reassigned(context, partition, wanted.replicas)
+        return _cancel(context, topic, wanted.partition_index, partition)
+    check_manual_assignment(context, wanted.replicas, _ANY_NUMBER)
+    if not may_resize:
+        _require_same_size(partition, wanted.replicas)
+    target = _reassigned(context, partition, wanted.replicas)
     return _change(context, topic, wanted.partition_index, partition, target)
 
 
@@ -137,6 +135,19 @@ def _in_sync_at_once(
         and (broker := context.broker(replica)) is not None
         and broker.is_lightweight
     ])  # fmt: skip
+
+
+def _cancel(
+    context: Context, topic: TopicImage, index: int, partition: PartitionRegistration
+) -> list[PartitionChangeRecord]:
+    """An unclean cancellation may choose a member that has left, but whose slice has not come yet. A record of its own
+    then removes that member first. Otherwise the log would show an ISR that shrinks to an incomplete replica."""
+    target, first = _cancelled(context, topic.name, index, partition), []
+    if target.leader_recovery_state == RECOVERING and not without(target.isr or (), *partition.isr):
+        first = _change(context, topic, index, partition, UNCHANGED_TARGET)
+        partition = functools.reduce(merge, first, partition)
+        target = _cancelled(context, topic.name, index, partition)
+    return first + _change(context, topic, index, partition, target)
 
 
 def _cancelled(context: Context, name: str, index: int, partition: PartitionRegistration) -> Target:
@@ -180,8 +191,8 @@ def _change(
     index: int,
     partition: PartitionRegistration,
     target: Target,
-) -> PartitionChangeRecord | None:
-    return change_partition(
+) -> list[PartitionChangeRecord]:
+    record = change_partition(
         partition,
         topic_id=topic.id,
         partition_id=index,
@@ -192,6 +203,7 @@ def _change(
         min_isr=context.effective_min_isr(topic),
         served_until=functools.partial(Electorate(context).served_until, partition=partition),
     )
+    return [] if record is None else [record]
 
 
 def _admits(context: Context, partition: PartitionRegistration, target: Target, replica: int) -> bool:

@@ -32,6 +32,10 @@ def test_the_controller_keeps_the_laws_and_equals_the_plain_one(first):
     assert first > 0 or all(marks[one] for one in _MET_IN_THE_FIRST_TEST), marks
 
 
+def test_a_cancellation_between_the_slices_of_a_fence_keeps_the_laws():
+    histories.run(277360083)
+
+
 def fails(seed):
     try:
         histories.run(seed)
