@@ -142,12 +142,17 @@ def _cancel(
 ) -> list[PartitionChangeRecord]:
     """An unclean cancellation may choose a member that has left, but whose slice has not come yet. A record of its own
     then removes that member first. Otherwise the log would show an ISR that shrinks to an incomplete replica."""
-    target, first = _cancelled(context, topic.name, index, partition), []
-    if target.leader_recovery_state == RECOVERING and not without(target.isr or (), *partition.isr):
-        first = _change(context, topic, index, partition, UNCHANGED_TARGET)
-        partition = functools.reduce(merge, first, partition)
-        target = _cancelled(context, topic.name, index, partition)
-    return first + _change(context, topic, index, partition, target)
+    change = functools.partial(_change, context, topic, index)
+    target = _cancelled(context, topic.name, index, partition)
+    records = change(partition, target)
+    chosen = functools.reduce(merge, records, partition).isr
+    if target.leader_recovery_state != RECOVERING or without(chosen, *partition.isr):
+        return records
+    removal = change(partition, UNCHANGED_TARGET)
+    after = functools.reduce(merge, removal, partition)
+    if after.isr == chosen or not after.is_reassigning:  # it left last, or its removal ends the reassignment
+        return records
+    return removal + change(after, attrs.evolve(target, isr=chosen))
 
 
 def _cancelled(context: Context, name: str, index: int, partition: PartitionRegistration) -> Target:

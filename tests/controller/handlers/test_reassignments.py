@@ -229,18 +229,22 @@ def test_cancellation_between_the_slices_of_a_fence_keeps_no_removed_replica_in_
     assert cluster.partition("t").leader == 1
 
 
+@pytest.mark.parametrize(
+    ("members", "expected"), [((1, 3), [(3,), (1,)]), ((2, 1, 3), [(3,), (2,)]), ((1, 3, 4), [(1,)])]
+)
 def test_cancellation_between_the_slices_of_a_fence_first_removes_the_fenced_member(
-    cluster: ClusterState,
-) -> None:
-    cluster.add_topic("t", (1, 3, 4), isr=(1, 3), leader=3, adding_replicas=(3, 4))
+    cluster, members, expected
+):
+    cluster.add_topic("t", (1, 2, 3, 4), isr=members, leader=3, adding_replicas=(3, 4))
     cluster.replay([
         ConfigRecord(resource_type=2, resource_name="t", name="unclean.leader.election.enable", value="true")
     ])  # fmt: skip
     cluster.set_broker(1, fenced=True)
+    cluster.set_broker(2, fenced=True)
 
     result = alter_partition_reassignments(cluster.context(), request(("t", 0, None)))
 
-    assert [record.isr for record in result.records] == [(3,), (1,)]
+    assert [record.isr for record in result.records] == expected
 
 
 # --- rejections
