@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from quorate.admin.offline_migration import segments
 from quorate.admin.offline_migration.segments import Batch, Unreadable
-from quorate.metadata.records.varints import LONG_BYTES, read_varint, signed
+from quorate.metadata.varints import LONG_BYTES, read_varint, signed
 
 Release = tuple[int, int, int]
 

@@ -11,7 +11,7 @@ from quorate.metadata.protocol import reading, writing
 from quorate.metadata.protocol.convert import StructPlan, WireField
 from quorate.metadata.protocol.sizes import ElementCount
 from quorate.metadata.records import cbor_rows
-from quorate.metadata.records.varints import put_varint, read_varint
+from quorate.metadata.varints import put_varint, read_varint
 
 _FIXED: Final = {kind: struct.Struct(">" + letter) for kind, letter in reading.FIXED_FORMATS.items()}
 

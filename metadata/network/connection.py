@@ -33,7 +33,6 @@ from quorate.metadata.network.versions import common_versions, learn_versions
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.convert import UnencodableValue
 from quorate.metadata.protocol.framing import FrameBuffer
-from quorate.metadata.protocol.sasl import SaslHandshakeRequest
 from quorate.metadata.protocol.table import APIS, correlation_id_of, decode_response, encode_request
 
 __all__ = ["CallFailed", "ConnectFailed", "Failure", "FailureKind"]  # besides what is defined here
@@ -44,6 +43,8 @@ MAX_RESPONSE_BYTES: Final = 256 * 1024 * 1024
 LONGEST_TRANSFER_MS: Final = 15 * 60 * 1000
 """The limit for one response with a part of the log or of a snapshot: the largest batch at 10 kB/s."""
 CLIENT_ID: Final = "quorate"
+_SASL_HANDSHAKE: Final = 17
+"""The API key. A client that does not log in need not import the messages of SASL."""
 _NUMBER_BYTES: Final = 4
 """Of a correlation id."""
 _RENEW_MS: Final = 10_000
@@ -231,7 +232,7 @@ class Connection:
         """Set once it is closed or passed over."""
         self._security = security
         self._renew_after_ms = secured.renew_after_ms
-        takes_logins = any(one.api_key == SaslHandshakeRequest.api_key for one in peer.api_keys)
+        takes_logins = any(one.api_key == _SASL_HANDSHAKE for one in peer.api_keys)
         self._hint = (
             ". The listener may require SASL authentication (security.protocol, sasl.mechanism)"
             if takes_logins and not secured.logged_in

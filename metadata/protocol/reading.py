@@ -19,7 +19,7 @@ from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.ids import ZERO_UUID, uuid_from_bytes
 from quorate.metadata.protocol.convert import Source, StructPlan, WireField, message_plan
 from quorate.metadata.protocol.sizes import NUMBERS_PER_ELEMENT, ElementCount
-from quorate.metadata.records.varints import VarintTooLong, read_varint
+from quorate.metadata.varints import VarintTooLong, read_varint
 
 Read = Callable[[bytes, int, ElementCount], tuple[Any, int]]
 

@@ -11,7 +11,7 @@ from typing import Any, Final, Generic, TypeVar
 
 from quorate.metadata.protocol.convert import Source, StructPlan, UnencodableValue, WireField, message_plan
 from quorate.metadata.protocol.reading import FIXED_FORMATS, MAX_STRING_BYTES
-from quorate.metadata.records.varints import put_varint
+from quorate.metadata.varints import put_varint
 
 Write = Callable[[bytearray, Any, int], None]
 

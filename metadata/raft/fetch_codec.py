@@ -31,7 +31,7 @@ from quorate.metadata.raft.messages_codec import (
     response_to_wire,
 )
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch, decode_batches
-from quorate.metadata.records.varints import VarintTooLong, put_varint, read_varint
+from quorate.metadata.varints import VarintTooLong, put_varint, read_varint
 
 FETCH: Final = wire.FetchRequest.api_key
 

@@ -47,7 +47,7 @@ from quorate.metadata.records.declare import (
     Scalar,
     StructOf,
 )
-from quorate.metadata.records.varints import LONG_BYTES, VarintTooLong, put_varint, read_varint, signed
+from quorate.metadata.varints import LONG_BYTES, VarintTooLong, put_varint, read_varint, signed
 
 FRAME_VERSION: Final = 1
 _CONTROL_KEY: Final = Struct(">hh")

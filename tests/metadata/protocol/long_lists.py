@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from quorate.metadata.protocol.convert import StructPlan, WireField, message_plan
 from quorate.metadata.protocol.reading import FIXED_FORMATS
 from quorate.metadata.protocol.table import APIS
-from quorate.metadata.records.varints import put_varint
+from quorate.metadata.varints import put_varint
 
 TAGS = "unknown tagged fields"
 Path = tuple[str, ...]

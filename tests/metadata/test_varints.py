@@ -1,6 +1,6 @@
 import pytest
 
-from quorate.metadata.records.varints import LONG_BYTES, VarintTooLong, put_varint, read_varint, signed
+from quorate.metadata.varints import LONG_BYTES, VarintTooLong, put_varint, read_varint, signed
 
 
 @pytest.mark.parametrize(
