@@ -22,6 +22,7 @@ from hypothesis import HealthCheck, settings
 from tests.browser import browser, page  # noqa: F401 - fixtures
 from tests.e2e.java.artifacts import QUICK_START
 from tests.fork_server import forking
+from tests.ports import release_ports  # noqa: F401 - a fixture
 from tests.sizes import FULL, size
 
 # The caller's variables would configure every node, and point commands at the caller's own cluster.

@@ -34,6 +34,7 @@ from quorate.metadata.protocol.topics import (
 )
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.metadata.server.startup import CannotListen, Running
+from tests.ports import free_port
 
 BROKER, CONTROLLER = NodeId(1), NodeId(3001)
 CLUSTER_ID = "abcdefghijklmnopqrstuA"
@@ -93,9 +94,7 @@ def place(tmp_path: pathlib.Path) -> NodeDirectories:
 
 def formatted(tmp_path: pathlib.Path) -> NodeDirectories:
     """Formats both directories, as a separate quorum."""
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port = free.getsockname()[1]
+    port = free_port()
     for name, node_id, is_controller in (("controller", CONTROLLER, True), ("broker", BROKER, False)):
         plan = FormatPlan(
             directory=tmp_path / name,

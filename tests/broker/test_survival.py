@@ -54,6 +54,17 @@ async def controller_running(place):
             stop.set()
 
 
+async def until_it_leads(connection):
+    """The controller listens before it has elected itself."""
+    while True:
+        response = await connection.call(DESCRIBE_QUORUM, TIMEOUT_MS)
+        if response.error_code is not ErrorCode.not_leader_or_follower:
+            assert response.error_code is ErrorCode.none
+            if response.topics[0].partitions[0].high_watermark >= 0:
+                return
+        await trio.sleep(0.01)
+
+
 def creating(name):
     topic = CreatableTopic(name=name, num_partitions=1, replication_factor=1)
     return CreateTopicsRequest(topics=(topic,), timeout_ms=TIMEOUT_MS)
@@ -74,7 +85,7 @@ async def test_tasks_start_again_after_a_bug(place, monkeypatch, unexpected_erro
         for _, repeated in planted:
             await repeated.wait()
 
-        assert (await connection.call(DESCRIBE_QUORUM, TIMEOUT_MS)).error_code is ErrorCode.none
+        await until_it_leads(connection)
     assert len(unexpected_errors) == len(names)
     unexpected_errors.clear()
 
@@ -89,8 +100,7 @@ async def test_tasks_start_again_after_a_bug(place, monkeypatch, unexpected_erro
 )
 async def test_bug_in_a_read_of_the_leader_costs_one_request(place, monkeypatch, unexpected_errors, name):
     async with controller_running(place) as connection:
-        while (await connection.call(DESCRIBE_QUORUM, TIMEOUT_MS)).topics[0].partitions[0].high_watermark < 0:  # noqa: ASYNC110
-            await trio.sleep(0.01)
+        await until_it_leads(connection)
         plant(monkeypatch, name)
 
         codes = [(await connection.call(DESCRIBE_QUORUM, TIMEOUT_MS)).error_code for _ in range(2)]

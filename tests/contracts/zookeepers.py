@@ -26,6 +26,7 @@ from quorate.metadata.zookeeper.interface import ConnectSettings, ZooKeeper
 from tests.e2e.java.artifacts import QUICK_START, class_path, zookeeper_class_path
 from tests.ensemble.raw_client import Port, running_members
 from tests.metadata.zookeeper.faulty import FaultyServer
+from tests.ports import free_port
 
 TICK_MS: Final = 200
 """So that sessions can be awaited: they end within 2 to 20 of them."""
@@ -96,7 +97,7 @@ def real_zookeeper(
             if os.environ.get("TESTS_NO_SKIP"):
                 pytest.fail(f"{program} is not installed, and nothing may be skipped here")
             pytest.skip(f"{program} is not installed")
-    port = _free_port()
+    port = free_port()
     config = directory / "zoo.cfg"
     config.write_text(
         f"tickTime={tick_ms}\ndataDir={directory}\nclientPort={port}\nclientPortAddress=127.0.0.1\n"
@@ -127,13 +128,6 @@ def real_zookeeper(
     finally:
         process.terminate()
         process.wait(10)
-
-
-def _free_port() -> int:
-    with socket.socket() as one:
-        one.bind(("127.0.0.1", 0))
-        port: int = one.getsockname()[1]
-        return port
 
 
 def _wait_until_up(process: "subprocess.Popen[bytes]", port: int, log: pathlib.Path) -> None:

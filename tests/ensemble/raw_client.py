@@ -1,7 +1,6 @@
 """A client that sends exactly what a test tells it to, running members, and a disk that can stall."""
 
 import contextlib
-import socket
 import threading
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack
@@ -21,6 +20,7 @@ from quorate.metadata.raft.log.files import File, Mode, RealFiles
 from quorate.metadata.zookeeper.jute import Reader
 from quorate.metadata.zookeeper.messages import WATCH_XID
 from tests.ensemble.requests import Reply, encoded
+from tests.ports import free_port
 
 TICK_MS: Final = 100
 PATIENCE_S: Final = 60.0
@@ -157,7 +157,7 @@ async def running_members(
     directory: Path, count: int, settings: MemberSettings, **config: Any
 ) -> AsyncIterator[list[Running]]:
     """They serve when the block begins. A single one is standalone."""
-    ports = dict(enumerate(_free_ports(count), 1)) if count > 1 else {}
+    ports = {one: free_port() for one in range(1, count + 1)} if count > 1 else {}
     servers = {one: Server(host="127.0.0.1", port=port, election_port=port) for one, port in ports.items()}
     members: dict[int, Running] = {}
 
@@ -180,13 +180,6 @@ async def running_members(
         await until(lambda: len(members) == count)
         yield [members[member_id] for member_id in sorted(members)]
         nursery.cancel_scope.cancel()
-
-
-def _free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as stack:
-        return [
-            stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)
-        ]
 
 
 class StallingDisk:

@@ -13,6 +13,7 @@ from quorate.admin.clusters.proxy import CLIENTS, Admission, Network, Party, Rul
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.table import encode_request
 from tests.e2e.faults.parties import party_of
+from tests.ports import free_port
 
 WITHIN_S = 20.0
 ONE = Party("controller-1")
@@ -62,9 +63,7 @@ class ProxiedConnection:
 async def proxied_connection() -> AsyncIterator[ProxiedConnection]:
     network = Network(random.Random(1), party_of)
     (behind,) = await trio.open_tcp_listeners(0, host=LOOPBACK)
-    (free,) = await trio.open_tcp_listeners(0, host=LOOPBACK)
-    port = free.socket.getsockname()[1]
-    await free.aclose()
+    port = free_port()
     with trio.fail_after(WITHIN_S):
         async with trio.open_nursery() as nursery, behind:
             await nursery.start(network.serve, TWO, port, behind.socket.getsockname()[1])
@@ -152,11 +151,7 @@ async def test_a_reset_connection_breaks_at_both_ends() -> None:
 
 async def test_the_proxy_resets_a_connection_to_a_node_that_does_not_listen() -> None:
     network = Network(random.Random(1), party_of)
-    (free,) = await trio.open_tcp_listeners(0, host=LOOPBACK)
-    (other,) = await trio.open_tcp_listeners(0, host=LOOPBACK)
-    port, nobody = free.socket.getsockname()[1], other.socket.getsockname()[1]
-    await free.aclose()
-    await other.aclose()
+    port, nobody = free_port(), free_port()
     with trio.fail_after(WITHIN_S):
         async with trio.open_nursery() as nursery:
             await nursery.start(network.serve, TWO, port, nobody)

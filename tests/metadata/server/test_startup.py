@@ -19,6 +19,7 @@ from quorate.metadata.server.startup import (
     connection_limiter,
     open_node_directory,
 )
+from tests.ports import free_port
 
 
 def config(tmp_path: pathlib.Path, *ports: int, **settings: str) -> ControllerConfig:
@@ -39,21 +40,13 @@ def config(tmp_path: pathlib.Path, *ports: int, **settings: str) -> ControllerCo
     )
 
 
-def free_port() -> int:
-    with socket.socket() as one:
-        one.bind(("127.0.0.1", 0))
-        port: int = one.getsockname()[1]
-        return port
-
-
 def can_be_bound(port: int) -> bool:
-    """Whether a socket without SO_REUSEPORT can bind the port."""
-    with socket.socket() as one:
-        try:
-            one.bind(("127.0.0.1", port))
-        except OSError:
-            return False
-        return True
+    """Whether another server can listen on the port."""
+    try:
+        socket.create_server(("127.0.0.1", port)).close()
+    except OSError:
+        return False
+    return True
 
 
 async def test_port_0_is_advertised_as_the_bound_port(tmp_path: pathlib.Path) -> None:
@@ -62,6 +55,7 @@ async def test_port_0_is_advertised_as_the_bound_port(tmp_path: pathlib.Path) ->
 
         assert 0 not in ports
         for port in ports:
+            assert not can_be_bound(port)
             await (await trio.open_tcp_stream("127.0.0.1", port)).aclose()
 
 

@@ -1,0 +1,24 @@
+"""Ports for servers that cannot listen on port 0.
+
+A port that was bound and closed again may go to another worker's connection before the server binds it.
+"""
+
+import random
+from collections.abc import Iterator
+
+import pytest
+
+from quorate.admin.cli.ports import HeldPorts
+
+_HELD = HeldPorts()
+
+
+def free_port() -> int:
+    """A port on loopback that is reserved until the test ends."""
+    return _HELD.reserve(random.Random())
+
+
+@pytest.fixture(autouse=True)
+def release_ports() -> Iterator[None]:
+    with _HELD:
+        yield
