@@ -13,6 +13,7 @@ from quorate.metadata.image import writer
 from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.table import APIS, encode_request
+from quorate.metadata.protocol.topics import DeleteTopicsRequest, DeleteTopicState
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.state import QuorumConfig
@@ -67,11 +68,11 @@ def _creations(partitions: int, each: int) -> list[bytes]:
     ]
 
 
-def _leader(partitions: int = 0) -> SteppedController:
+def _leader(partitions: int = 0, each: int = _PARTITIONS_PER_TOPIC) -> SteppedController:
     node = SteppedController().lead()
     for broker in range(_BROKERS):
         node.broker(broker)
-    for frame in _creations(partitions, _PARTITIONS_PER_TOPIC):
+    for frame in _creations(partitions, each):
         _serve(node, _Connection().receive(frame))
     return node
 
@@ -101,6 +102,31 @@ def create_topics(partitions: int, each: int = 50) -> Timed:
 
 def create_small_topics(partitions: int) -> Timed:
     return create_topics(partitions // 10, each=2)
+
+
+def delete_topics(partitions: int) -> Timed:
+    """On the leader and on two standbys."""
+    node = _leader(partitions, each=50)
+    standbys = [SteppedController(log=[*node.log]) for _ in range(2)]
+    for standby in standbys:
+        standby.commit()
+    topics = tuple(DeleteTopicState(name=name) for name in node.controller.committed_image.topics.names())
+    frames = [
+        _frame(DeleteTopicsRequest(topics=topics[at : at + 100], timeout_ms=60_000))
+        for at in range(0, len(topics), 100)
+    ]
+
+    def timed() -> None:
+        for frame in frames:
+            first = len(node.log)
+            _serve(node, _Connection().receive(frame))
+            _fetch(node, first, 1)
+            for standby in standbys:
+                standby.log += node.log[first:]
+                standby.commit()
+        check(not any(one.controller.committed_image.topics.topic_count for one in standbys), "topics remain")
+
+    return timed
 
 
 def fence(partitions: int) -> Timed:

@@ -29,6 +29,7 @@ IN_PROCESS: Final[dict[str, list[Callable[[int], operations.Timed]]]] = {
     "recent-batches": [operations.create_topics],
     "memos": [operations.create_topics, operations.authorize],
     "snapshot-pages": [operations.write_and_load_snapshot],
+    "broker-counts": [operations.delete_topics],
     "repeated": [operations.create_small_topics],
 }
 _WRITES: Final[_Loads] = {

@@ -132,6 +132,7 @@ VARIANTS: Final[dict[str, Callable[[], list[_Patch]]]] = {
     ],
     "old-objects": lambda: [_returns("metadata.server.old_objects._is_large", False)],
     "read-cache": lambda: [_returns("metadata.server.queries.read_scheduler._Key.of", None)],
+    "broker-counts": lambda: [edited("metadata.image.table.count_brokers", "alike != ids", "True")],
     "repeated": lambda: [_replaced("controller.handlers.topics.Repeated", tuple)],
     "gc-thresholds": _default_thresholds,
 }

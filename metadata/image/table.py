@@ -222,8 +222,6 @@ class TableEdit:
         self._own_assignments: set[int] = set()
         self._traits: defaultdict[tuple[Trait, int], int] = defaultdict(int)
         """The changes of the counts."""
-        self._tallies: defaultdict[tuple[Trait, int], Counter[int]] = defaultdict(Counter)
-        """Further changes, by trait and sign: the brokers of whole rows."""
         self._gone = list[Pattern](), bytearray()
         self._removed: Sequence[int] = ()
 
@@ -319,21 +317,18 @@ class TableEdit:
             self.pages.pop()
         if self._gone[0]:
             self._count(*self._gone, -1)
-        for (trait, sign), brokers in self._tallies.items():
-            for broker_id, replicas in brokers.items():
-                self._traits[trait, broker_id] += sign * replicas
         before = self._base.counts
         counts = {key: before.get(key, 0) + more or None for key, more in self._traits.items()}
         return Table(self.pages, bytes(self._full[: len(self.pages)]), patched(before, counts))
 
     def _count(self, patterns: list[Pattern], ids: bytearray, sign: int) -> None:
         """Counts the traits of rows that come (1) or go (-1). `ids`: their part of the column `brokers`."""
-        brokers, (counts, masks) = unpack(f">{len(ids) // 4}i", ids), traits_of(patterns)
-        self._tallies[Trait.REPLICA, sign].update(brokers)
+        counts, masks = traits_of(patterns)
         for trait, rows in counts.items():
             self._traits[trait, NO_LEADER] += sign * rows
-        for trait, mask in masks.items():
-            self._tallies[trait, sign].update(compress(brokers, mask))
+        for trait, mask in (Trait.REPLICA, None), *masks.items():
+            for broker_id, replicas in count_brokers(ids, mask).items():
+                self._traits[trait, broker_id] += sign * replicas
 
     def _uncount(self, page: Page, begin: int, end: int) -> None:
         """Rows that go are counted together, because a topic may have few."""
@@ -361,6 +356,22 @@ class TableEdit:
             page.topic_ids, page.indexes, page.starts = page.topic_ids[:], page.indexes[:], page.starts[:]
             page.brokers, page.directories = page.brokers[:], page.directories[:]
         return page
+
+
+def count_brokers(ids: bytearray, mask: bytes | None = None) -> Mapping[int, int]:
+    """How often each broker is in this part of the column `brokers`. `mask` has a 1 for each replica that counts."""
+    last_bytes, alike = ids[3::4], ids[:4] * (len(ids) // 4)
+    alike[3::4] = last_bytes
+    if alike != ids:
+        brokers = unpack(f">{len(ids) // 4}i", ids)
+        return Counter(brokers if mask is None else compress(brokers, mask))
+    # The ids differ only in their last byte, as in most clusters. One search then takes out all replicas of a broker.
+    lowest, counts = int.from_bytes(ids[:3], signed=True) << 8, {}
+    rest = bytes(last_bytes if mask is None else compress(last_bytes, mask))
+    while rest:
+        others = rest.replace(rest[:1], b"")
+        counts[lowest + rest[0]], rest = len(rest) - len(others), others
+    return counts
 
 
 def _room(patterns: list[Pattern]) -> tuple[int, int]:

@@ -3,7 +3,9 @@
 import copy
 import gc
 import random
-from itertools import groupby
+import struct
+from collections import Counter
+from itertools import compress, groupby
 from uuid import UUID
 
 import attrs
@@ -17,7 +19,7 @@ from quorate.metadata.image.packed import topic_blocks
 from quorate.metadata.image.partition import LAST_EPOCH, PartitionRegistration, merge, partition_record
 from quorate.metadata.image.patterns import _HEALTHY, MAX_LIST, PATTERNS, SUCCESSORS, Pattern, Trait
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.table import PAGE_ROWS
+from quorate.metadata.image.table import PAGE_ROWS, count_brokers
 from quorate.metadata.image.writer import image_records, packed_snapshot_records
 from quorate.metadata.records import (
     ClearElrRecord,
@@ -312,3 +314,17 @@ def test_a_page_that_one_delta_fills_empties_and_fills_again_leaves_other_empty_
 
     pages = delta.apply(delta.image.provenance).topics.table.pages
     assert [len(page.topic_ids) for page in pages] == [1, 0, 1]
+
+
+@pytest.mark.parametrize(
+    "among",
+    [range(256), range(1001, 1013), range(250, 260), range(-5, 0), [1, 65_537], [1, 2**24 + 1], BROKERS],
+)
+@pytest.mark.parametrize("count", [0, 1, 3, 3000])
+def test_brokers_are_counted_as_by_a_counter(among, count):
+    rng = random.Random(count)
+    brokers, mask = rng.choices(among, k=count), bytes(rng.choices((0, 1), k=count))
+    ids = bytearray(struct.pack(f">{count}i", *brokers))
+
+    assert count_brokers(ids) == Counter(brokers)
+    assert count_brokers(ids, mask) == Counter(compress(brokers, mask))
