@@ -10,15 +10,16 @@ import pytest
 
 from quorate.admin.cli.ports import HeldPorts
 
-_HELD = HeldPorts()
+PORTS = HeldPorts()
+"""Those of the running test."""
 
 
 def free_port() -> int:
     """A port on loopback that is reserved until the test ends."""
-    return _HELD.reserve(random.Random())
+    return PORTS.reserve(random.Random())
 
 
 @pytest.fixture(autouse=True)
 def release_ports() -> Iterator[None]:
-    with _HELD:
+    with PORTS:
         yield

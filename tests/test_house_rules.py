@@ -350,6 +350,7 @@ def test_folders_have_at_most_30_modules() -> None:
         "system",
         "topic_names",
         "values",
+        "varints",
     ]
 
 

@@ -13,8 +13,8 @@ from typing import Any
 
 import attrs
 
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
+from tests.ports import PORTS
 
 GOLDEN = pathlib.Path(__file__).parent / "golden"
 REWRITE = "REWRITE_GOLDEN"
@@ -36,8 +36,7 @@ def dev_cluster(
     directory: pathlib.Path, spec: ClusterSpec, *, in_process: bool = True
 ) -> Iterator[dict[str, Any]]:
     """Runs `quorate dev` during the block, and yields its ready line. It must then exit with 0."""
-    with HeldPorts() as ports:
-        lay_out(directory, ports, random.Random(), spec)
+    lay_out(directory, PORTS, random.Random(), spec)
     words = ["dev", "--dir", str(directory), "--output", "json", *(["--in-process"] if in_process else [])]
     with subprocess.Popen(
         [sys.executable, "-P", "-m", "quorate.admin", *words],

@@ -10,13 +10,13 @@ from typing import Any, Final
 
 import pytest
 
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.entry import main
 from tests import ROOT, unpack
 from tests.admin.command import dev_cluster
 from tests.admin.commands.zookeeper.test_commands import server
 from tests.compatibility.record_directories import SETTINGS, documents
+from tests.ports import PORTS
 
 Run = Callable[[str], list[Any]]
 
@@ -98,8 +98,7 @@ def test_offline_commands_print_the_same_for_released_files(
 def test_reads_print_the_same_on_released_directories(
     release: str, stored: pathlib.Path, tmp_path: pathlib.Path, run: Run
 ) -> None:
-    with HeldPorts() as ports:
-        files = lay_out(tmp_path / "cluster", ports, random.Random(), _cluster(release))
+    files = lay_out(tmp_path / "cluster", PORTS, random.Random(), _cluster(release))
     for node in files.nodes:
         shutil.rmtree(node.data)
         (stored / node.name).rename(node.data)

@@ -17,6 +17,7 @@ import pytest
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
+from tests.ports import PORTS
 from tests.secured import Secured, secured
 from tests.sizes import FULL
 
@@ -60,8 +61,7 @@ def in_the_clear(security: Secured) -> None:
 @contextmanager
 def started(directory: pathlib.Path, wanted: ClusterSpec) -> Iterator[dict[str, Any]]:
     """Runs `quorate dev` and yields its JSON document once the cluster is ready."""
-    with HeldPorts() as ports:
-        lay_out(directory / "c", ports, random.Random(), wanted)
+    lay_out(directory / "c", PORTS, random.Random(), wanted)
     command = [
         sys.executable,
         "-m",

@@ -12,7 +12,6 @@ import pytest
 import trio
 
 from quorate.admin.cli.client_settings import load_client_settings
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import running
 from quorate.admin.clusters.cluster_files import ClusterFiles, lay_out
 from quorate.metadata.acls.permissions import ANY, Operation, Pattern, Permission, Resource
@@ -23,6 +22,7 @@ from quorate.metadata.protocol import acls, brokers, cluster, configs, raft, top
 from quorate.metadata.protocol.table import has_error
 from tests.e2e.conftest import WITHIN_S
 from tests.metadata.server.access import authorizers
+from tests.ports import PORTS
 from tests.secured import USER, login_entry, secured
 
 _TIMEOUT_MS: Final = 60_000
@@ -111,8 +111,7 @@ def alices_config(files: ClusterFiles, settings: dict[str, str]) -> pathlib.Path
 
 async def test_a_user_is_denied_until_an_acl_allows_the_operation(tmp_path: pathlib.Path) -> None:
     mode = secured("sasl_ssl", tmp_path / "security")
-    with HeldPorts() as ports:
-        files = lay_out(tmp_path / "cluster", ports, random.Random(), mode.wanted(controllers=1, brokers=1))
+    files = lay_out(tmp_path / "cluster", PORTS, random.Random(), mode.wanted(controllers=1, brokers=1))
     assert files.client_config is not None
     of_alice = alices_config(files, dict(mode.client_settings))
     async with (
@@ -149,8 +148,7 @@ async def test_a_user_is_denied_until_an_acl_allows_the_operation(tmp_path: path
 async def test_acls_for_networks_apply_at_brokers_and_controllers(tmp_path: pathlib.Path) -> None:
     mode = secured("sasl_ssl", tmp_path / "security")
     wanted = attrs.evolve(mode.wanted(controllers=1, brokers=1), metadata_version=32)
-    with HeldPorts() as ports:
-        files = lay_out(tmp_path / "cluster", ports, random.Random(), wanted)
+    files = lay_out(tmp_path / "cluster", PORTS, random.Random(), wanted)
     assert files.client_config is not None
     of_alice = alices_config(files, dict(mode.client_settings))
     async with (
@@ -192,8 +190,7 @@ async def test_super_users_elect_and_register_while_the_authorizer_hangs_or_rais
     broken = {"authorizer.class.name": "authorizers:Broken", "quorate.authorizer.timeout.ms": "50"}
     mode = secured("sasl_ssl", tmp_path / "security")
     wanted = mode.wanted(controllers=3, brokers=1, controller_settings=broken, broker_settings=broken)
-    with HeldPorts() as ports:
-        files = lay_out(tmp_path / "cluster", ports, random.Random(), wanted)
+    files = lay_out(tmp_path / "cluster", PORTS, random.Random(), wanted)
     assert files.client_config is not None
     of_alice = alices_config(files, dict(mode.client_settings))
     async with running(files) as nodes, client(files.bootstrap_controllers, files.client_config) as admin:

@@ -16,12 +16,13 @@ import threading
 
 import pytest
 
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.cli.ports import LOOPBACK
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.entry import main
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import DirectoryLock
 from tests.admin.command import Ran, check_golden, quorate
+from tests.ports import PORTS
 
 _CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
 _SILENT_PORT = 1
@@ -450,8 +451,7 @@ def test_a_server_that_does_not_speak_kafka_is_reported(check, name, response):
 def cluster_directory(tmp_path):
     """A cluster that was laid out and is not running."""
     directory = tmp_path / "dev"
-    with HeldPorts() as ports:
-        return lay_out(directory, ports, random.Random(7), ClusterSpec(controllers=1, brokers=1))
+    return lay_out(directory, PORTS, random.Random(), ClusterSpec(controllers=1, brokers=1))
 
 
 def test_dev_refuses_a_directory_with_other_files(check, tmp_path):

@@ -247,6 +247,19 @@ def test_cancellation_between_the_slices_of_a_fence_first_removes_the_fenced_mem
     assert [record.isr for record in result.records] == expected
 
 
+def test_cancellation_needs_one_record_if_the_chosen_member_leaves_last(cluster):
+    cluster.add_topic("t", (1, 2, 3, 4), isr=(1, 3), leader=1, adding_replicas=(3, 4))
+    cluster.replay([
+        ConfigRecord(resource_type=2, resource_name="t", name="unclean.leader.election.enable", value="true")
+    ])  # fmt: skip
+    for broker_id in (4, 3, 2, 1):
+        cluster.set_broker(broker_id, fenced=True)
+
+    result = alter_partition_reassignments(cluster.context(), request(("t", 0, None)))
+
+    assert [(record.replicas, record.isr) for record in result.records] == [((1, 2), (1,))]
+
+
 # --- rejections
 
 

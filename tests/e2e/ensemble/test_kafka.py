@@ -2,7 +2,6 @@
 
 import contextlib
 import pathlib
-import random
 import subprocess
 from collections.abc import Iterator, Sequence
 
@@ -10,12 +9,13 @@ import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 from kazoo.client import KazooClient
 
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.cli.ports import LOOPBACK
 from tests.e2e.conftest import needs
 from tests.e2e.ensemble.servers import WITHIN_S, Server, ensemble, wait_until
 from tests.e2e.java.artifacts import class_path
 from tests.e2e.kafka.cluster import FLAGS
 from tests.e2e.kafka.messages import Stream, everything, produce
+from tests.ports import free_port
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 
@@ -25,8 +25,7 @@ BROKERS = (1, 2)
 @contextlib.contextmanager
 def _broker(home: pathlib.Path, id: int, hosts: str) -> Iterator[str]:
     """Yields its address. ZooKeeper's timeouts are Kafka's defaults."""
-    with HeldPorts() as ports:
-        address = f"{LOOPBACK}:{ports.reserve(random.Random())}"
+    address = f"{LOOPBACK}:{free_port()}"
     home.mkdir()
     settings = {
         "broker.id": id,

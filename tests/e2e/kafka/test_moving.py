@@ -14,7 +14,6 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import running
 from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, lay_out
 from quorate.admin.clusters.kafka_distribution import java
@@ -28,6 +27,7 @@ from tests.e2e.java.jvm import Jvm, Ran
 from tests.e2e.kafka.cluster import FLAGS
 from tests.e2e.kafka.messages import consume, everything, produce
 from tests.e2e.kafka.scenes import in_thread, values
+from tests.ports import PORTS
 
 pytestmark = pytest.mark.e2e
 
@@ -296,13 +296,12 @@ if full():  # it takes minutes
         needs("java")
         needs("mvn")
         rng = random.Random()
-        with HeldPorts() as held:
-            wanted = ClusterSpec(controllers=3, brokers=0, controller_settings={
-                "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-                "super.users": "User:ANONYMOUS",
-            })  # fmt: skip
-            files = lay_out(tmp_path / "ours", held, rng, wanted)
-            ports = {id: held.reserve(rng) for id in (*IDS, 201, 202)}
+        wanted = ClusterSpec(controllers=3, brokers=0, controller_settings={
+            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "super.users": "User:ANONYMOUS",
+        })  # fmt: skip
+        files = lay_out(tmp_path / "ours", PORTS, rng, wanted)
+        ports = {id: PORTS.reserve(rng) for id in (*IDS, 201, 202)}
         cluster_id = uuid_to_text(random_uuid(rng))
         async with AsyncExitStack() as stack:
             jvm = stack.enter_context(Jvm(version))

@@ -16,7 +16,6 @@ import pytest
 import structlog
 import trio
 
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.entry import main
 from quorate.controller.config import ControllerConfig
@@ -42,6 +41,7 @@ from tests.metadata.zookeeper.kafka_znodes.trees import (
     real,
     with_lightweight_brokers,
 )
+from tests.ports import PORTS
 
 pytestmark = pytest.mark.e2e
 
@@ -139,15 +139,14 @@ def quorum(tmp_path):
         "authorizer.class.name": STANDARD_AUTHORIZER,
         "super.users": "User:ANONYMOUS",
     }
-    with HeldPorts() as ports:
-        wanted = ClusterSpec(
-            controllers=1,
-            brokers=0,
-            controller_settings=settings,
-            cluster_id=_cluster_id(),
-            first_controller_id=3000,
-        )
-        files = lay_out(tmp_path / "cluster", ports, random.Random(), wanted)
+    wanted = ClusterSpec(
+        controllers=1,
+        brokers=0,
+        controller_settings=settings,
+        cluster_id=_cluster_id(),
+        first_controller_id=3000,
+    )
+    files = lay_out(tmp_path / "cluster", PORTS, random.Random(), wanted)
     server = FaultyServer(with_lightweight_brokers(real("small")))
     started, made, stops = threading.Event(), [], []
 
