@@ -2,7 +2,7 @@
 
 import functools
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, Final, TypeAlias
 
 from benchmarks import acls, load
@@ -20,6 +20,7 @@ from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.raft.snapshot_writer import snapshot_batches
 from quorate.metadata.raft.state_machine import SnapshotSource
+from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.server.kafka_brokers.fetch import KafkaBatches
 from tests.controller.stepped_controller import SteppedController, codes, create
 
@@ -163,19 +164,30 @@ def replay_configs(partitions: int) -> Timed:
 
 def write_and_load_snapshot(partitions: int) -> Timed:
     node = _unchanging_leader(partitions)
-    image, snapshot_id = node.controller.committed_image, OffsetAndEpoch(node.log_end, Epoch(1))
+    return lambda: _load(node, _snapshot(node))
+
+
+def load_snapshot(partitions: int) -> Timed:
+    node = _unchanging_leader(partitions, 50)
+    return functools.partial(_load, node, [*_snapshot(node)])
+
+
+def _snapshot(node: SteppedController) -> Iterable[RecordBatch]:
     config = QuorumConfig(replica=ReplicaKey(NodeId(1)), cluster_id="benchmark")
     core = RaftCore(config, ElectionState.primordial(), MemoryLog().summary(), random.Random(1))
+    records = writer.packed_snapshot_records(node.controller.committed_image)
+    return snapshot_batches(
+        core.log.voters, SnapshotSource(OffsetAndEpoch(node.log_end, Epoch(1)), 0, records)
+    )
 
-    def timed() -> None:
-        source, loading = (
-            SnapshotSource(snapshot_id, 0, writer.packed_snapshot_records(image)),
-            SnapshotLoad(snapshot_id),
-        )
-        list(loading.steps(snapshot_batches(core.log.voters, source)))
-        check(loading.image().topics.partition_count == image.topics.partition_count, "partitions were lost")
 
-    return timed
+def _load(node: SteppedController, batches: Iterable[RecordBatch]) -> None:
+    loading, topics = (
+        SnapshotLoad(OffsetAndEpoch(node.log_end, Epoch(1))),
+        node.controller.committed_image.topics,
+    )
+    list(loading.steps(batches))
+    check(loading.image().topics.partition_count == topics.partition_count, "partitions were lost")
 
 
 def authorize(partitions: int) -> Timed:

@@ -30,6 +30,7 @@ IN_PROCESS: Final[dict[str, list[Callable[[int], operations.Timed]]]] = {
     "memos": [operations.create_topics, operations.authorize],
     "snapshot-pages": [operations.write_and_load_snapshot],
     "broker-counts": [operations.delete_topics],
+    "arrays": [operations.load_snapshot],
     "repeated": [operations.create_small_topics],
 }
 _WRITES: Final[_Loads] = {

@@ -7,6 +7,7 @@ import gc
 import inspect
 import os
 import textwrap
+from array import array
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import partial
@@ -133,6 +134,12 @@ VARIANTS: Final[dict[str, Callable[[], list[_Patch]]]] = {
     "old-objects": lambda: [_returns("metadata.server.old_objects._is_large", False)],
     "read-cache": lambda: [_returns("metadata.server.queries.read_scheduler._Key.of", None)],
     "broker-counts": lambda: [edited("metadata.image.table.count_brokers", "alike != ids", "True")],
+    "arrays": lambda: [
+        edited("metadata.image.table.int_array", 'pack(f"{len(numbers)}i", *numbers)', "numbers"),
+        _replaced(
+            "metadata.image.table.shifted", lambda starts, by: array("i", [one + by for one in starts])
+        ),
+    ],
     "repeated": lambda: [_replaced("controller.handlers.topics.Repeated", tuple)],
     "gc-thresholds": _default_thresholds,
 }

@@ -29,7 +29,7 @@ from immutables import Map
 
 from quorate.metadata.image.patterns import MAX_LIST, NOBODY, PATTERNS, Numbers, Pattern, Positions
 from quorate.metadata.image.sorted_keys import SortedKeys
-from quorate.metadata.image.table import SHARED_IDS, Page, Span, Table, TableEdit, columns
+from quorate.metadata.image.table import SHARED_IDS, Page, Span, Table, TableEdit, columns, int_array
 from quorate.metadata.image.topics import MAX_PARTITIONS_PER_TOPIC, Topic, TopicImage, TopicsImage
 from quorate.metadata.records import RECOVERED, RECOVERING, OpaqueRecord
 from quorate.metadata.records.codec import MalformedRecord
@@ -170,10 +170,14 @@ class BlockReader:
         if sizes != (ends[-1], len(patterns), 8 * len(patterns), 4 * starts[-1], 2 * starts[-1]):
             raise MalformedRecord("its sections do not have the same rows")
         directories = [SHARED_IDS[one] for (one,) in _ID.iter_unpack(ids)]
+        topic_ids, indexes = list[bytes](), list[int]()
+        for _, key, first, count in parts:
+            topic_ids += [key] * count
+            indexes += range(first, first + count)
         page = Page(
-            [*chain(*[[part.key] * part.size for part in parts])],
-            array("i", [*chain(*[range(part.first, part.first + part.size) for part in parts])]),
-            array("i", starts),
+            topic_ids,
+            int_array(indexes),
+            int_array(starts),
             bytearray(brokers),
             _decoded(directories, of_replicas),
             patterns,

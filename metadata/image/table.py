@@ -31,6 +31,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate, chain, compress
 from struct import pack, unpack
+from sys import byteorder
 from typing import ClassVar, Final, TypeAlias
 
 import attrs
@@ -49,8 +50,21 @@ PAGE_ROWS: Final = 128
 SHARED_IDS: Final = Memo[bytes, bytes](bytes, small_entry)
 """Makes equal directory ids one object, so that a replica costs only a pointer."""
 
-_COUNTED_AT_ONCE: Final = 8 * PAGE_ROWS
+_FREED_AT_ONCE: Final = 8 * PAGE_ROWS
+_COUNTED_AT_ONCE: Final = 16_384
+"""Rows and their replicas. Counting them takes a few milliseconds."""
 _ALL_FREE: Final = [FREE] * PAGE_ROWS
+
+
+def int_array(numbers: Sequence[int]) -> "array[int]":
+    """`array` itself parses a format string for each number."""
+    return array("i", pack(f"{len(numbers)}i", *numbers))
+
+
+def shifted(starts: "array[int]", by: int) -> "array[int]":
+    """Adds to all numbers at once, as digits of one integer. No start is negative, so no digit carries."""
+    total = int.from_bytes(starts, byteorder) + by * int.from_bytes(array("i", [1]) * len(starts), byteorder)
+    return array("i", total.to_bytes(4 * len(starts), byteorder))
 
 
 @attrs.define(eq=False, repr=False)
@@ -73,15 +87,15 @@ class Page:
         """The rows of these Partition records. Each record must have a directory for each replica."""
         flats = [*chain(*by_topic.values())]
         fields = [*zip(*flats, strict=False)]  # the records may have different versions
-        starts = array("i", accumulate(map(len, fields[4]), initial=0))
+        starts = int_array([*accumulate(map(len, fields[4]), initial=0)])
         return Page(
             [*chain(*[[topic_id] * len(own) for topic_id, own in by_topic.items()])],
-            array("i", fields[2]),
+            int_array(fields[2]),
             starts,
             bytearray(pack(f">{starts[-1]}i", *chain(*fields[4]))),
             [*map(SHARED_IDS.__getitem__, chain(*fields[12]))],
             [*map(pattern_of, flats)],
-            array("i", [*chain(*zip(fields[10], fields[11], strict=True))]),
+            int_array([*chain(*zip(fields[10], fields[11], strict=True))]),
         )
 
     def partition(self, slot: int) -> PartitionRegistration:
@@ -138,9 +152,8 @@ class Page:
         self.patterns[slot:stop] = source.patterns[begin:end]
         self.epochs[2 * slot : 2 * stop] = source.epochs[2 * begin : 2 * end]
         if growth := (last - first) - (old_end - old_first):
-            starts[stop:] = array("i", [start + growth for start in starts[stop:]])
-        shift = old_first - first
-        starts[slot:stop] = array("i", [start + shift for start in source.starts[begin:end]])
+            starts[stop:] = shifted(starts[stop:], growth)
+        starts[slot:stop] = shifted(source.starts[begin:end], old_first - first)
 
 
 _NO_ROWS: Final = Page()
@@ -222,7 +235,8 @@ class TableEdit:
         self._own_assignments: set[int] = set()
         self._traits: defaultdict[tuple[Trait, int], int] = defaultdict(int)
         """The changes of the counts."""
-        self._gone = list[Pattern](), bytearray()
+        self._uncounted = defaultdict[int, tuple[list[Pattern], bytearray]](lambda: ([], bytearray()))
+        """By sign: the patterns and brokers of rows that `_traits` does not have yet."""
         self._removed: Sequence[int] = ()
 
     def add(self, new: Page) -> Sequence[int]:
@@ -242,16 +256,16 @@ class TableEdit:
             self._full[place] = len(page.patterns) == PAGE_ROWS and FREE not in page.patterns[stop - 1 :]
             taken.append(range(first := place * PAGE_ROWS + slot, first + end - begin))
             begin = end
-        self._count(new.patterns, new.brokers, 1)
+        self._count((new, 0, count), 1)
         rows = range(taken[0].start, taken[-1].stop) if taken else range(0)
         return rows if len(rows) == count else array("i", chain(*taken))
 
     def replace(self, row: int, new: Page) -> None:
         """Replaces a row by the only one of `new`."""
         place, slot = divmod(row, PAGE_ROWS)
-        self._uncount(self.pages[place], slot, slot + 1)
+        self._count((self.pages[place], slot, slot + 1), -1)
         self._with_own_assignments(place).write(slot, new, 0, 1)
-        self._count(new.patterns, new.brokers, 1)
+        self._count((new, 0, 1), 1)
 
     def remove(self, rows: Sequence[int]) -> None:
         """Neighbouring topics are freed together, so the last rows stay in `pages` until `free_removed`."""
@@ -261,13 +275,13 @@ class TableEdit:
         else:
             self.free_removed()
             self._removed = rows
-        if len(self._removed) >= _COUNTED_AT_ONCE:
+        if len(self._removed) >= _FREED_AT_ONCE:
             self.free_removed()
 
     def free_removed(self) -> None:
         rows, self._removed = self._removed, ()
         for place, begin, end in in_pages(rows):
-            self._uncount(page := self.pages[place], begin, end)
+            self._count((page := self.pages[place], begin, end), -1)
             others = page.patterns[:begin] + page.patterns[end:]
             if others != _ALL_FREE[: len(others)]:
                 self._with_own_states(place).patterns[begin:end] = _ALL_FREE[begin:end]
@@ -315,29 +329,28 @@ class TableEdit:
         self.free_removed()
         while self.pages and not self.pages[-1].patterns:
             self.pages.pop()
-        if self._gone[0]:
-            self._count(*self._gone, -1)
+        for sign in [*self._uncounted]:
+            self._count_noted(sign)
         before = self._base.counts
         counts = {key: before.get(key, 0) + more or None for key, more in self._traits.items()}
         return Table(self.pages, bytes(self._full[: len(self.pages)]), patched(before, counts))
 
-    def _count(self, patterns: list[Pattern], ids: bytearray, sign: int) -> None:
-        """Counts the traits of rows that come (1) or go (-1). `ids`: their part of the column `brokers`."""
+    def _count(self, span: Span, sign: int) -> None:
+        """Notes rows that come (1) or go (-1). Many are counted together, because each count visits every broker."""
+        (page, begin, end), (patterns, ids) = span, self._uncounted[sign]
+        patterns += page.patterns[begin:end]
+        ids += page.brokers[4 * page.starts[begin] : 4 * page.starts[end]]
+        if len(patterns) + len(ids) // 4 >= _COUNTED_AT_ONCE:
+            self._count_noted(sign)
+
+    def _count_noted(self, sign: int) -> None:
+        patterns, ids = self._uncounted.pop(sign)
         counts, masks = traits_of(patterns)
         for trait, rows in counts.items():
             self._traits[trait, NO_LEADER] += sign * rows
         for trait, mask in (Trait.REPLICA, None), *masks.items():
             for broker_id, replicas in count_brokers(ids, mask).items():
                 self._traits[trait, broker_id] += sign * replicas
-
-    def _uncount(self, page: Page, begin: int, end: int) -> None:
-        """Rows that go are counted together, because a topic may have few."""
-        patterns, ids = self._gone
-        patterns += page.patterns[begin:end]
-        ids += page.brokers[4 * page.starts[begin] : 4 * page.starts[end]]
-        if len(patterns) >= _COUNTED_AT_ONCE:
-            self._count(patterns, ids, -1)
-            self._gone = [], bytearray()
 
     def _with_own_states(self, place: int) -> Page:
         page = self.pages[place]

@@ -4,6 +4,7 @@ import copy
 import gc
 import random
 import struct
+from array import array
 from collections import Counter
 from itertools import compress, groupby
 from uuid import UUID
@@ -19,7 +20,7 @@ from quorate.metadata.image.packed import topic_blocks
 from quorate.metadata.image.partition import LAST_EPOCH, PartitionRegistration, merge, partition_record
 from quorate.metadata.image.patterns import _HEALTHY, MAX_LIST, PATTERNS, SUCCESSORS, Pattern, Trait
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.table import PAGE_ROWS, count_brokers
+from quorate.metadata.image.table import PAGE_ROWS, count_brokers, int_array, shifted
 from quorate.metadata.image.writer import image_records, packed_snapshot_records
 from quorate.metadata.records import (
     ClearElrRecord,
@@ -328,3 +329,14 @@ def test_brokers_are_counted_as_by_a_counter(among, count):
 
     assert count_brokers(ids) == Counter(brokers)
     assert count_brokers(ids, mask) == Counter(compress(brokers, mask))
+
+
+@pytest.mark.parametrize("numbers", [[], [0], [-(2**31), -1, 256, 2**31 - 1]])
+def test_an_int_array_equals_a_plain_array(numbers):
+    assert int_array(numbers) == array("i", numbers)
+
+
+@pytest.mark.parametrize("by", [-255, -1, 0, 1, MAX_LIST])
+@pytest.mark.parametrize("starts", [[], [255], [255, 255, 256, MAX_LIST, 2**16, PAGE_ROWS * MAX_LIST]])
+def test_starts_are_shifted_as_one_by_one(starts, by):
+    assert shifted(array("i", starts), by).tolist() == [start + by for start in starts]
