@@ -62,7 +62,7 @@ def int_array(numbers: Sequence[int]) -> "array[int]":
 
 
 def shifted(starts: "array[int]", by: int) -> "array[int]":
-    """Adds to all numbers at once, as digits of one integer. No start is negative, so no digit carries."""
+    """Adds to all numbers at once, as digits of one integer. Numbers and sums must be from 0 to 2**31 - 1."""
     total = int.from_bytes(starts, byteorder) + by * int.from_bytes(array("i", [1]) * len(starts), byteorder)
     return array("i", total.to_bytes(4 * len(starts), byteorder))
 

@@ -175,6 +175,8 @@ def test_the_table_has_the_partitions_of_the_model_and_earlier_images_stay(seed,
     if seed % 4 == 3:  # equal patterns are then seldom one object
         monkeypatch.setattr(PATTERNS, "_function", Pattern)
         monkeypatch.setattr(memo, "MAX_BYTES", 20_000)
+    if seed % 3 == 1:  # rows are then counted before an edit ends
+        monkeypatch.setattr("quorate.metadata.image.table._COUNTED_AT_ONCE", 50)
     model, image = Model(seed), image_of([LEVEL])
     kept = [(image, {})]
     for _ in range(12):
