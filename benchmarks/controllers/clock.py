@@ -21,6 +21,7 @@ class Clock:
             pathlib.Path(f"/proc/{pid}/clear_refs").write_text("5")  # resets the peak
         writer.longest_wait_s = 0.0
         self._driver_before = time.process_time()
+        self._stolen_before = _stolen_s()
         self.began = time.perf_counter()
 
     async def read(self) -> Figures:
@@ -33,10 +34,16 @@ class Clock:
             "cpu_s": sum(cpu),
             "busiest_cpu_s": max(cpu),
             "driver_cpu_s": time.process_time() - self._driver_before,
+            "stolen_s": _stolen_s() - self._stolen_before,
             "peak_mb": max(resident_mb(pid, "VmHWM") for pid in pids),
         }
         await self._writer.pause()
         return figures | {"longest_wait_s": self._writer.longest_wait_s}
+
+
+def _stolen_s() -> float:
+    """The time for which the hypervisor has kept the cores waiting, in all (proc(5), "steal")."""
+    return int(pathlib.Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK")
 
 
 def _cpu_s(pid: int) -> float:
