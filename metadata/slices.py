@@ -13,6 +13,7 @@ import trio
 SLICE_S: Final = 0.002
 MAX_PAUSE_S: Final = 0.25
 """One step may be much longer than a slice: a large batch, or a garbage collection."""
+MAX_FAIR_SLICE_S: Final = 0.05
 
 
 class Slices:
@@ -38,3 +39,16 @@ async def in_slices(steps: Iterable[object], rest: float) -> None:
     slices = Slices()
     for _ in steps:
         await slices.pause_if_due(rest)
+
+
+async def in_fair_slices(steps: Iterable[object]) -> None:
+    """Takes all steps. A slice is as long as the other tasks ran before it, from `SLICE_S` to `MAX_FAIR_SLICE_S`.
+
+    It is for work that other tasks cause. With slices of a fixed length, it would fall behind when theirs are long.
+    """
+    end = time.thread_time() + SLICE_S
+    for _ in steps:
+        if (paused := time.thread_time()) >= end:
+            await trio.lowlevel.checkpoint()
+            resumed = time.thread_time()
+            end = resumed + min(max(resumed - paused, SLICE_S), MAX_FAIR_SLICE_S)

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from quorate.metadata.slices import MAX_PAUSE_S, in_slices
+from quorate.metadata.slices import MAX_FAIR_SLICE_S, MAX_PAUSE_S, SLICE_S, in_fair_slices, in_slices
 
 
 @pytest.mark.parametrize(
@@ -25,3 +25,22 @@ async def test_the_pause_after_a_slice_follows_its_cpu_time_up_to_a_cap(
     await in_slices(steps(), rest=24)
 
     assert trio.current_time() - frozen_s == pytest.approx(pause_s)
+
+
+@pytest.mark.parametrize(("others_s", "slice_s"), [(0, SLICE_S), (0.02, 0.02), (5, MAX_FAIR_SLICE_S)])
+async def test_a_fair_slice_is_as_long_as_the_other_tasks_ran_up_to_a_cap(monkeypatch, others_s, slice_s):
+    slices_s = [0.0]
+
+    async def run_others():
+        slices_s.append(0.0)
+
+    def steps():
+        while len(slices_s) < 4:
+            slices_s[-1] += 0.0001
+            yield
+
+    monkeypatch.setattr("time.thread_time", lambda: sum(slices_s) + others_s * len(slices_s))
+    monkeypatch.setattr("trio.lowlevel.checkpoint", run_others)
+    await in_fair_slices(steps())
+
+    assert slices_s[:3] == pytest.approx([SLICE_S, slice_s, slice_s], abs=0.0002)

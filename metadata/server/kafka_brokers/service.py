@@ -4,7 +4,9 @@ The core sees ordinary observers. It decides what a broker gets, and how long it
 the converted snapshot, whose positions differ.
 
 A response with few new records is converted at once. Others are converted by a task, in slices, and carry only as many
-batches as it converts well within a broker's request timeout.
+batches as it converts well within a broker's request timeout. The task then converts the batches that follow,
+so that the next Fetch gets them at once. Otherwise a broker would fall ever further behind a busy leader: a response
+that waits for the task takes several turns of the node, and each turn may append thousands of records.
 
 A broker with a later epoch than this node retries without backoff, for ever. So its response is delayed a little: by
 then this node usually knows that epoch too.
@@ -12,8 +14,9 @@ then this node usually knows that epoch too.
 
 from collections import deque
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
-from itertools import chain
+from itertools import chain, takewhile
 from typing import Any, Final
 
 import attrs
@@ -43,7 +46,7 @@ from quorate.metadata.server.kafka_brokers.fetch import (
     snapshot_to_kafka,
 )
 from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots
-from quorate.metadata.slices import in_slices
+from quorate.metadata.slices import in_fair_slices
 
 _KINDS: Final = (raft.FetchRequest, raft.FetchSnapshotRequest)
 _PAUSE_S: Final = 0.1
@@ -51,6 +54,8 @@ RECORDS_AT_ONCE: Final = 256
 """Converted inside a turn of the node: a few milliseconds."""
 RECORDS_PER_RESPONSE: Final = 5_000
 """Converted for one response, unless its first batch has more."""
+RECORDS_AHEAD: Final = 3 * RECORDS_PER_RESPONSE
+"""Converted before a broker asks for them. Their bytes are a small part of the cache."""
 
 
 class KafkaBrokerService:
@@ -66,6 +71,8 @@ class KafkaBrokerService:
         self._later: deque[tuple[float, Call, FetchRequest, FetchResponse]] = deque()
         self._wanted = trio.lowlevel.ParkingLot()
         self._unconverted: deque[tuple[Call, FetchRequest, FetchResponse]] = deque()
+        self._ahead: Sequence[RecordBatch] = ()
+        """What follows the last response that was cut."""
         self._converter = trio.lowlevel.ParkingLot()
         self.brokers: set[ReplicaKey] = set()
         """The replicas that fetch here: brokers, since Kafka's controllers are never in this quorum."""
@@ -125,27 +132,39 @@ class KafkaBrokerService:
 
     async def _convert(self) -> None:
         while True:
-            if not self._unconverted:
-                await self._converter.park()
-                continue
-            call, asked, response = self._unconverted.popleft()
-            if call.connected():
+            if self._unconverted:
+                call, asked, response = self._unconverted.popleft()
                 try:
-                    await self._convert_and_send(call, asked, response)
+                    if call.connected():
+                        await self._convert_and_send(call, asked, response)
                 except Exception as error:  # noqa: BLE001  `fail` decides
                     call.fail(error)
+            elif self._ahead:
+                await self._convert_ahead()
+            else:
+                await self._converter.park()
+                continue
             await trio.lowlevel.checkpoint()
 
     async def _convert_and_send(self, call: Call, asked: FetchRequest, response: FetchResponse) -> None:
         batches = self._batches.within(response.batches, RECORDS_PER_RESPONSE) or response.batches[:1]
-        await in_slices(chain.from_iterable(map(self._batches.convert, batches)), rest=0)
+        await in_fair_slices(chain.from_iterable(map(self._batches.convert, batches)))
         self._send_fetched(call, asked, response, batches)
+
+    async def _convert_ahead(self) -> None:
+        """Ends after the present batch when a response waits."""
+        batches, self._ahead = takewhile(lambda _: not self._unconverted, self._ahead), ()
+        with suppress(Exception):  # the Fetch that asks for the batch meets the same error, and reports it
+            await in_fair_slices(chain.from_iterable(map(self._batches.convert, batches)))
 
     def _send_fetched(
         self, call: Call, asked: FetchRequest, response: FetchResponse, batches: Sequence[RecordBatch]
     ) -> None:
         sent = attrs.evolve(response, leader=self._leader_at(call, response.leader), batches=tuple(batches))
         call.respond(fetched_to_kafka(sent, asked, self._batches))
+        if len(batches) < len(response.batches):
+            self._ahead = self._batches.within(response.batches[len(batches) :], RECORDS_AHEAD)
+            self._converter.unpark()
 
     def _fetch_snapshot(self, call: Call, asked: FetchSnapshotRequest) -> None:
         self._check_replica(asked.replica)

@@ -17,9 +17,14 @@ from quorate.metadata.protocol import raft as wire
 from quorate.metadata.protocol.table import APIS, decode_response, encode_request
 from quorate.metadata.raft.core import messages as raft
 from quorate.metadata.raft.disk.free_space import FreeSpace
+from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.kafka_format import decode_batches
 from quorate.metadata.server.kafka_brokers import fetch
-from quorate.metadata.server.kafka_brokers.service import RECORDS_PER_RESPONSE, KafkaBrokerService
+from quorate.metadata.server.kafka_brokers.service import (
+    RECORDS_AHEAD,
+    RECORDS_PER_RESPONSE,
+    KafkaBrokerService,
+)
 from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots
 from tests.metadata.raft.log.building import batch, point, snapshot_batches
 from tests.metadata.raft.node_rig import ReplicaQueries
@@ -239,6 +244,73 @@ async def test_a_repeated_fetch_is_served_from_the_cache(tmp_path: Any) -> None:
         served.reply(long_log(1_000, 8))
 
         assert again.frames == first.frames
+
+
+def fetch_from(served: ServiceRig, log: raft.FetchResponse, first: int, end: int | None = None) -> Sent:
+    (topic,) = asking().topics
+    partition = attrs.evolve(topic.partitions[0], fetch_offset=log.batches[first].base_offset)
+    sent = served.send(attrs.evolve(asking(), topics=(attrs.evolve(topic, partitions=(partition,)),)))
+    served.reply(attrs.evolve(log, batches=log.batches[first:end]))
+    return sent
+
+
+async def test_a_limited_number_of_records_is_converted_for_the_next_fetch(tmp_path: Any) -> None:
+    log, first, ahead = long_log(1_000, 40), RECORDS_PER_RESPONSE // 1_000, RECORDS_AHEAD // 1_000
+    async with serving(tmp_path) as served:
+        fetch_from(served, log, 0)
+        for at in (first, first + ahead):
+            await trio.testing.wait_all_tasks_blocked()
+            records = fetch_from(served, log, at).answer.responses[0].partitions[0].records
+
+            assert records == b"".join(map(fetch.in_kafkas_form, log.batches[at : at + ahead]))
+
+
+async def test_a_waiting_fetch_goes_before_the_conversion_ahead(
+    tmp_path: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("time.thread_time", itertools.count(step=0.00002).__next__)
+    log = long_log(1_000, 30)
+    async with serving(tmp_path) as served:
+        await fetch_from(served, log, 0).answered.wait()
+        await trio.lowlevel.checkpoint()
+        await fetch_from(served, log, 29).answered.wait()
+
+        assert records_in(fetch_from(served, log, 0)) == RECORDS_PER_RESPONSE + 1_000
+
+
+async def test_a_malformed_batch_fails_only_the_fetch_that_asks_for_it(tmp_path: Any) -> None:
+    log = long_log(RECORDS_PER_RESPONSE, 1)
+    malformed = RecordBatch.seal_payload(
+        b"\xff", record_count=1_000, base_offset=log.high_watermark, epoch=3, append_time_ms=0
+    )
+    log = attrs.evolve(log, batches=(*log.batches, malformed))
+    async with serving(tmp_path) as served:
+        first = fetch_from(served, log, 0)
+        await trio.testing.wait_all_tasks_blocked()
+        second = fetch_from(served, log, 1)
+        await second.answered.wait()
+
+    assert records_in(first) == RECORDS_PER_RESPONSE
+    assert second.answer.error_code is ErrorCode.unknown_server_error
+
+
+async def test_a_broker_keeps_up_with_a_leader_whose_turns_are_long(
+    tmp_path: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A turn appends 2,000 records in 60 ms, and their conversion takes 20 ms."""
+    log, steps, turn, received = long_log(2_000, 30), itertools.count(step=0.00001), 0, 0
+    monkeypatch.setattr("time.thread_time", lambda: next(steps) + 0.06 * turn)
+    async with serving(tmp_path) as served:
+        sent = None
+        for turn in range(1, 31):
+            if sent is None:
+                sent = fetch_from(served, log, received, turn)
+            elif sent.frames:
+                received, sent = received + records_in(sent) // 2_000, None
+            for _ in range(5):
+                await trio.lowlevel.checkpoint()
+
+            assert turn - received <= 8
 
 
 async def test_nothing_is_converted_for_a_broker_that_has_left(tmp_path: Any) -> None:
