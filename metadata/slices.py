@@ -44,7 +44,7 @@ async def in_slices(steps: Iterable[object], rest: float) -> None:
 async def in_fair_slices(steps: Iterable[object]) -> None:
     """Takes all steps. A slice is as long as the other tasks ran before it, from `SLICE_S` to `MAX_FAIR_SLICE_S`.
 
-    It is for work that other tasks cause. With slices of a fixed length, it would fall behind when theirs are long.
+    It is for work that must keep pace with other tasks, whose turns may be much longer than `SLICE_S`.
     """
     end = time.thread_time() + SLICE_S
     for _ in steps:

@@ -102,9 +102,14 @@ class KafkaBatches:
         return (batch.base_offset, batch.epoch) in self._kept
 
     def within(self, batches: Sequence[RecordBatch], records: int) -> Sequence[RecordBatch]:
-        """The first batches whose conversion costs no more than that of so many records; maybe none."""
+        """The first batches whose conversion costs no more than that of so many records; maybe none.
+
+        The cached ones count as used, so that converting the others does not evict them.
+        """
         for count, batch in enumerate(batches):
-            if batch not in self:
+            if batch in self:
+                self._kept.move_to_end((batch.base_offset, batch.epoch))
+            else:
                 records -= max(batch.record_count, len(batch.data) // _BYTES_PER_RECORD)
                 if records < 0:
                     return batches[:count]

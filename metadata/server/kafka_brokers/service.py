@@ -4,7 +4,7 @@ The core sees ordinary observers. It decides what a broker gets, and how long it
 the converted snapshot, whose positions differ.
 
 A response with few new records is converted at once. Others are converted by a task, in slices, and carry only as many
-batches as it converts well within a broker's request timeout. The task then converts the batches that follow,
+batches as it converts well within a broker's request timeout. The task then converts the batches that it cut off,
 so that the next Fetch gets them at once. Otherwise a broker would fall ever further behind a busy leader: a response
 that waits for the task takes several turns of the node, and each turn may append thousands of records.
 
@@ -13,7 +13,7 @@ then this node usually knows that epoch too.
 """
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import chain, takewhile
@@ -139,6 +139,7 @@ class KafkaBrokerService:
                         await self._convert_and_send(call, asked, response)
                 except Exception as error:  # noqa: BLE001  `fail` decides
                     call.fail(error)
+                await in_fair_slices(self._send_converted())
             elif self._ahead:
                 await self._convert_ahead()
             else:
@@ -151,8 +152,17 @@ class KafkaBrokerService:
         await in_fair_slices(chain.from_iterable(map(self._batches.convert, batches)))
         self._send_fetched(call, asked, response, batches)
 
+    def _send_converted(self) -> Iterator[None]:
+        """Sends each waiting response whose first batch is converted by now: most brokers ask for the same one."""
+        ready = [one for one in self._unconverted if one[2].batches[0] in self._batches]
+        self._unconverted = deque(one for one in self._unconverted if one[2].batches[0] not in self._batches)
+        for call, asked, response in ready:
+            if call.connected():
+                call.guard(self._fetched)(call, asked, response)
+            yield
+
     async def _convert_ahead(self) -> None:
-        """Ends after the present batch when a response waits."""
+        """When a response waits, it finishes the present batch and drops the others."""
         batches, self._ahead = takewhile(lambda _: not self._unconverted, self._ahead), ()
         with suppress(Exception):  # the Fetch that asks for the batch meets the same error, and reports it
             await in_fair_slices(chain.from_iterable(map(self._batches.convert, batches)))

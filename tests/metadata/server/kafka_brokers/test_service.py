@@ -294,23 +294,37 @@ async def test_a_malformed_batch_fails_only_the_fetch_that_asks_for_it(tmp_path:
     assert second.answer.error_code is ErrorCode.unknown_server_error
 
 
-async def test_a_broker_keeps_up_with_a_leader_whose_turns_are_long(
-    tmp_path: Any, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("brokers", [1, 30])
+async def test_brokers_keep_up_with_a_leader_whose_turns_are_long(
+    tmp_path: Any, monkeypatch: pytest.MonkeyPatch, brokers: int
 ) -> None:
     """A turn appends 2,000 records in 60 ms, and their conversion takes 20 ms."""
-    log, steps, turn, received = long_log(2_000, 30), itertools.count(step=0.00001), 0, 0
+    log, steps, turn = long_log(2_000, 60), itertools.count(step=0.00001), 0
     monkeypatch.setattr("time.thread_time", lambda: next(steps) + 0.06 * turn)
+    batch_bytes, received, fetches = len(fetch.in_kafkas_form(log.batches[0])), [0] * brokers, {}
     async with serving(tmp_path) as served:
-        sent = None
-        for turn in range(1, 31):
-            if sent is None:
-                sent = fetch_from(served, log, received, turn)
-            elif sent.frames:
-                received, sent = received + records_in(sent) // 2_000, None
+        for turn in range(1, 61):
+            for broker in range(brokers):
+                if broker not in fetches:
+                    fetches[broker] = fetch_from(served, log, received[broker], turn)
+                elif fetches[broker].frames:
+                    records = fetches.pop(broker).answer.responses[0].partitions[0].records
+                    received[broker] += round(len(records) / batch_bytes)
             for _ in range(5):
                 await trio.lowlevel.checkpoint()
 
-            assert turn - received <= 8
+            assert turn - min(received) <= 8
+
+
+def test_converting_a_cheap_response_does_not_evict_its_cached_batches(monkeypatch) -> None:
+    monkeypatch.setattr(fetch, "CACHE_BATCHES", 4)
+    cache, batches = fetch.KafkaBatches(), long_log(1, 5).batches
+    for one in batches[1:]:
+        cache.bytes_of(one)
+    for one in cache.within(batches[:3], 1):
+        cache.bytes_of(one)
+
+    assert cache.translated == 5
 
 
 async def test_nothing_is_converted_for_a_broker_that_has_left(tmp_path: Any) -> None:
