@@ -40,11 +40,14 @@ async def keep_registered(
         if _is_registered(machine.image, registration):
             pause = _FIRST_PAUSE_S
             await trio.sleep(_POLL_INTERVAL_S)
-        elif await _register(machine.node.leader, registration, security):
+        elif await _register(leader := machine.node.leader, registration, security):
             await trio.sleep(pause)
         else:
-            await trio.sleep(pause * rng.uniform(0.8, 1.2))
-            pause = min(_LONGEST_PAUSE_S, pause * 2)
+            # The backoff is for one leader. A long election must not delay the registration with its winner.
+            with trio.move_on_after(pause * rng.uniform(0.8, 1.2)):
+                while machine.node.leader == leader:  # noqa: ASYNC110  only while it is not registered
+                    await trio.sleep(_FIRST_PAUSE_S)
+            pause = min(_LONGEST_PAUSE_S, pause * 2) if machine.node.leader == leader else _FIRST_PAUSE_S
 
 
 def _is_registered(image: MetadataImage, registration: ControllerRegistrationRequest) -> bool:
