@@ -1,12 +1,15 @@
 """`benchmarks controllers`: its phases run on real controllers and need the work, and its tables are right."""
 
 import argparse
+import os
 import uuid
+from array import array
+from unittest import mock
 
 import pytest
 import trio
 
-from benchmarks.controllers import options, phases, report, requests, rounds
+from benchmarks.controllers import clock, options, phases, report, requests, rounds
 from benchmarks.controllers.brokers import Broker
 from benchmarks.controllers.channel import prepare
 from benchmarks.controllers.clusters import MIXED, UNIFORM, Cluster
@@ -19,6 +22,7 @@ from benchmarks.controllers.partitions import (
     State,
     topic_name,
 )
+from benchmarks.controllers.probe import Probe
 from benchmarks.controllers.quorums import THIS_TREE, Quorate
 from benchmarks.load import LoadFailed
 from quorate.metadata.records import PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord
@@ -160,6 +164,7 @@ def test_fetcher_ignores_a_batch_that_is_cut_off():
 
 def _run(side, seconds, **more):
     figures = {"seconds": seconds, "cpu_s": 2 * seconds, "peak_mb": 1234.0, "longest_wait_s": 0.25}
+    figures["probe_loops"] = seconds * (100 if side == "kafka" else 200)
     return {
         "round": 1,
         "cluster": UNIFORM,
@@ -184,6 +189,12 @@ def test_tables_have_medians_and_ratios_and_omit_phases_that_a_side_did_not_run(
         "| … until its leaders have moved | 12 | 0.50 |  |  |",
         "| create | 12, mixed |  | 3.0 |  |",
         "",
+        "| loops of the probe | brokers | quorate | kafka | quorate / kafka |",
+        "|---|---|---|---|---|",
+        "| create | 12 | 400 | 800 | 0.50 |",
+        "| a broker is fenced | 12 | 200 |  |  |",
+        "| create | 12, mixed |  | 300 |  |",
+        "",
         "| CPU s / peak MB / longest wait s | brokers | quorate | kafka |",
         "|---|---|---|---|",
         "| create | 12 | 4.0 / 1,234 / 0.25 | 16.0 / 1,234 / 0.25 |",
@@ -191,6 +202,23 @@ def test_tables_have_medians_and_ratios_and_omit_phases_that_a_side_did_not_run(
         "| create | 12, mixed |  | 6.0 / 1,234 / 0.25 |",
     ]
     assert report.failures(runs) == ["round 1, uniform, 12 brokers, kafka failed: it exited"]
+
+
+@pytest.mark.parametrize(("samples", "speed"), [((), 10), ((20, 60), 30)])
+async def test_a_phase_is_measured_at_the_speed_of_its_own_time_without_the_stolen_part(
+    tmp_path, monkeypatch, samples, speed
+):
+    monkeypatch.setattr(clock, "time", mock.Mock(perf_counter=iter([1, 9]).__next__, process_time=float))
+    monkeypatch.setattr(clock, "_stolen_s", iter([5, 11]).__next__)
+    monkeypatch.setattr(os, "cpu_count", lambda: 2)
+    (path := tmp_path / "probe").write_bytes(array("d", [999, 10]))
+    running = clock.Clock(mock.Mock(pids=lambda: {1: os.getpid()}), mock.AsyncMock(), Probe(path))
+    path.write_bytes(array("d", [999, 10, *samples]))
+
+    figures = await running.read()
+
+    assert (figures["seconds"], figures["stolen_s"], figures["probe_speed"]) == (8, 6, speed)
+    assert figures["probe_loops"] == 5 * speed
 
 
 def _plan_of(words):
@@ -281,6 +309,7 @@ async def test_every_phase_completes_on_real_controllers_after_another_side_has_
     assert figures["metadata"]["response_bytes"] > 200 * 30
     assert all(found["repetitions"][0][f"snapshot_bytes_{id}"] > 1_000 for id in (1, 2, 3))
     assert figures["restart"]["cpu_s"] > 0
+    assert figures["restart"]["probe_speed"] != figures["create"]["probe_speed"]
     assert all(one["peak_mb"] > 10 for one in figures.values())
 
 

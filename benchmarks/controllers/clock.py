@@ -1,10 +1,14 @@
-"""The figures of one phase: time, CPU time, peak memory and the longest wait of another client."""
+"""The figures of one phase: time, CPU time, peak memory and the longest wait of another client.
+
+`probe_loops` is the time in another unit: the loops that `probe` could have run on one core meanwhile.
+"""
 
 import os
 import pathlib
 import time
 
 from benchmarks.clusters import resident_mb
+from benchmarks.controllers.probe import Probe
 from benchmarks.controllers.quorums import Quorum
 from benchmarks.controllers.writer import Writer
 
@@ -14,14 +18,15 @@ Figures = dict[str, float]
 class Clock:
     """Starts when it is created. CPU time and memory come from Linux's /proc."""
 
-    def __init__(self, quorum: Quorum, writer: Writer) -> None:
-        self._quorum, self._writer = quorum, writer
+    def __init__(self, quorum: Quorum, writer: Writer, probe: Probe) -> None:
+        self._quorum, self._writer, self._probe = quorum, writer, probe
         self._cpu_before = {pid: _cpu_s(pid) for pid in quorum.pids().values()}
         for pid in self._cpu_before:
             pathlib.Path(f"/proc/{pid}/clear_refs").write_text("5")  # resets the peak
         writer.longest_wait_s = 0.0
         self._driver_before = time.process_time()
         self._stolen_before = _stolen_s()
+        self._probe_before = probe.position()
         self.began = time.perf_counter()
 
     async def read(self) -> Figures:
@@ -29,12 +34,15 @@ class Clock:
         seconds = time.perf_counter() - self.began
         pids = self._quorum.pids().values()
         cpu = [_cpu_s(pid) - self._cpu_before.get(pid, 0.0) for pid in pids]
+        stolen_s, speed = _stolen_s() - self._stolen_before, self._probe.speed(self._probe_before)
         figures = {
             "seconds": seconds,
+            "probe_loops": max(seconds - stolen_s / (os.cpu_count() or 1), 0.0) * speed,
+            "probe_speed": speed,
             "cpu_s": sum(cpu),
             "busiest_cpu_s": max(cpu),
             "driver_cpu_s": time.process_time() - self._driver_before,
-            "stolen_s": _stolen_s() - self._stolen_before,
+            "stolen_s": stolen_s,
             "peak_mb": max(resident_mb(pid, "VmHWM") for pid in pids),
         }
         await self._writer.pause()

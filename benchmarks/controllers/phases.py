@@ -41,6 +41,7 @@ from benchmarks.controllers.partitions import (
     Partitions,
     State,
 )
+from benchmarks.controllers.probe import Probe
 from benchmarks.controllers.quorums import NEW_CONTROLLER, VOTERS, Quorum, Side
 from benchmarks.controllers.writer import Writer
 from benchmarks.load import LoadFailed, acknowledged
@@ -106,6 +107,7 @@ class Run:
         self._brokers: dict[int, Broker] = {}
         self._admin = controllers.channel()
         self._writer = Writer(controllers)
+        self._probe = Probe(quorum.directory / "probe")
         self._partitions = Partitions(watched=(_FENCED, _STOPPING))
         self._down: set[int] = set()
         self._topics: list[Topic] = []
@@ -114,6 +116,7 @@ class Run:
     async def start(self) -> None:
         await self.quorum.format(VOTERS)
         await self.quorum.start(VOTERS)
+        await self._nursery.start(self._probe.run)
         self._nursery.start_soon(self._fetcher.run)
         self._nursery.start_soon(self._writer.run)
         await self._fetcher.until(lambda: self._fetcher.epoch > 0)
@@ -313,7 +316,7 @@ class Run:
             waiting.deadline = trio.current_time() + _RECORDS_WITHIN_S
 
         async with trio.open_nursery() as nursery:
-            clock = Clock(self.quorum, self._writer)
+            clock = Clock(self.quorum, self._writer, self._probe)
             nursery.start_soon(work_and_set_deadline)
             with waiting:
                 while expected:
@@ -382,7 +385,7 @@ class Run:
     async def _until_idle(self) -> None:
         """Waits for the snapshots that follow the last phase."""
         for _ in range(_SNAPSHOT_WITHIN_S // _IDLE_S):
-            clock = Clock(self.quorum, self._writer)
+            clock = Clock(self.quorum, self._writer, self._probe)
             await trio.sleep(_IDLE_S)
             if (await clock.read())["cpu_s"] < _IDLE_CPU_S:
                 return
@@ -398,7 +401,7 @@ class Run:
 
         decode = prepared[0].decode
         await _together(functools.partial(write, channel, 1) for channel in channels)  # connects
-        clock = Clock(self.quorum, self._writer)
+        clock = Clock(self.quorum, self._writer, self._probe)
         await _together(functools.partial(write, channel, each) for channel in channels)
         figures = await clock.read()
         for channel in channels:
@@ -418,7 +421,7 @@ class Run:
         began = time.perf_counter()
         responses = [await self._admin.send(request) for request in singles]
         single_topics_s = time.perf_counter() - began
-        clock = Clock(self.quorum, self._writer)
+        clock = Clock(self.quorum, self._writer, self._probe)
         self._writer.resume()
         everything = await self._admin.send(of_all)
         figures = await clock.read()
@@ -437,7 +440,7 @@ class Run:
         """From the start of a fourth controller with an empty disk, until it shows the last write before its start."""
         await self.quorum.format([NEW_CONTROLLER])
         value = await self._writer.write()
-        clock = Clock(self.quorum, self._writer)
+        clock = Clock(self.quorum, self._writer, self._probe)
         self._writer.resume()
         await self.quorum.start([NEW_CONTROLLER])
         await self._writer.until_shown(NEW_CONTROLLER, value)
@@ -448,7 +451,7 @@ class Run:
     async def fail_over(self) -> Figures:
         """From SIGKILL of the leader to the next acknowledged write."""
         leader = self.controllers.leader
-        clock = Clock(self.quorum, self._writer)
+        clock = Clock(self.quorum, self._writer, self._probe)
         self.quorum.nodes[leader].kill()
         figures = await self._until_write(clock, [id for id in VOTERS if id != leader])
         await self.quorum.kill([leader])
@@ -457,7 +460,7 @@ class Run:
     async def restart(self) -> Figures:
         """All controllers are killed. From their start to the next acknowledged write."""
         await self.quorum.kill(VOTERS)
-        clock = Clock(self.quorum, self._writer)
+        clock = Clock(self.quorum, self._writer, self._probe)
         await self.quorum.start(VOTERS)
         return await self._until_write(clock, VOTERS)
 

@@ -57,16 +57,17 @@ def line(figures: Mapping[str, float]) -> str:
 
 
 def tables(rows: Sequence[Row]) -> str:
-    """The times with the first side's ratio to each other side, then the costs."""
+    """The times with the first side's ratio to each other side, the same in loops of the probe, then the costs."""
     sides = list(dict.fromkeys(row["side"] for row in rows))
     clusters = list(dict.fromkeys(_brokers(row) for row in rows))
     found = {(_brokers(row), row["phase"], row["side"]): row for row in rows}
-    times, costs = [], []
+    times, loops, costs = [], [], []
     for brokers in clusters:
         for phase, title in _TITLES.items():
             cells = [found.get((brokers, phase, side), {}) for side in sides]
             if any(cells):
                 times.append([title, brokers, *_with_ratios([cell.get("seconds") for cell in cells])])
+                loops.append([title, brokers, *_with_ratios([cell.get("probe_loops") for cell in cells])])
                 costs.append([title, brokers, *map(_costs, cells)])
             for key, subtitle in _SUBTITLES.items():
                 if any(seconds := [cell.get(key) for cell in cells]):
@@ -75,6 +76,7 @@ def tables(rows: Sequence[Row]) -> str:
     return "\n\n".join(
         (
             _table(["seconds", "brokers", *sides, *ratios], times),
+            _table(["loops of the probe", "brokers", *sides, *ratios], loops),
             _table(["CPU s / peak MB / longest wait s", "brokers", *sides], costs),
         )
     )
