@@ -11,8 +11,9 @@ from quorate.controller.wording import MAX_LISTED, one_line
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.java_values import is_address
 from quorate.metadata.configs.validation import is_invalid_alone
-from quorate.metadata.image.configs import ConfigsImage, Resource
+from quorate.metadata.image.configs import TOPIC, ConfigsImage, Resource
 from quorate.metadata.image.settings import QuotasImage
+from quorate.metadata.memo import Memo, small_entry
 
 _HARM: Final = "Kafka's brokers may fail to apply it, and other settings with it."
 
@@ -26,7 +27,7 @@ class InvalidValues:
         self._invalid: set[Resource] = set()
 
     def scan(self, configs: ConfigsImage, quotas: QuotasImage) -> Iterator[None]:
-        """Each step reads one value at most. Configs that were valid in the last scan are not parsed again."""
+        """Each step parses one value at most. Configs that were valid in the last scan are not parsed again."""
         first: list[Finding] = []
         count = 0
         for steps in (self._in_configs(configs), _in_quotas(quotas)):
@@ -41,15 +42,19 @@ class InvalidValues:
 
     def _in_configs(self, configs: ConfigsImage) -> Iterator[Finding | None]:
         invalid = set()
+        verdicts = Memo[tuple[int, str, str, str], bool](lambda case: is_invalid_alone(*case), small_entry)
         for resource, values in configs.unordered():
             yield None
             if values is self._configs.of(*resource) and resource not in self._invalid:
                 continue
+            kind, name = resource
             for key, text in values.items():
-                if is_invalid_alone(*resource, key, text):
+                case = (kind, "" if kind == TOPIC else name, key, text)  # many topics have equal values
+                is_new = case not in verdicts
+                if verdicts[case]:
                     invalid.add(resource)
                     yield _of_config(resource, key)
-                else:
+                elif is_new:
                     yield None
         self._configs, self._invalid = configs, invalid
 

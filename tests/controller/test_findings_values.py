@@ -82,6 +82,26 @@ def test_a_stored_invalid_config_is_named_until_it_is_mended(
     assert scanned(values, cluster) == []
 
 
+def test_equal_values_are_parsed_once_and_every_invalid_one_is_named() -> None:
+    stored = [
+        *[(TOPIC, name, "retention.ms", text) for name, text in zip("abcde", "1x1x1", strict=True)],
+        (TOPIC, "a", "cleanup.policy", "1"),
+        *[(BROKER, name, "listeners", "A://:1") for name in ("", "1")],
+        (BROKER, "", "retention.ms", "x"),
+    ]
+    cluster, plain = ClusterState(), validation.is_invalid_alone
+    cluster.replay([config_record(*one) for one in stored])
+    with mock.patch("quorate.controller.findings_values.is_invalid_alone", wraps=plain) as parse:
+        values, parsed = InvalidValues(), 0
+        for _ in values.scan(cluster.image.configs, cluster.image.quotas):
+            assert parse.call_count <= parsed + 1
+            parsed = parse.call_count
+
+    assert parsed == len(stored) - 3
+    named = sorted(one.text.split("'")[1] for one in values.findings)
+    assert named == sorted(one[1] or "<default>" for one in stored if plain(*one)) == ["<default>", *"abd"]
+
+
 @pytest.mark.parametrize(("address", "findings"), [("::1%nosuch", 1), ("host.example", 0)])
 def test_a_stored_quota_without_a_valid_address_can_only_be_removed(address: str, findings: int) -> None:
     cluster, who = ClusterState(), quotas.entity(ip=address)
