@@ -68,7 +68,7 @@ class PartitionBudget:
                 ErrorCode.throttling_quota_exceeded,
                 f"The throttling quota has been exceeded: {RATE} is {self.rate:g}. Try again in {self.throttle_ms} ms.",
             )
-        self.bucket = attrs.evolve(self.bucket, permits=self.bucket.permits - permits)
+        self.bucket = Bucket(self.bucket.permits - permits, self.bucket.at_ms)
         if not self.strict and self.bucket.permits < 0:
             self.throttle_ms = self._debt_ms()
 
