@@ -46,7 +46,8 @@ UNASSIGNED_DIRECTORY: Final = uuid.UUID(int=1)
 LOST_DIRECTORY: Final = uuid.UUID(int=2)
 """The replica's directory went offline before its broker reported it (KIP-858)."""
 
-_UUIDS_KEPT: Final = 16_384
+_UUIDS_KEPT: Final = 1_024
+"""Few, because the ids of deleted topics stay, and keep the allocator from releasing the memory around them."""
 _UUID_TEXT: Final = re.compile(r"[A-Za-z0-9_-]{22}")
 _MAX_CLUSTER_ID_LENGTH: Final = 1000
 

@@ -50,6 +50,8 @@ PAGE_ROWS: Final = 128
 SHARED_IDS: Final = Memo[bytes, bytes](bytes, small_entry)
 """Makes equal directory ids one object, so that a replica costs only a pointer."""
 
+_directory: Final = Memo(uuid_from_bytes, small_entry).__getitem__
+"""A cluster may have more directories than `uuid_from_bytes` keeps."""
 _FREED_AT_ONCE: Final = 8 * PAGE_ROWS
 _COUNTED_AT_ONCE: Final = 16_384
 """Rows and their replicas. Counting them takes a few milliseconds."""
@@ -104,7 +106,7 @@ class Page:
         members = replicas + pattern.others
         isr, removing, adding, eligible, last_known = pattern.pickers
         return PartitionRegistration(
-            replicas, tuple(map(uuid_from_bytes, self.directories[start : start + pattern.size])),
+            replicas, tuple(map(_directory, self.directories[start : start + pattern.size])),
             isr(members), removing(members), adding(members), eligible(members), last_known(members),
             members[pattern.leader], pattern.positions.recovery, self.epochs[2 * slot], self.epochs[2 * slot + 1],
         )  # fmt: skip
