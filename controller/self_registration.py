@@ -42,6 +42,8 @@ async def keep_registered(
             await trio.sleep(_POLL_INTERVAL_S)
         elif await _register(leader := machine.node.leader, registration, security):
             await trio.sleep(pause)
+            # Each success writes a record, and the image may be far behind.
+            pause = min(_LONGEST_PAUSE_S, pause * 2)
         else:
             # The backoff is for one leader. A long election must not delay the registration with its winner.
             with trio.move_on_after(pause * rng.uniform(0.8, 1.2)):

@@ -2,6 +2,7 @@
 
 import random
 from types import SimpleNamespace
+from unittest import mock
 
 import trio
 
@@ -31,3 +32,12 @@ async def test_a_new_leader_ends_the_backoff_and_starts_it_again(autojump_clock,
     assert attempts_s[0] <= 0.05
     assert attempts_s[1] <= 0.11
     assert attempts_s[-1] - attempts_s[-2] >= 1.6
+
+
+async def test_a_controller_whose_image_lags_backs_off_after_a_success(autojump_clock, monkeypatch) -> None:
+    monkeypatch.setattr(self_registration, "_register", register := mock.AsyncMock(return_value=True))
+    machine = SimpleNamespace(node=SimpleNamespace(leader=LeaderAndEpoch(1)), image=MetadataImage.EMPTY)
+    with trio.move_on_after(10):
+        await self_registration.keep_registered(machine, None, random.Random(0))
+
+    assert register.call_count == 10
