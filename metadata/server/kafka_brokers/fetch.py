@@ -41,11 +41,12 @@ from quorate.metadata.raft.messages_codec import (
     response_to_wire,
 )
 from quorate.metadata.records import AnyRecord, LeaderChangeRecord, LeaderChangeVoter
-from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.batch import MAX_BATCH_BYTES, RecordBatch
 from quorate.metadata.steps import Steps, finish
 
-CACHE_BYTES: Final = 8 * 1024 * 1024
-"""The size of the cache: all brokers fetch a batch within moments of each other, and it is converted once."""
+CACHE_BYTES: Final = MAX_BATCH_BYTES + 4 * 1024 * 1024
+"""The size of the cache: all brokers fetch a batch within moments of each other, and it is converted once.
+The largest batch must stay while the first brokers fetch the next ones."""
 CACHE_BATCHES: Final = 10_000
 """An entry takes more memory than a small batch."""
 _BYTES_PER_RECORD: Final = 128

@@ -4,6 +4,7 @@ import itertools
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any
+from unittest import mock
 
 import attrs
 import pytest
@@ -17,7 +18,8 @@ from quorate.metadata.protocol import raft as wire
 from quorate.metadata.protocol.table import APIS, decode_response, encode_request
 from quorate.metadata.raft.core import messages as raft
 from quorate.metadata.raft.disk.free_space import FreeSpace
-from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records import ConfigRecord
+from quorate.metadata.records.batch import MAX_BATCH_BYTES, RecordBatch
 from quorate.metadata.records.kafka_format import decode_batches
 from quorate.metadata.server.kafka_brokers import fetch
 from quorate.metadata.server.kafka_brokers.service import (
@@ -325,6 +327,29 @@ def test_converting_a_cheap_response_does_not_evict_its_cached_batches(monkeypat
         cache.bytes_of(one)
 
     assert cache.translated == 5
+
+
+def test_the_largest_batch_stays_cached_while_the_next_ones_are_converted() -> None:
+    record = ConfigRecord(resource_type=2, resource_name="t", name="k", value="v" * 32_700)
+    largest = RecordBatch.seal([record] * 256, base_offset=0, epoch=2, append_time_ms=1)
+    cache = fetch.KafkaBatches()
+    assert len(cache.bytes_of(largest)) > 0.99 * MAX_BATCH_BYTES
+    for one in long_log(1_000, 3).batches:
+        cache.bytes_of(one)
+
+    assert largest in cache
+
+
+async def test_a_waiting_broker_that_has_left_or_fails_does_not_stop_the_others(tmp_path: Any) -> None:
+    log = long_log(2_000, 1)
+    async with serving(tmp_path) as served:
+        first, left, failing, last = [fetch_from(served, log, 0, 1) for _ in range(4)]
+        left.call.connected = lambda: False
+        failing.call.listener_name = mock.MagicMock(**{"__eq__.side_effect": ValueError})
+        await trio.testing.wait_all_tasks_blocked()
+
+    assert (records_in(first), records_in(last), left.frames) == (2_000, 2_000, [])
+    assert failing.answer.error_code is ErrorCode.unknown_server_error
 
 
 async def test_nothing_is_converted_for_a_broker_that_has_left(tmp_path: Any) -> None:
