@@ -296,6 +296,15 @@ def use_one_malloc_arena() -> None:
             ctypes.CDLL(None).mallopt(_M_ARENA_MAX, 1)
 
 
+def release_free_memory() -> None:
+    """Returns freed memory to the system. By itself, glibc returns only the end of its heap (malloc_trim(3))."""
+    if _is_linux():
+        with contextlib.suppress(ImportError, OSError, AttributeError):
+            import ctypes  # only nodes need it
+
+            ctypes.CDLL(None).malloc_trim(ctypes.c_size_t(0))
+
+
 def die_with_parent() -> None:
     """This process gets SIGKILL when the thread that started it ends, also after exec. Only Linux offers that."""
     _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)

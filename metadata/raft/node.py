@@ -13,6 +13,7 @@ from typing import Final, Protocol
 import structlog
 import trio
 
+from quorate.metadata import system
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import Flush, SendRequest
@@ -284,6 +285,7 @@ class RaftNode(Replica):
             await self._attempt_snapshot(await self._queued_snapshots.receive())
 
     async def _attempt_snapshot(self, write: SnapshotWrite) -> None:
+        system.release_free_memory()  # a snapshot follows a large change, whose buffers are free by now
         failure = None
         try:
             await write_in_slices(write, lambda: self.snapshots.schedule.rest(self.now_ms()))

@@ -5,6 +5,7 @@ import errno
 import fcntl
 import os
 import pathlib
+import platform
 import random
 import re
 import resource
@@ -271,3 +272,20 @@ def test_a_python_without_epoll_has_no_poller(monkeypatch):
     monkeypatch.delattr(select, "epoll", raising=False)
 
     assert not system.has_epoll()
+
+
+_FREE_BETWEEN_LIVE_BUFFERS = """
+from quorate.metadata import system
+buffers = [b"x" * 50_000 for _ in range(1_000)][9::10]
+for _ in range(2):
+    print(open("/proc/self/statm").read().split()[1])
+    system.release_free_memory()
+"""
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc has malloc_trim")
+def test_free_memory_between_live_buffers_is_released() -> None:
+    output = subprocess.check_output([sys.executable, "-c", _FREE_BETWEEN_LIVE_BUFFERS])
+
+    before, after = (int(pages) * resource.getpagesize() for pages in output.split())
+    assert before - after > 30_000_000

@@ -83,6 +83,16 @@ async def test_a_snapshot_rests_between_slices_and_longer_while_the_log_is_busy(
         assert turns >= max(3, 3 * batch_ms * (slowdown - 2) // 20)
 
 
+async def test_free_memory_is_released_once_for_a_snapshot(mock_clock: Clock, monkeypatch) -> None:
+    released = []
+    monkeypatch.setattr("quorate.metadata.system.release_free_memory", lambda: released.append(True))
+    async with running(mock_clock, snapshot_bytes=1) as rig:
+        await rig.until_leader()
+        await until_held(rig, snapshot_of(rig, rig.log.end_offset, records=iter([NoOpRecord()])))
+
+    assert released == [True]
+
+
 async def test_no_snapshot_includes_uncommitted_or_unflushed_records(mock_clock: Clock) -> None:
     async with running(mock_clock, snapshot_bytes=1) as rig:
         await rig.until_leader()
