@@ -47,7 +47,10 @@ class Trait(enum.IntEnum):
 
 _OF_PARTITIONS: Final = tuple(one for one in Trait if one > Trait.ELIGIBLE)
 _REPLICA_BITS: Final = {Trait.OUT_OF_SYNC: 0x40, Trait.ELIGIBLE: 0x80}
-_HAS_BIT: Final = {one: bytes(bool(mark & bit) for mark in range(256)) for one, bit in _REPLICA_BITS.items()}
+_BOTH_BITS: Final = sum(_REPLICA_BITS.values())
+_HAS_BIT: Final = {
+    one: bytes(mark & bit and 0xFF for mark in range(256)) for one, bit in _REPLICA_BITS.items()
+}
 
 
 class Positions(NamedTuple):
@@ -111,11 +114,11 @@ def picker(positions: Numbers) -> Callable[[Numbers], Numbers]:
 
 
 def traits_of(patterns: list[Pattern]) -> tuple[dict[Trait, int], dict[Trait, bytes]]:
-    """How many of these rows have each trait, and which of their replicas (a byte for each). Without absent traits."""
+    """How many of these rows have each trait, and which of their replicas (0xFF or 0 each). Without absent traits."""
     marks = b"".join([one.marks for one in patterns])
-    masks = {one: marks.translate(has, bytes(_OF_PARTITIONS)) for one, has in _HAS_BIT.items()}
+    present = [one for one, bit in _REPLICA_BITS.items() if bit in marks or _BOTH_BITS in marks]
     counts = {one: marks.count(one) for one in _OF_PARTITIONS if one in marks}
-    return counts, {one: mask for one, mask in masks.items() if 1 in mask}
+    return counts, {one: marks.translate(_HAS_BIT[one], bytes(_OF_PARTITIONS)) for one in present}
 
 
 _Traits: TypeAlias = frozenset[tuple[Trait, int]]

@@ -55,6 +55,7 @@ _directory: Final = Memo(uuid_from_bytes, small_entry).__getitem__
 _FREED_AT_ONCE: Final = 8 * PAGE_ROWS
 _COUNTED_AT_ONCE: Final = 16_384
 """Rows and their replicas. Counting them takes a few milliseconds."""
+_RARE: Final = 40
 _ALL_FREE: Final = [FREE] * PAGE_ROWS
 
 
@@ -350,8 +351,8 @@ class TableEdit:
         counts, masks = traits_of(patterns)
         for trait, rows in counts.items():
             self._traits[trait, NO_LEADER] += sign * rows
-        for trait, mask in (Trait.REPLICA, None), *masks.items():
-            for broker_id, replicas in count_brokers(ids, mask).items():
+        for trait, brokers in zip((Trait.REPLICA, *masks), count_brokers(ids, masks.values()), strict=True):
+            for broker_id, replicas in brokers.items():
                 self._traits[trait, broker_id] += sign * replicas
 
     def _with_own_states(self, place: int) -> Page:
@@ -373,19 +374,29 @@ class TableEdit:
         return page
 
 
-def count_brokers(ids: bytearray, mask: bytes | None = None) -> Mapping[int, int]:
-    """How often each broker is in this part of the column `brokers`. `mask` has a 1 for each replica that counts."""
+def count_brokers(ids: bytearray, masks: Iterable[bytes]) -> list[Mapping[int, int]]:
+    """How often each broker is in this part of the column `brokers`: in all of it, then where each mask has 0xFF."""
     last_bytes, alike = ids[3::4], ids[:4] * (len(ids) // 4)
     alike[3::4] = last_bytes
     if alike != ids:
         brokers = unpack(f">{len(ids) // 4}i", ids)
-        return Counter(brokers if mask is None else compress(brokers, mask))
-    # The ids differ only in their last byte, as in most clusters. One search then takes out all replicas of a broker.
-    lowest, counts = int.from_bytes(ids[:3], signed=True) << 8, {}
-    rest = bytes(last_bytes if mask is None else compress(last_bytes, mask))
+        return [Counter(brokers), *[Counter(compress(brokers, mask)) for mask in masks]]
+    # The ids differ only in their last byte, as in most clusters.
+    lowest, found = int.from_bytes(ids[:3], signed=True) << 8, [_count_bytes(bytes(last_bytes))]
+    for mask in map(int.from_bytes, masks):
+        kept = (int.from_bytes(last_bytes) & mask).to_bytes(len(last_bytes)).translate(None, b"\0")
+        found.append(_count_bytes(kept) | {0: mask.bit_count() // 8 - len(kept)})
+    return [{lowest + last: count for last, count in counts.items() if count} for counts in found]
+
+
+def _count_bytes(rest: bytes) -> dict[int, int]:
+    """One pass takes out all bytes of a value. That is faster than a `Counter` until the values are rare."""
+    counts = {}
     while rest:
-        others = rest.replace(rest[:1], b"")
-        counts[lowest + rest[0]], rest = len(rest) - len(others), others
+        others = rest.translate(None, rest[:1])
+        count = counts[rest[0]] = len(rest) - len(others)
+        if count * _RARE < len(rest := others):
+            return counts | Counter(rest)
     return counts
 
 

@@ -321,16 +321,28 @@ def test_a_page_that_one_delta_fills_empties_and_fills_again_leaves_other_empty_
 
 @pytest.mark.parametrize(
     "among",
-    [range(256), range(1001, 1013), range(250, 260), range(-5, 0), [1, 65_537], [1, 2**24 + 1], BROKERS],
+    [
+        range(256),
+        range(3),
+        range(1001, 1013),
+        range(250, 260),
+        range(-5, 0),
+        [1, 65_537],
+        [1, 2**24 + 1],
+        BROKERS,
+    ],
 )
 @pytest.mark.parametrize("count", [0, 1, 3, 3000])
 def test_brokers_are_counted_as_by_a_counter(among, count):
     rng = random.Random(count)
-    brokers, mask = rng.choices(among, k=count), bytes(rng.choices((0, 1), k=count))
+    brokers = rng.choices(among, k=count)
+    masks = [bytes(rng.choices(values, k=count)) for values in ([0], [0, 0xFF], [0xFF])]
     ids = bytearray(struct.pack(f">{count}i", *brokers))
 
-    assert count_brokers(ids) == Counter(brokers)
-    assert count_brokers(ids, mask) == Counter(compress(brokers, mask))
+    assert count_brokers(ids, masks) == [
+        Counter(brokers),
+        *[Counter(compress(brokers, one)) for one in masks],
+    ]
 
 
 @pytest.mark.parametrize("numbers", [[], [0], [-(2**31), -1, 256, 2**31 - 1]])
