@@ -149,8 +149,8 @@ class MetadataDelta:
 
     @property
     def deleted_topics(self) -> Mapping[uuid.UUID, TopicImage]:
-        """id -> last state of each deleted topic."""
-        return {} if self._topics is None else self._topics.deleted
+        """id -> last state of each deleted topic; collected at each call."""
+        return {} if self._topics is None else self._topics.deleted()
 
     @property
     def changed_topics(self) -> Mapping[uuid.UUID, Mapping[int, PartitionRegistration]]:

@@ -52,10 +52,11 @@ SHARED_IDS: Final = Memo[bytes, bytes](bytes, small_entry)
 
 _directory: Final = Memo(uuid_from_bytes, small_entry).__getitem__
 """A cluster may have more directories than `uuid_from_bytes` keeps."""
-_FREED_AT_ONCE: Final = 8 * PAGE_ROWS
+_FREED_AT_ONCE: Final = 32 * PAGE_ROWS
 _COUNTED_AT_ONCE: Final = 16_384
 """Rows and their replicas. Counting them takes a few milliseconds."""
 _RARE: Final = 40
+"""A broker is rare if it has less than one in so many replicas."""
 _ALL_FREE: Final = [FREE] * PAGE_ROWS
 
 
@@ -285,8 +286,8 @@ class TableEdit:
         rows, self._removed = self._removed, ()
         for place, begin, end in in_pages(rows):
             self._count((page := self.pages[place], begin, end), -1)
-            others = page.patterns[:begin] + page.patterns[end:]
-            if others != _ALL_FREE[: len(others)]:
+            others = len(page.patterns) - (end - begin)
+            if others and page.patterns[:begin] + page.patterns[end:] != _ALL_FREE[:others]:
                 self._with_own_states(place).patterns[begin:end] = _ALL_FREE[begin:end]
             else:
                 self.pages[place] = _NO_ROWS
@@ -341,8 +342,9 @@ class TableEdit:
     def _count(self, span: Span, sign: int) -> None:
         """Notes rows that come (1) or go (-1). Many are counted together, because each count visits every broker."""
         (page, begin, end), (patterns, ids) = span, self._uncounted[sign]
-        patterns += page.patterns[begin:end]
-        ids += page.brokers[4 * page.starts[begin] : 4 * page.starts[end]]
+        is_whole = end - begin == len(page.patterns)
+        patterns += page.patterns if is_whole else page.patterns[begin:end]
+        ids += page.brokers if is_whole else page.brokers[4 * page.starts[begin] : 4 * page.starts[end]]
         if len(patterns) + len(ids) // 4 >= _COUNTED_AT_ONCE:
             self._count_noted(sign)
 

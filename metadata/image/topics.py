@@ -230,8 +230,8 @@ class TopicsDelta:
     def __init__(self, base: TopicsImage) -> None:
         self.created: dict[uuid.UUID, str] = {}
         """id -> name of the new topics, in the order of their creation."""
-        self.deleted: dict[uuid.UUID, TopicImage] = {}
-        """Each deleted topic as the base image has it."""
+        self._deleted: list[tuple[str, bytes]] = []
+        """The names and keys of the base image's topics that are gone."""
         self.unclean: list[UncleanElection] = []
         self._base = self._applied = base
         self._topics, self._count = base.by_key.mutate(), base.partition_count
@@ -245,6 +245,11 @@ class TopicsDelta:
         """By topic: its next partitions. They enter the table together, because a topic may have few."""
         self._new_count = 0
         self._written = array("i")
+
+    def deleted(self) -> Mapping[uuid.UUID, TopicImage]:
+        """Each deleted topic as the base image has it."""
+        base = self._base
+        return {uuid_from_bytes(key): TopicImage(base.by_key[key], base.table) for _, key in self._deleted}
 
     def changed(self) -> Mapping[uuid.UUID, Mapping[int, PartitionRegistration]]:
         """topic -> number -> new state of each partition that was written; new topics included."""
@@ -260,10 +265,8 @@ class TopicsDelta:
         """The image after the records so far."""
         if self._edit is not None or self._own or self._new:
             table, names = self._table().finish(), self._base._names
-            if self.created or self.deleted:
-                names = names.changed(
-                    [(one.name, one.key) for one in self.deleted.values()], self._keys.items()
-                )
+            if self.created or self._deleted:
+                names = names.changed(self._deleted, self._keys.items())
             self._applied = TopicsImage(self._topics.finish(), names, table, self._count)
             self._topics = self._applied.by_key.mutate()
             self._edit, self._own = None, set()
@@ -289,7 +292,7 @@ class TopicsDelta:
         if self._keys.pop(topic.name, None):
             del self.created[record.topic_id]
         else:
-            self.deleted[record.topic_id] = TopicImage(self._base.by_key[topic.key], self._base.table)
+            self._deleted.append((topic.name, topic.key))
         return topic.name
 
     def replay_partition(self, record: PartitionRecord) -> None:
