@@ -58,6 +58,7 @@ _WARM_UP: Final = ("create", "fence", "shutdown", "return", "rack", "delete")
 _ISR_ROUNDS: Final = 3
 _WRITES: Final = 600
 _IDLE_S: Final = 2
+_IDLE_INTERVALS: Final = 2
 _IDLE_CPU_S: Final = 0.5
 _CLIENTS: Final = 64
 _WRITES_PER_CLIENT: Final = 100
@@ -383,11 +384,14 @@ class Run:
         return figures | {"concurrent_s": (await self._write_from(_CLIENTS, _WRITES_PER_CLIENT))["seconds"]}
 
     async def _until_idle(self) -> None:
-        """Waits for the snapshots that follow the last phase."""
+        """Waits for the snapshots that follow the last phase. They begin only when the log has been quiet for a while,
+        so one idle interval may lie before them."""
+        idle = 0
         for _ in range(_SNAPSHOT_WITHIN_S // _IDLE_S):
             clock = Clock(self.quorum, self._writer, self._probe)
             await trio.sleep(_IDLE_S)
-            if (await clock.read())["cpu_s"] < _IDLE_CPU_S:
+            idle = idle + 1 if (await clock.read())["cpu_s"] < _IDLE_CPU_S else 0
+            if idle == _IDLE_INTERVALS:
                 return
 
     async def _write_from(self, clients: int, each: int) -> Figures:
