@@ -379,20 +379,20 @@ class Run:
 
     async def write(self) -> Figures:
         """One client changes a config, one request at a time. `concurrent_s`: then many clients do so."""
-        await self._until_idle()
-        figures = await self._write_from(1, _WRITES)
+        figures = {"began_idle": int(await self._until_idle()), **await self._write_from(1, _WRITES)}
         return figures | {"concurrent_s": (await self._write_from(_CLIENTS, _WRITES_PER_CLIENT))["seconds"]}
 
-    async def _until_idle(self) -> None:
+    async def _until_idle(self) -> bool:
         """Waits for the snapshots that follow the last phase. They begin only when the log has been quiet for a while,
-        so one idle interval may lie before them."""
+        so one idle interval may lie before them. False: the controllers stayed busy."""
         idle = 0
         for _ in range(_SNAPSHOT_WITHIN_S // _IDLE_S):
             clock = Clock(self.quorum, self._writer, self._probe)
             await trio.sleep(_IDLE_S)
             idle = idle + 1 if (await clock.read())["cpu_s"] < _IDLE_CPU_S else 0
             if idle == _IDLE_INTERVALS:
-                return
+                return True
+        return False
 
     async def _write_from(self, clients: int, each: int) -> Figures:
         prepared = await self._writer.prepare_writes(clients * (each + 1))
