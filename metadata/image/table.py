@@ -52,7 +52,7 @@ SHARED_IDS: Final = Memo[bytes, bytes](bytes, small_entry)
 
 _directory: Final = Memo(uuid_from_bytes, small_entry).__getitem__
 """A cluster may have more directories than `uuid_from_bytes` keeps."""
-_FREED_AT_ONCE: Final = 32 * PAGE_ROWS
+_FREED_AT_ONCE: Final = 8 * PAGE_ROWS
 _COUNTED_AT_ONCE: Final = 16_384
 """Rows and their replicas. Counting them takes a few milliseconds."""
 _RARE: Final = 40
@@ -279,8 +279,11 @@ class TableEdit:
         else:
             self.free_removed()
             self._removed = rows
-        if len(self._removed) >= _FREED_AT_ONCE:
+        if len(rows := self._removed) >= _FREED_AT_ONCE:
+            cut = len(rows) - (rows[-1] + 1) % PAGE_ROWS  # a page that is freed in two parts is copied
+            self._removed = rows[:cut]
             self.free_removed()
+            self._removed = rows[cut:]
 
     def free_removed(self) -> None:
         rows, self._removed = self._removed, ()

@@ -1,7 +1,7 @@
 """Serves the metadata log to Apache Kafka's brokers.
 
 Offsets, epochs and batch boundaries are those of Quorate's own format; the Raft core sees ordinary observers. A batch
-is converted at its first Fetch, and cached (8 MiB of them): twenty brokers cost one conversion.
+is converted at its first Fetch, and cached (12 MiB of them): twenty brokers cost one conversion.
 
 A broker trusts its controllers. Some unusual responses end its process, and again at each start if the cause is in the
 log. Each was tested on real brokers, 3.9 and 4.x:

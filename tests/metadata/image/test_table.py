@@ -20,7 +20,7 @@ from quorate.metadata.image.packed import topic_blocks
 from quorate.metadata.image.partition import LAST_EPOCH, PartitionRegistration, merge, partition_record
 from quorate.metadata.image.patterns import _HEALTHY, MAX_LIST, PATTERNS, SUCCESSORS, Pattern, Trait
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.table import PAGE_ROWS, count_brokers, int_array, shifted
+from quorate.metadata.image.table import PAGE_ROWS, TableEdit, count_brokers, int_array, shifted
 from quorate.metadata.image.writer import image_records, packed_snapshot_records
 from quorate.metadata.records import (
     ClearElrRecord,
@@ -170,13 +170,16 @@ def no_cached_copies():
         cache.clear()
 
 
-@pytest.mark.parametrize("seed", range(size(8, full=200)))
+@pytest.mark.parametrize("seed", range(size(10, full=250)))
 def test_the_table_has_the_partitions_of_the_model_and_earlier_images_stay(seed, monkeypatch):
     if seed % 4 == 3:  # equal patterns are then seldom one object
         monkeypatch.setattr(PATTERNS, "_function", Pattern)
         monkeypatch.setattr(memo, "MAX_BYTES", 20_000)
     if seed % 3 == 1:  # rows are then counted before an edit ends
         monkeypatch.setattr("quorate.metadata.image.table._COUNTED_AT_ONCE", 50)
+        monkeypatch.setattr("quorate.metadata.image.table._FREED_AT_ONCE", PAGE_ROWS)
+    if seed % 10 >= 8:  # ids that differ only in their last byte are counted in another way
+        monkeypatch.setitem(globals(), "BROKERS", [256 * (seed % 2) + id for id in (0, 1, 2, 3, 4, 128, 255)])
     model, image = Model(seed), image_of([LEVEL])
     kept = [(image, {})]
     for _ in range(12):
@@ -317,6 +320,31 @@ def test_a_page_that_one_delta_fills_empties_and_fills_again_leaves_other_empty_
 
     pages = delta.apply(delta.image.provenance).topics.table.pages
     assert [len(page.topic_ids) for page in pages] == [1, 0, 1]
+
+
+def with_one_topic(partitions):
+    topic_id, partition = UUID(int=1_000), Model(0).partition()
+    records = [partition_record(topic_id, index, partition, 2) for index in range(partitions)]
+    return image_of([TopicRecord(name="t", topic_id=topic_id), *records])
+
+
+def test_removed_rows_are_freed_in_steps_of_eight_pages():
+    edit = TableEdit(with_one_topic(3_000).topics.table)
+    for end in range(50, 3_001, 50):
+        edit.remove(range(end - 50, end))
+        assert sum(not page.patterns for page in edit.pages) == end // (8 * PAGE_ROWS) * 8
+
+    table = edit.finish()
+    assert (table.pages, dict(table.counts)) == ([], {})
+
+
+def test_a_deleted_topic_keeps_its_partitions_after_the_delta_is_applied():
+    delta = MetadataDelta(with_one_topic(3))
+    [topic] = delta.image.topics
+    delta.replay(RemoveTopicRecord(topic_id=topic.id))
+    delta.apply(delta.image.provenance)
+
+    assert [*delta.deleted_topics[topic.id].partitions()] == [*topic.partitions()]
 
 
 @pytest.mark.parametrize(
