@@ -80,12 +80,19 @@ final class StandIns {
 
     private static final MetricName UNCLEAN = new MetricName("kafka.controller", "ControllerStats", "UncleanLeaderElectionsPerSec");
 
+    /** A meter has the present count, but a node reuses its page for half a second. So this reads the page after the first. */
     private static long counter(int port, String name) throws Exception {
+        String first = page(port);
+        org.apache.kafka.test.TestUtils.waitForCondition(() -> !page(port).equals(first), "The page of metrics did not change.");
+        String line = page(port).lines().filter(l -> l.startsWith(name)).findFirst().orElseThrow();
+        return (long) Double.parseDouble(line.substring(line.lastIndexOf(' ')));
+    }
+
+    private static String page(int port) throws Exception {
         try (Socket socket = new Socket("127.0.0.1", port)) {
             socket.setSoTimeout(30_000);
             socket.getOutputStream().write("GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n".getBytes());
-            String line = new String(socket.getInputStream().readAllBytes()).lines().filter(l -> l.startsWith(name)).findFirst().orElseThrow();
-            return (long) Double.parseDouble(line.substring(line.lastIndexOf(' ')));
+            return new String(socket.getInputStream().readAllBytes()).split("\r\n\r\n", 2)[1];
         }
     }
 
