@@ -22,7 +22,8 @@ topics. A page stores its rows column by column:
 - **There is no index.** A search for four bytes in `brokers` finds the replicas of a broker. The table only counts its
   traits (`Trait`), so that nobody searches for what is not there.
 - **Rows are used again.** The rows of a deleted topic are FREE, and new partitions take the lowest free rows. So row
-  numbers depend on what a node has seen, and take no part in comparing images.
+  numbers depend on what a node has seen, and take no part in comparing images. A topic that fills gaps may have no
+  two rows side by side. So work on all its rows goes in steps (`in_pages`), or visits each page once (`by_page`).
 """
 
 from array import array
@@ -57,7 +58,6 @@ _COUNTED_AT_ONCE: Final = 16_384
 """Rows and their replicas. Counting them takes a few milliseconds."""
 _RARE: Final = 40
 """A broker is rare if it has less than one in so many replicas."""
-_ALL_FREE: Final = [FREE] * PAGE_ROWS
 
 
 def int_array(numbers: Sequence[int]) -> "array[int]":
@@ -223,9 +223,22 @@ def in_pages(rows: Sequence[int]) -> Iterator[tuple[int, int, int]]:
         place, slot = divmod(row, PAGE_ROWS)
         count = min(PAGE_ROWS - slot, len(rows) - at)
         if type(rows) is not range:
-            count = next((step for step in range(count) if rows[at + step] != row + step), count)
+            room, count = count, 1
+            while count < room and rows[at + count] == row + count:
+                count += 1
         yield place, slot, slot + count
         at += count
+
+
+def by_page(rows: Sequence[int]) -> Mapping[int, Sequence[int]]:
+    """page number -> the slots of these rows. It skips -1."""
+    if type(rows) is range:
+        return {place: range(begin, end) for place, begin, end in in_pages(rows)}
+    slots = defaultdict[int, list[int]](list)
+    for row in rows:
+        slots[row // PAGE_ROWS].append(row % PAGE_ROWS)
+    slots.pop(-1, None)
+    return slots
 
 
 class TableEdit:
@@ -260,16 +273,16 @@ class TableEdit:
             self._full[place] = len(page.patterns) == PAGE_ROWS and FREE not in page.patterns[stop - 1 :]
             taken.append(range(first := place * PAGE_ROWS + slot, first + end - begin))
             begin = end
-        self._count((new, 0, count), 1)
+        self._count(new, range(count), 1)
         rows = range(taken[0].start, taken[-1].stop) if taken else range(0)
         return rows if len(rows) == count else array("i", chain(*taken))
 
     def replace(self, row: int, new: Page) -> None:
         """Replaces a row by the only one of `new`."""
         place, slot = divmod(row, PAGE_ROWS)
-        self._count((self.pages[place], slot, slot + 1), -1)
+        self._count(self.pages[place], [slot], -1)
         self._with_own_assignments(place).write(slot, new, 0, 1)
-        self._count((new, 0, 1), 1)
+        self._count(new, [0], 1)
 
     def remove(self, rows: Sequence[int]) -> None:
         """Neighbouring topics are freed together, so the last rows stay in `pages` until `free_removed`."""
@@ -287,12 +300,14 @@ class TableEdit:
 
     def free_removed(self) -> None:
         rows, self._removed = self._removed, ()
-        for place, begin, end in in_pages(rows):
-            self._count((page := self.pages[place], begin, end), -1)
-            others = len(page.patterns) - (end - begin)
-            if others and page.patterns[:begin] + page.patterns[end:] != _ALL_FREE[:others]:
-                self._with_own_states(place).patterns[begin:end] = _ALL_FREE[begin:end]
-            else:
+        for place, slots in by_page(rows).items():
+            self._count(page := self.pages[place], slots, -1)
+            if not (is_empty := len(slots) == len(page.patterns)):
+                patterns = self._with_own_states(place).patterns
+                for slot in slots:
+                    patterns[slot] = FREE
+                is_empty = patterns == [FREE] * len(patterns)
+            if is_empty:
                 self.pages[place] = _NO_ROWS
                 self._own_states.discard(place)
                 self._own_assignments.discard(place)
@@ -342,12 +357,19 @@ class TableEdit:
         counts = {key: before.get(key, 0) + more or None for key, more in self._traits.items()}
         return Table(self.pages, bytes(self._full[: len(self.pages)]), patched(before, counts))
 
-    def _count(self, span: Span, sign: int) -> None:
+    def _count(self, page: Page, slots: Sequence[int], sign: int) -> None:
         """Notes rows that come (1) or go (-1). Many are counted together, because each count visits every broker."""
-        (page, begin, end), (patterns, ids) = span, self._uncounted[sign]
-        is_whole = end - begin == len(page.patterns)
-        patterns += page.patterns if is_whole else page.patterns[begin:end]
-        ids += page.brokers if is_whole else page.brokers[4 * page.starts[begin] : 4 * page.starts[end]]
+        (patterns, ids), brokers, starts = self._uncounted[sign], page.brokers, page.starts
+        if len(slots) == len(page.patterns):
+            patterns += page.patterns
+            ids += brokers
+        elif type(slots) is range:
+            patterns += page.patterns[slots.start : slots.stop]
+            ids += brokers[4 * starts[slots.start] : 4 * starts[slots.stop]]
+        else:
+            for slot in slots:
+                patterns.append(page.patterns[slot])
+                ids += brokers[4 * starts[slot] : 4 * starts[slot + 1]]
         if len(patterns) + len(ids) // 4 >= _COUNTED_AT_ONCE:
             self._count_noted(sign)
 

@@ -16,7 +16,7 @@ from quorate.metadata.image.patterns import MAX_LIST, Pattern, Trait
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.runs import CHANGE, ONLY_ISRS, RUN_RECORDS, Flat, Run, as_record, flat_partition
 from quorate.metadata.image.sorted_keys import SortedKeys
-from quorate.metadata.image.table import PAGE_ROWS, Page, Span, Table, TableEdit, columns, in_pages
+from quorate.metadata.image.table import PAGE_ROWS, Page, Span, Table, TableEdit, by_page, columns, in_pages
 from quorate.metadata.image.unclean import UncleanElection, uncleanly_elected
 from quorate.metadata.records import (
     UNCHANGED,
@@ -92,9 +92,10 @@ class TopicImage:
         """The partition of that number, or None."""
         return self._table.partition(self.row(index))
 
-    def spans(self) -> list[Span]:
+    def spans(self) -> Iterator[Span]:
         """All rows, by partition number. The partitions of a span have consecutive numbers."""
-        return [(self._table.pages[place], begin, end) for place, begin, end in in_pages(self.rows)]
+        for place, begin, end in in_pages(self.rows):
+            yield self._table.pages[place], begin, end
 
     def partitions(self) -> Iterator[tuple[int, PartitionRegistration]]:
         """(number, partition) of all, by number."""
@@ -105,7 +106,8 @@ class TopicImage:
 
     def patterns(self) -> Iterator[Pattern]:
         """The pattern of each partition."""
-        return chain.from_iterable(page.patterns[begin:end] for page, begin, end in self.spans())
+        pages = self._table.pages
+        return (pages[row // PAGE_ROWS].patterns[row % PAGE_ROWS] for row in self.rows if row >= 0)
 
     def flats(self) -> Iterator[Flat]:
         """The Partition records of all, by number."""
@@ -117,10 +119,8 @@ class TopicImage:
 
     def indexes_with(self, trait: Trait) -> Iterator[int]:
         """The numbers of the partitions that have this trait, ascending."""
-        for page, begin, end in self.spans() if self._table.count(trait) else ():
-            yield from (
-                page.indexes[at] for at in range(begin, end) if (trait, -1) in page.patterns[at].traits
-            )
+        if self._table.count(trait):
+            yield from compress(self.indexes(), ((trait, -1) in one.traits for one in self.patterns()))
 
     def differences(self, other: "TopicImage") -> Iterator[int]:
         """The numbers of the partitions that differ, or that only one of the topics has; ascending."""
@@ -147,7 +147,7 @@ class TopicImage:
             return NotImplemented
         if (self.key, self.name, self.partition_count) != (other.key, other.name, other.partition_count):
             return False
-        mine, theirs = self.spans(), other.spans()
+        mine, theirs = [*self.spans()], [*other.spans()]
         if self.rows == other.rows:  # a later image of the same node shares most pages
             differ = [*map(ne, mine, theirs)]
             mine, theirs = [*compress(mine, differ)], [*compress(theirs, differ)]
@@ -350,9 +350,9 @@ class TopicsDelta:
         elif topic := self._by_name(record.topic_name):
             found = [
                 (pages[place], slot)
-                for place, begin, end in in_pages(topic.rows)
+                for place in by_page(topic.rows)
                 for slot in pages[place].slots_with(Trait.HAS_ELR)
-                if begin <= slot < end
+                if pages[place].topic_ids[slot] == topic.key
             ]
         else:
             raise ReplayError(f"{record} names a topic that does not exist")

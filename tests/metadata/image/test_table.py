@@ -7,6 +7,7 @@ import struct
 from array import array
 from collections import Counter
 from itertools import compress, groupby
+from unittest import mock
 from uuid import UUID
 
 import attrs
@@ -20,7 +21,15 @@ from quorate.metadata.image.packed import topic_blocks
 from quorate.metadata.image.partition import LAST_EPOCH, PartitionRegistration, merge, partition_record
 from quorate.metadata.image.patterns import _HEALTHY, MAX_LIST, PATTERNS, SUCCESSORS, Pattern, Trait
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.table import PAGE_ROWS, TableEdit, count_brokers, int_array, shifted
+from quorate.metadata.image.table import (
+    PAGE_ROWS,
+    Page,
+    TableEdit,
+    count_brokers,
+    in_pages,
+    int_array,
+    shifted,
+)
 from quorate.metadata.image.writer import image_records, packed_snapshot_records
 from quorate.metadata.records import (
     ClearElrRecord,
@@ -336,6 +345,44 @@ def test_removed_rows_are_freed_in_steps_of_eight_pages():
 
     table = edit.finish()
     assert (table.pages, dict(table.counts)) == ([], {})
+
+
+@pytest.fixture
+def scattered():
+    """An image whose first topic by name has every second row of four pages."""
+    state = {"version": 2, "isr": (1,), "eligible_leader_replicas": (2,)}
+    numbers = range(1, 4 * PAGE_ROWS + 1)
+    image = image_of([one for number in numbers for one in created(number, 1, **state)])
+    removals = [RemoveTopicRecord(topic_id=UUID(int=1_000 + number)) for number in numbers[::2]]
+    image = image_of([*removals, *created(0, 2 * PAGE_ROWS, (1, 2), **state)], image)
+    assert [*image.topics.by_name("t000000").rows] == [*range(0, 4 * PAGE_ROWS, 2)]
+    return image
+
+
+@pytest.mark.parametrize(
+    ("record", "visit"),
+    [
+        (RemoveTopicRecord(topic_id=UUID(int=1_000)), (TableEdit, "_count")),
+        (ClearElrRecord(topic_name="t000000"), (Page, "slots_with")),
+    ],
+    ids=["RemoveTopic", "ClearElr"],
+)
+def test_a_record_about_a_scattered_topic_visits_each_page_once(scattered, record, visit):
+    with mock.patch.object(*visit, autospec=True, side_effect=getattr(*visit)) as visits:
+        topics = image_of([record], scattered).topics
+
+    assert visits.call_count == 4
+    assert [one for one in topics if [*one.indexes_with(Trait.HAS_ELR)]] == [*scattered.topics][1:]
+    assert equals_rebuild(topics)
+
+
+def test_a_snapshot_reads_the_rows_of_a_scattered_topic_block_by_block(scattered, monkeypatch):
+    unread = in_pages(scattered.topics.by_name("t000000").rows)
+    monkeypatch.setattr("quorate.metadata.image.topics.in_pages", lambda _: unread)
+
+    next(topic_blocks(scattered.topics, 1_000))
+
+    assert 0 < 2 * PAGE_ROWS - len([*unread]) < 10
 
 
 def test_a_deleted_topic_keeps_its_partitions_after_the_delta_is_applied():
