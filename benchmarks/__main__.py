@@ -30,6 +30,7 @@ from benchmarks import (
 from benchmarks.controllers import options as controller_options
 from benchmarks.controllers import report as controller_report
 from benchmarks.controllers import rounds as controller_rounds
+from benchmarks.controllers import short_turns
 from benchmarks.peers import ensembles, report, rounds, systems
 from benchmarks.shortcuts import turns, variants
 
@@ -148,7 +149,8 @@ def _peers(arguments: argparse.Namespace) -> Work:
 
 _WORK: dict[str, Callable[[argparse.Namespace], Work]] = {
     "controllers": lambda arguments: functools.partial(
-        controller_rounds.run, plan=controller_options.plan(arguments)
+        short_turns.run if arguments.short_turns else controller_rounds.run,
+        plan=controller_options.plan(arguments),
     ),
     "writes": lambda arguments: functools.partial(writes.run, seconds=arguments.seconds),
     "reads": lambda arguments: functools.partial(reads.run, seconds=arguments.seconds),

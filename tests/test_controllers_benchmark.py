@@ -6,10 +6,11 @@ import uuid
 from array import array
 from unittest import mock
 
+import attrs
 import pytest
 import trio
 
-from benchmarks.controllers import clock, options, phases, report, requests, rounds
+from benchmarks.controllers import clock, options, phases, report, requests, rounds, short_turns
 from benchmarks.controllers.brokers import Broker
 from benchmarks.controllers.channel import prepare
 from benchmarks.controllers.clusters import MIXED, UNIFORM, Cluster
@@ -261,6 +262,9 @@ def test_until_limits_the_phases_of_one_side():
         ("--sides quorate --until kafka=return", "one of --sides"),
         ("--brokers 12 --phases rack", "rack needs --clusters mixed"),
         ("--set key", "KEY=VALUE"),
+        ("--short-turns", "without kafka"),
+        ("--short-turns --sides quorate --phases fence", "excludes --phases"),
+        ("--short-turns --sides quorate", "50 --partitions for each"),
     ],
 )
 def test_invalid_options_are_rejected(words, message):
@@ -311,6 +315,21 @@ async def test_every_phase_completes_on_real_controllers_after_another_side_has_
     assert figures["restart"]["cpu_s"] > 0
     assert figures["restart"]["probe_speed"] != figures["create"]["probe_speed"]
     assert all(one["peak_mb"] > 10 for one in figures.values())
+
+
+@pytest.mark.slow
+async def test_sides_alternate_in_short_turns_and_no_side_reads_a_topic_twice(tmp_path, monkeypatch):
+    monkeypatch.setattr(phases, "_IDLE_S", 1)
+    monkeypatch.setattr(requests, "metadata", reads := mock.Mock(wraps=requests.metadata))
+    sides = dict.fromkeys("ab", Quorate(THIS_TREE))
+    plan = attrs.evolve(_plan_of("--sides quorate --brokers 3"), sides=sides, times=2)
+
+    found = await short_turns.run(tmp_path, plan=plan)
+
+    assert [one["side"] for one in found["runs"]] == ["a", "b", "b", "a"]
+    first, second, third, fourth = reads.call_args_list
+    assert first == second != third == fourth
+    assert "| Metadata of single topics | 3 |" in report.tables(found["medians"])
 
 
 @pytest.mark.slow

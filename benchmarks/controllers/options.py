@@ -12,6 +12,7 @@ from benchmarks.controllers.rounds import Plan
 from quorate.admin.clusters.kafka_distribution import from_maven
 
 _WARM_UP_PARTITIONS: Final = 10_000
+_SHORT_TURNS: Final = 30
 _FREQUENT_SNAPSHOTS: Final = {"metadata.log.max.snapshot.interval.ms": "5000"}
 _BROKERS: Final = {UNIFORM: (12, 100), MIXED: (100,)}
 
@@ -72,6 +73,11 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         "snapshots are written every 5 s (0)",
     )
     group.add_argument(
+        "--short-turns",
+        action="store_true",
+        help="in place of the phases: the sides run at once, and take --times turns (30) at single writes and reads",
+    )
+    group.add_argument(
         "--kafka-heap", default="4g", metavar="SIZE", help="of each of Kafka's controllers (4g)"
     )
     group.add_argument(
@@ -101,6 +107,8 @@ def plan(arguments: argparse.Namespace) -> Plan:
     names = [text.partition("=")[0] for text in arguments.sides]
     if len(set(names)) < len(names):
         raise InvalidOptions("--sides: each side needs a name of its own")
+    if arguments.short_turns:
+        _check_short_turns(arguments)
     return Plan(
         phases=_phases(names, phases, arguments.until),
         sides={name: _side(text, arguments) for name, text in zip(names, arguments.sides, strict=True)},
@@ -109,11 +117,20 @@ def plan(arguments: argparse.Namespace) -> Plan:
         partitions=arguments.partitions,
         warm_up_partitions=min(arguments.partitions, _WARM_UP_PARTITIONS),
         clusters=clusters,
-        times=arguments.times or 3,
+        times=arguments.times or (_SHORT_TURNS if arguments.short_turns else 3),
         kills=arguments.kills,
         repeat=arguments.repeat,
         smaller=_smaller(names, arguments.tenth, arguments.partitions),
     )
+
+
+def _check_short_turns(arguments: argparse.Namespace) -> None:
+    if "kafka" in arguments.sides:
+        raise InvalidOptions("--short-turns: give --sides without kafka, whose controllers serve no Metadata")
+    if arguments.phases or arguments.until or arguments.tenth or arguments.repeat or arguments.kills > 1:
+        raise InvalidOptions("--short-turns excludes --phases, --until, --tenth, --repeat and --kills")
+    if not 0 < (arguments.times or _SHORT_TURNS) <= arguments.partitions // PARTITIONS_PER_TOPIC:
+        raise InvalidOptions(f"--short-turns: give {PARTITIONS_PER_TOPIC} --partitions for each of --times")
 
 
 def _smaller(sides: Sequence[str], chosen: Sequence[str], partitions: int) -> dict[str, int]:

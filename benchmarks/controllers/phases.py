@@ -10,7 +10,6 @@ import functools
 import pathlib
 import random
 import statistics
-import time
 from collections import deque
 from collections.abc import (
     AsyncIterator,
@@ -379,10 +378,14 @@ class Run:
 
     async def write(self) -> Figures:
         """One client changes a config, one request at a time. `concurrent_s`: then many clients do so."""
-        figures = {"began_idle": int(await self._until_idle()), **await self._write_from(1, _WRITES)}
-        return figures | {"concurrent_s": (await self._write_from(_CLIENTS, _WRITES_PER_CLIENT))["seconds"]}
+        figures = {"began_idle": int(await self.until_idle())}
+        return figures | await self.write_now(_WRITES, _WRITES_PER_CLIENT)
 
-    async def _until_idle(self) -> bool:
+    async def write_now(self, alone: int, per_client: int) -> Figures:
+        figures = await self._write_from(1, alone)
+        return figures | {"concurrent_s": (await self._write_from(_CLIENTS, per_client))["seconds"]}
+
+    async def until_idle(self) -> bool:
         """Waits for the snapshots that follow the last phase. They begin only when the log has been quiet for a while,
         so one idle interval may lie before them. False: the controllers stayed busy."""
         idle = 0
@@ -421,22 +424,25 @@ class Run:
         No request is sent twice, so no response comes from the cache.
         """
         topics = random.Random(0).sample(self._topics, min(len(self._topics), _SINGLE_TOPICS))
-        singles, of_all = [requests.metadata(topic) for topic in topics], requests.metadata(None)
-        began = time.perf_counter()
-        responses = [await self._admin.send(request) for request in singles]
-        single_topics_s = time.perf_counter() - began
+        single_topics_s, of_all = (await self.read_singly(topics))["seconds"], requests.metadata(None)
         clock = Clock(self.quorum, self._writer, self._probe)
         self._writer.resume()
         everything = await self._admin.send(of_all)
         figures = await clock.read()
-        for topic, response in zip(topics, map(of_all.decode, responses), strict=True):
-            if [(one.name, len(one.partitions)) for one in response.topics] != [
-                (topic.name, topic.partitions)
-            ]:
-                raise LoadFailed(f"the Metadata response for {topic.name} is wrong: {response}")
         if (listed := everything.count(b"benchmark-")) != len(self._topics):
             raise LoadFailed(f"the Metadata response has {listed:,} of {len(self._topics):,} topics")
         return figures | {"single_topics_s": single_topics_s, "response_bytes": len(everything)}
+
+    async def read_singly(self, topics: Sequence[Topic]) -> Figures:
+        prepared = [requests.metadata(topic) for topic in topics]
+        clock = Clock(self.quorum, self._writer, self._probe)
+        responses = [await self._admin.send(request) for request in prepared]
+        figures = await clock.read()
+        for topic, response in zip(topics, map(prepared[0].decode, responses), strict=True):
+            listed = [(one.name, len(one.partitions)) for one in response.topics]
+            if listed != [(topic.name, topic.partitions)]:
+                raise LoadFailed(f"the Metadata response for {topic.name} is wrong: {response}")
+        return figures
 
     # --- phases that start or kill controllers
 

@@ -17,6 +17,7 @@ _TITLES: Final = {
     "rack": "a rack fails",
     "writes": "writes of one client",
     "metadata": "Metadata of all topics",
+    "single-topics": "Metadata of single topics",
     "new-controller": "a new controller catches up",
     "failover": "leader killed",
     "restart": "all restarted",

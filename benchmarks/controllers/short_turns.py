@@ -1,0 +1,72 @@
+"""Single writes and reads in short turns, on quorums that run at the same time.
+
+In `rounds`, minutes lie between the same phase of two sides, and the machine's speed changes meanwhile. That hides a
+difference of a tenth in a phase that takes a second. Here less than a second lies between them. The waiting sides only
+serve their brokers' heartbeats and fetches.
+"""
+
+import contextlib
+import gc
+import pathlib
+import random
+import tempfile
+from typing import Any, Final
+
+import attrs
+
+from benchmarks import machine
+from benchmarks.controllers import report
+from benchmarks.controllers.clusters import Cluster
+from benchmarks.controllers.phases import Run, started
+from benchmarks.controllers.rounds import Plan
+from benchmarks.load import LoadFailed
+
+_LABEL: Final = "topic"
+_WRITES: Final = 100
+_WRITES_PER_CLIENT: Final = 15
+_TOPICS: Final = 100
+"""In each turn."""
+
+
+async def run(directory: pathlib.Path, *, plan: Plan) -> dict[str, Any]:
+    """As `rounds.run`, with a round for each turn. An error ends the benchmark."""
+    found = {"machine": attrs.asdict(await machine.floor(directory)), "partitions": plan.partitions}
+    runs = []
+    for cluster in plan.clusters:
+        async with contextlib.AsyncExitStack() as stack:
+            gc.disable()  # a collection of the driver's partitions would stall its clients
+            stack.callback(gc.enable)
+            sides = {}
+            for name, side in plan.sides.items():
+                own = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(dir=directory)))
+                sides[name] = await stack.enter_async_context(started(side, cluster, own, plan.settings))
+                await _fill(sides[name], cluster, plan.partitions)
+            runs += await _take_turns(sides, cluster, plan)
+    return found | {"runs": runs, "medians": report.medians(runs)}
+
+
+async def _fill(one: Run, cluster: Cluster, partitions: int) -> None:
+    """A broker is fenced, so that not all partitions are as they were created."""
+    await one.add_brokers(up_to=cluster.brokers)
+    one.plan_topics(_LABEL, partitions)
+    await one.measure("create")
+    await one.measure("fence")
+    if not await one.until_idle():
+        raise LoadFailed("the controllers stay busy, which would slow the other sides")
+
+
+async def _take_turns(sides: dict[str, Run], cluster: Cluster, plan: Plan) -> list[report.Row]:
+    """Each turn reads other topics, so no response comes from the cache."""
+    topics = cluster.topics(_LABEL, plan.partitions)
+    random.Random(0).shuffle(topics)
+    names, runs = list(sides), []
+    for turn in range(plan.times):
+        common = {"round": turn + 1, "cluster": cluster.kind, "brokers": cluster.brokers}
+        for name in names:
+            phases = {
+                "writes": await sides[name].write_now(_WRITES, _WRITES_PER_CLIENT),
+                "single-topics": await sides[name].read_singly(topics[turn :: plan.times][:_TOPICS]),
+            }
+            runs.append(common | {"side": name, "phases": phases})
+        names.reverse()
+    return runs
