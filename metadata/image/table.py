@@ -23,7 +23,7 @@ topics. A page stores its rows column by column:
   traits (`Trait`), so that nobody searches for what is not there.
 - **Rows are used again.** The rows of a deleted topic are FREE, and new partitions take the lowest free rows. So row
   numbers depend on what a node has seen, and take no part in comparing images. A topic that fills gaps may have no
-  two rows side by side. So work on all its rows goes in steps (`in_pages`), or visits each page once (`by_page`).
+  two rows side by side. So replay visits each of its pages once (`by_page`), and snapshots read it in steps.
 """
 
 from array import array
@@ -345,6 +345,24 @@ class TableEdit:
         for trait, member, sign in traits:
             self._traits[trait, members[member]] += sign
         return True
+
+    def clear_elr(self, place: int, slots: Sequence[int]) -> Sequence[int]:
+        """As `change` to no eligible and last known replicas, for many rows: one record may clear a million.
+
+        Returns the slots to which it does not apply.
+        """
+        page = self._with_own_states(place)
+        patterns, epochs, rest = page.patterns, page.epochs, []
+        usual = [one for one in set(map(patterns.__getitem__, slots)) if len(one.others) == 1]
+        cleared = {one: SUCCESSORS[one, None, None, (), ()][0] for one in usual}
+        self._count(page, slots, -1)
+        for slot in slots:
+            if (pattern := cleared.get(patterns[slot])) and (epoch := epochs[2 * slot + 1]) != LAST_EPOCH:
+                patterns[slot], epochs[2 * slot + 1] = pattern, epoch + 1
+            else:
+                rest.append(slot)
+        self._count(page, slots, 1)
+        return rest
 
     def finish(self) -> Table:
         """The edit must not be used afterwards."""

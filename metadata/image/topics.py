@@ -344,22 +344,17 @@ class TopicsDelta:
 
     def replay_clear_elr(self, record: ClearElrRecord) -> None:
         (table := self._table()).free_removed()
-        pages = table.pages
-        if not record.topic_name:
-            found = [(page, slot) for page in pages for slot in page.slots_with(Trait.HAS_ELR)]
-        elif topic := self._by_name(record.topic_name):
-            found = [
-                (pages[place], slot)
-                for place in by_page(topic.rows)
-                for slot in pages[place].slots_with(Trait.HAS_ELR)
-                if pages[place].topic_ids[slot] == topic.key
-            ]
-        else:
+        topic = self._by_name(record.topic_name) if record.topic_name else None
+        if record.topic_name and topic is None:
             raise ReplayError(f"{record} names a topic that does not exist")
-        cleared = (None, None, *ONLY_ISRS, (), ())
-        self._replay_changes(
-            [(CHANGE, 2, page.indexes[at], page.topic_ids[at], *cleared) for page, at in found]
-        )
+        for place in by_page(topic.rows) if topic else range(len(table.pages)):
+            slots = (page := table.pages[place]).slots_with(Trait.HAS_ELR)
+            if topic:
+                slots = [slot for slot in slots if page.topic_ids[slot] == topic.key]
+            self._written.extend([place * PAGE_ROWS + slot for slot in slots])
+            for slot in table.clear_elr(place, slots) if slots else ():
+                flat = (CHANGE, 2, page.indexes[slot], page.topic_ids[slot], None, None, *ONLY_ISRS, (), ())
+                self.replay_change(as_record(flat))
 
     def _replay_changes(self, flats: Sequence[Flat]) -> None:
         change, row_of, note = self._table().change, self._row, self._written.append

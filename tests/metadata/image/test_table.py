@@ -282,6 +282,13 @@ def test_replay_rejects_a_change_after_the_last_epoch(epoch, form):
         )
 
 
+def test_replay_rejects_clearing_an_elr_after_the_last_epoch():
+    image = image_of(created(1, 1, version=2, last_known_elr=(2,), partition_epoch=LAST_EPOCH))
+
+    with pytest.raises(ReplayError, match="raises an epoch above"):
+        image_of([ClearElrRecord(topic_name="")], image)
+
+
 def test_replay_rejects_a_list_that_no_snapshot_could_store():
     with pytest.raises(ReplayError, match="lists more than 65535 brokers"):
         image_of(created(1, 1, isr=(1,) * (MAX_LIST + 1)), MetadataImage.EMPTY)
@@ -364,8 +371,9 @@ def scattered():
     [
         (RemoveTopicRecord(topic_id=UUID(int=1_000)), (TableEdit, "_count")),
         (ClearElrRecord(topic_name="t000000"), (Page, "slots_with")),
+        (ClearElrRecord(topic_name="t000000"), (TableEdit, "_with_own_states")),
     ],
-    ids=["RemoveTopic", "ClearElr"],
+    ids=["RemoveTopic", "ClearElr searches", "ClearElr writes"],
 )
 def test_a_record_about_a_scattered_topic_visits_each_page_once(scattered, record, visit):
     with mock.patch.object(*visit, autospec=True, side_effect=getattr(*visit)) as visits:
