@@ -49,9 +49,9 @@ def main() -> None:
     if arguments.output == "json":
         print(json.dumps(found))
         if arguments.what == "controllers":
-            print(controller_report.tables(found["medians"]), file=sys.stderr)
+            print(_controller_tables(arguments, found), file=sys.stderr)
     elif arguments.what == "controllers":
-        print(controller_report.tables(found["medians"]))
+        print(_controller_tables(arguments, found))
     elif arguments.what == "offline":
         print(offline.table(found.pop("steps")), end="\n\n")
         _show(found)
@@ -187,6 +187,12 @@ _WORK: dict[str, Callable[[argparse.Namespace], Work]] = {
     "acls": lambda arguments: functools.partial(acls.run, acls=arguments.acls),
     "zookeeper": lambda arguments: zookeeper.run,
 }
+
+
+def _controller_tables(arguments: argparse.Namespace, found: dict[str, Any]) -> str:
+    if arguments.short_turns:
+        return controller_report.paired(found["runs"])
+    return controller_report.tables(found["medians"])
 
 
 def _show(found: dict[str, Any], indent: str = "") -> None:

@@ -205,6 +205,13 @@ def test_tables_have_medians_and_ratios_and_omit_phases_that_a_side_did_not_run(
     assert report.failures(runs) == ["round 1, uniform, 12 brokers, kafka failed: it exited"]
 
 
+def test_paired_ratios_compare_the_sides_within_each_round():
+    pairs = [(1, 2), (9, 3), (2, 2), (8, 1), (40, 20)]
+    runs = [one for mine, theirs in pairs for one in (_run("a", mine), _run("b", theirs))]
+
+    assert report.paired(runs).splitlines()[2:] == ["| create | 12 | a / b | 2.00 | 1.00 to 3.00 |"]
+
+
 @pytest.mark.parametrize(("samples", "speed"), [((), 10), ((20, 60), 30)])
 async def test_a_phase_is_measured_at_the_speed_of_its_own_time_without_the_stolen_part(
     tmp_path, monkeypatch, samples, speed
@@ -263,8 +270,8 @@ def test_until_limits_the_phases_of_one_side():
         ("--brokers 12 --phases rack", "rack needs --clusters mixed"),
         ("--set key", "KEY=VALUE"),
         ("--short-turns", "without kafka"),
-        ("--short-turns --sides quorate --phases fence", "excludes --phases"),
-        ("--short-turns --sides quorate", "50 --partitions for each"),
+        ("--short-turns --sides quorate other=sh --phases fence", "excludes --phases"),
+        ("--short-turns --sides quorate other=sh", "50 --partitions for each"),
     ],
 )
 def test_invalid_options_are_rejected(words, message):
@@ -329,7 +336,7 @@ async def test_sides_alternate_in_short_turns_and_no_side_reads_a_topic_twice(tm
     assert [one["side"] for one in found["runs"]] == ["a", "b", "b", "a"]
     first, second, third, fourth = reads.call_args_list
     assert first == second != third == fourth
-    assert "| Metadata of single topics | 3 |" in report.tables(found["medians"])
+    assert "| Metadata of single topics | 3 | a / b |" in report.paired(found["runs"])
 
 
 @pytest.mark.slow

@@ -61,6 +61,10 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         metavar="SIDE",
         help="sides with a tenth of the partitions; the ratio to such a side is the growth of a phase",
     )
+    _add_repetitions_and_settings(group)
+
+
+def _add_repetitions_and_settings(group: argparse._ArgumentGroup) -> None:
     group.add_argument(
         "--kills", type=int, default=1, metavar="N", help="failover: the median of N kills (1)"
     )
@@ -89,8 +93,8 @@ def plan(arguments: argparse.Namespace) -> Plan:
     """Raises: InvalidOptions."""
     if arguments.partitions <= 0 or arguments.partitions % PARTITIONS_PER_TOPIC:
         raise InvalidOptions(f"--partitions must be a positive multiple of {PARTITIONS_PER_TOPIC}")
-    if arguments.kills < 1:
-        raise InvalidOptions("--kills must be at least 1")
+    if arguments.kills < 1 or (arguments.times is not None and arguments.times < 1):
+        raise InvalidOptions("--kills and --times must be at least 1")
     if arguments.repeat < 0:
         raise InvalidOptions("--repeat must not be negative")
     kinds = arguments.clusters or ([UNIFORM] if arguments.brokers else list(_BROKERS))
@@ -125,11 +129,13 @@ def plan(arguments: argparse.Namespace) -> Plan:
 
 
 def _check_short_turns(arguments: argparse.Namespace) -> None:
-    if "kafka" in arguments.sides:
-        raise InvalidOptions("--short-turns: give --sides without kafka, whose controllers serve no Metadata")
+    if "kafka" in arguments.sides or len(arguments.sides) < 2:
+        raise InvalidOptions(
+            "--short-turns: give several --sides without kafka, whose controllers serve no Metadata"
+        )
     if arguments.phases or arguments.until or arguments.tenth or arguments.repeat or arguments.kills > 1:
         raise InvalidOptions("--short-turns excludes --phases, --until, --tenth, --repeat and --kills")
-    if not 0 < (arguments.times or _SHORT_TURNS) <= arguments.partitions // PARTITIONS_PER_TOPIC:
+    if (arguments.times or _SHORT_TURNS) > arguments.partitions // PARTITIONS_PER_TOPIC:
         raise InvalidOptions(f"--short-turns: give {PARTITIONS_PER_TOPIC} --partitions for each of --times")
 
 

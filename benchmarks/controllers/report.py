@@ -83,6 +83,24 @@ def tables(rows: Sequence[Row]) -> str:
     )
 
 
+def paired(runs: Sequence[Row]) -> str:
+    """The first side's ratio to each other side within a round: the median, and the quartiles."""
+    seconds: defaultdict[tuple[str, str], dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
+    for run in runs:
+        for phase, figures in run["phases"].items():
+            for key, title in {"seconds": _TITLES[phase], **_SUBTITLES}.items():
+                if key in figures:
+                    seconds[title, _brokers(run)][run["side"]].append(figures[key])
+    rows = []
+    for labels, sides in seconds.items():
+        first, *others = sides
+        for other in others:
+            ratios = sorted(mine / theirs for mine, theirs in zip(sides[first], sides[other], strict=True))
+            quartiles = f"{ratios[len(ratios) // 4]:.2f} to {ratios[-1 - len(ratios) // 4]:.2f}"
+            rows.append([*labels, f"{first} / {other}", f"{statistics.median(ratios):.2f}", quartiles])
+    return _table(["ratios within a turn", "brokers", "sides", "median", "quartiles"], rows)
+
+
 def _brokers(row: Row) -> str:
     return f"{row['brokers']}, {MIXED}" if row["cluster"] == MIXED else str(row["brokers"])
 

@@ -1,5 +1,6 @@
 """Rounds of `phases`: the sides take turns, each on fresh controllers."""
 
+import contextlib
 import gc
 import pathlib
 import sys
@@ -71,8 +72,7 @@ async def run_side(
         "phases": {},
     }
     label, began = report.label(found), time.perf_counter()
-    gc.disable()  # a collection of the driver's partitions would stall its clients
-    try:
+    with measuring(found):
         async with started(plan.sides[name], cluster, directory, plan.settings) as one:
             await one.warm_up(plan.warm_up_partitions)
             await one.add_brokers(up_to=cluster.brokers)
@@ -90,15 +90,23 @@ async def run_side(
                     one.median_failover(plan.kills) if phase == "failover" else one.measure(phase)
                 )
                 _print(f"{label}, {phase}: {report.line(found['phases'][phase])}")
+    _print(f"{label}: ended after {time.perf_counter() - began:.0f} s")
+    return found
+
+
+@contextlib.contextmanager
+def measuring(found: report.Row) -> Iterator[None]:
+    """An error or Ctrl-C ends the block, and becomes the run's `error`."""
+    gc.disable()  # a collection of the driver's partitions would stall its clients
+    try:
+        yield
     except* KeyboardInterrupt:
         found["error"] = _INTERRUPTED
     except* Exception as errors:  # noqa: BLE001  the other sides still run
         found["error"] = _first_message(errors)
-        _print(f"{label} failed:\n{''.join(traceback.format_exception(errors))}")
+        _print(f"{report.label(found)} failed:\n{''.join(traceback.format_exception(errors))}")
     finally:
         gc.enable()
-    _print(f"{label}: ended after {time.perf_counter() - began:.0f} s")
-    return found
 
 
 async def _repeat(one: Run, plan: Plan, label: str, found: list[Figures]) -> None:

@@ -6,9 +6,9 @@ serve their brokers' heartbeats and fetches.
 """
 
 import contextlib
-import gc
 import pathlib
 import random
+import sys
 import tempfile
 from typing import Any, Final
 
@@ -18,7 +18,7 @@ from benchmarks import machine
 from benchmarks.controllers import report
 from benchmarks.controllers.clusters import Cluster
 from benchmarks.controllers.phases import Run, started
-from benchmarks.controllers.rounds import Plan
+from benchmarks.controllers.rounds import Plan, measuring
 from benchmarks.load import LoadFailed
 
 _LABEL: Final = "topic"
@@ -29,20 +29,34 @@ _TOPICS: Final = 100
 
 
 async def run(directory: pathlib.Path, *, plan: Plan) -> dict[str, Any]:
-    """As `rounds.run`, with a round for each turn. An error ends the benchmark."""
+    """As `rounds.run`, with a round for each turn. An error ends the benchmark with the clusters so far."""
     found = {"machine": attrs.asdict(await machine.floor(directory)), "partitions": plan.partitions}
     runs = []
     for cluster in plan.clusters:
-        async with contextlib.AsyncExitStack() as stack:
-            gc.disable()  # a collection of the driver's partitions would stall its clients
-            stack.callback(gc.enable)
-            sides = {}
-            for name, side in plan.sides.items():
-                own = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(dir=directory)))
-                sides[name] = await stack.enter_async_context(started(side, cluster, own, plan.settings))
-                await _fill(sides[name], cluster, plan.partitions)
-            runs += await _take_turns(sides, cluster, plan)
+        failed = {
+            "round": 1,
+            "cluster": cluster.kind,
+            "brokers": cluster.brokers,
+            "side": "a side",
+            "phases": {},
+        }
+        with measuring(failed):
+            runs += await _run_cluster(directory, cluster, plan)
+        if "error" in failed:
+            runs.append(failed)
+            break
     return found | {"runs": runs, "medians": report.medians(runs)}
+
+
+async def _run_cluster(directory: pathlib.Path, cluster: Cluster, plan: Plan) -> list[report.Row]:
+    async with contextlib.AsyncExitStack() as stack:
+        sides = {}
+        for name, side in plan.sides.items():
+            print(f"{cluster.kind}, {cluster.brokers} brokers: starting {name}", file=sys.stderr)
+            own = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(dir=directory)))
+            sides[name] = await stack.enter_async_context(started(side, cluster, own, plan.settings))
+            await _fill(sides[name], cluster, plan.partitions)
+        return await _take_turns(sides, cluster, plan)
 
 
 async def _fill(one: Run, cluster: Cluster, partitions: int) -> None:
