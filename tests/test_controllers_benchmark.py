@@ -209,7 +209,7 @@ def test_paired_ratios_compare_the_sides_within_each_round():
     pairs = [(1, 2), (9, 3), (2, 2), (8, 1), (40, 20)]
     runs = [one for mine, theirs in pairs for one in (_run("a", mine), _run("b", theirs))]
 
-    assert report.paired(runs).splitlines()[2:] == ["| create | 12 | a / b | 2.00 | 1.00 to 3.00 |"]
+    assert report.paired(runs).splitlines()[2:] == ["| create | 12 | a / b | 5 | 2.00 | 1.00 to 3.00 |"]
 
 
 @pytest.mark.parametrize(("samples", "speed"), [((), 10), ((20, 60), 30)])
@@ -337,6 +337,20 @@ async def test_sides_alternate_in_short_turns_and_no_side_reads_a_topic_twice(tm
     first, second, third, fourth = reads.call_args_list
     assert first == second != third == fourth
     assert "| Metadata of single topics | 3 | a / b |" in report.paired(found["runs"])
+
+
+@pytest.mark.slow
+async def test_an_error_in_a_short_turn_names_its_round_and_its_side(tmp_path, monkeypatch):
+    monkeypatch.setattr(short_turns, "_fill", mock.AsyncMock())
+    monkeypatch.setattr(
+        phases.Run, "read_singly", mock.AsyncMock(side_effect=[{}, {}, {}, LoadFailed("no topic")])
+    )
+    sides = dict.fromkeys("ab", Quorate(THIS_TREE))
+    plan = attrs.evolve(_plan_of("--sides quorate --brokers 3"), sides=sides, times=2)
+
+    found = await short_turns.run(tmp_path, plan=plan)
+
+    assert report.failures(found["runs"]) == ["round 2, uniform, 3 brokers, a failed: no topic"]
 
 
 @pytest.mark.slow

@@ -97,8 +97,9 @@ def paired(runs: Sequence[Row]) -> str:
         for other in others:
             ratios = sorted(mine / theirs for mine, theirs in zip(sides[first], sides[other], strict=True))
             quartiles = f"{ratios[len(ratios) // 4]:.2f} to {ratios[-1 - len(ratios) // 4]:.2f}"
-            rows.append([*labels, f"{first} / {other}", f"{statistics.median(ratios):.2f}", quartiles])
-    return _table(["ratios within a turn", "brokers", "sides", "median", "quartiles"], rows)
+            median = f"{statistics.median(ratios):.2f}"
+            rows.append([*labels, f"{first} / {other}", str(len(ratios)), median, quartiles])
+    return _table(["ratios within a turn", "brokers", "sides", "turns", "median", "quartiles"], rows)
 
 
 def _brokers(row: Row) -> str:

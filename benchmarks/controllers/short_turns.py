@@ -33,30 +33,28 @@ async def run(directory: pathlib.Path, *, plan: Plan) -> dict[str, Any]:
     found = {"machine": attrs.asdict(await machine.floor(directory)), "partitions": plan.partitions}
     runs = []
     for cluster in plan.clusters:
-        failed = {
-            "round": 1,
-            "cluster": cluster.kind,
-            "brokers": cluster.brokers,
-            "side": "a side",
-            "phases": {},
-        }
-        with measuring(failed):
-            runs += await _run_cluster(directory, cluster, plan)
-        if "error" in failed:
-            runs.append(failed)
+        current = {"round": 1, "cluster": cluster.kind, "brokers": cluster.brokers, "phases": {}}
+        with measuring(current):
+            runs += await _run_cluster(directory, cluster, plan, current)
+        if "error" in current:
+            runs.append(current)
             break
     return found | {"runs": runs, "medians": report.medians(runs)}
 
 
-async def _run_cluster(directory: pathlib.Path, cluster: Cluster, plan: Plan) -> list[report.Row]:
+async def _run_cluster(
+    directory: pathlib.Path, cluster: Cluster, plan: Plan, current: report.Row
+) -> list[report.Row]:
+    """`current` always has the round and the side that is at work, so that an error can name them."""
     async with contextlib.AsyncExitStack() as stack:
         sides = {}
         for name, side in plan.sides.items():
+            current["side"] = name
             print(f"{cluster.kind}, {cluster.brokers} brokers: starting {name}", file=sys.stderr)
             own = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(dir=directory)))
             sides[name] = await stack.enter_async_context(started(side, cluster, own, plan.settings))
             await _fill(sides[name], cluster, plan.partitions)
-        return await _take_turns(sides, cluster, plan)
+        return await _take_turns(sides, cluster, plan, current)
 
 
 async def _fill(one: Run, cluster: Cluster, partitions: int) -> None:
@@ -69,18 +67,20 @@ async def _fill(one: Run, cluster: Cluster, partitions: int) -> None:
         raise LoadFailed("the controllers stay busy, which would slow the other sides")
 
 
-async def _take_turns(sides: dict[str, Run], cluster: Cluster, plan: Plan) -> list[report.Row]:
+async def _take_turns(
+    sides: dict[str, Run], cluster: Cluster, plan: Plan, current: report.Row
+) -> list[report.Row]:
     """Each turn reads other topics, so no response comes from the cache."""
     topics = cluster.topics(_LABEL, plan.partitions)
     random.Random(0).shuffle(topics)
     names, runs = list(sides), []
     for turn in range(plan.times):
-        common = {"round": turn + 1, "cluster": cluster.kind, "brokers": cluster.brokers}
         for name in names:
+            current.update(round=turn + 1, side=name)
             phases = {
                 "writes": await sides[name].write_now(_WRITES, _WRITES_PER_CLIENT),
                 "single-topics": await sides[name].read_singly(topics[turn :: plan.times][:_TOPICS]),
             }
-            runs.append(common | {"side": name, "phases": phases})
+            runs.append(current | {"phases": phases})
         names.reverse()
     return runs
