@@ -188,7 +188,8 @@ class Table:
     full: bytes
     """A byte for each page, which is 1 if it has no room for a row."""
     counts: Map[tuple[Trait, int], int]
-    """By trait and broker; without zeros."""
+    """By trait and broker; without zeros. A partition from ZooKeeper may list a broker twice. That broker's counts
+    can then be too high, which costs a needless search."""
 
     def count(self, trait: Trait, broker_id: int = NO_LEADER) -> int:
         """How many partitions have this trait, or how many of the broker's replicas."""

@@ -58,3 +58,22 @@ def test_a_slice_leaves_a_row_alone_whose_topic_was_deleted(cluster, is_used_aga
         change(cluster, "other", isr=(2, 1))
 
     assert not isr.continue_change(cluster.context(), 3, rows).records
+
+
+@pytest.mark.parametrize("is_twice_in_isr", [False, True])
+@pytest.mark.parametrize("replicas", [(2, 2, 1), (2, 1, 2), (1, 2, 2)])
+def test_a_broker_that_a_migrated_partition_lists_twice_leaves_it_with_one_change(replicas, is_twice_in_isr):
+    cluster = ClusterState()
+    for broker_id in (1, 2):
+        cluster.add_broker(broker_id)
+    cluster.add_topic("t", replicas, isr=replicas if is_twice_in_isr else (2, 1))
+
+    fenced = isr.fence(cluster.context(), cluster.broker(2))
+    cluster.replay(fenced.records)
+    for stage in isr.find_partitions(lambda: cluster.image, 2, 100) if fenced.more_partitions_of else ():
+        for rows in stage:
+            cluster.replay(isr.continue_change(cluster.context(), 2, rows).records)
+
+    partition = cluster.partition("t")
+    assert (partition.leader, partition.isr, partition.partition_epoch) == (1, (1,), 1)
+    assert cluster.image.topics.table.count_in_sync(2) == 0
