@@ -147,11 +147,16 @@ def _peers(arguments: argparse.Namespace) -> Work:
     return functools.partial(rounds.run, names=arguments.systems, **common)
 
 
+def _controllers(arguments: argparse.Namespace) -> Work:
+    plan = controller_options.plan(arguments)
+    if not arguments.short_turns:
+        return functools.partial(controller_rounds.run, plan=plan)
+    load = short_turns.Restarts if arguments.phases else short_turns.WritesAndReads
+    return functools.partial(short_turns.run, plan=plan, load=load)
+
+
 _WORK: dict[str, Callable[[argparse.Namespace], Work]] = {
-    "controllers": lambda arguments: functools.partial(
-        short_turns.run if arguments.short_turns else controller_rounds.run,
-        plan=controller_options.plan(arguments),
-    ),
+    "controllers": _controllers,
     "writes": lambda arguments: functools.partial(writes.run, seconds=arguments.seconds),
     "reads": lambda arguments: functools.partial(reads.run, seconds=arguments.seconds),
     "security": lambda arguments: functools.partial(security.run, seconds=arguments.seconds),

@@ -177,7 +177,8 @@ def _run(side, seconds, **more):
 
 
 def test_tables_have_medians_and_ratios_and_omit_phases_that_a_side_did_not_run():
-    runs = [_run("quorate", 1.0), _run("kafka", 8.0), _run("quorate", 9.0), _run("quorate", 2.0)]
+    runs = [_run("quorate", 1.0), _run("kafka", 8.0), _run("quorate", 9.0, round=2)]
+    runs.append(_run("quorate", 2.0, round=3))
     runs[0]["phases"]["fence"] = runs[0]["phases"]["create"] | {"leaders_moved_s": 0.5}
     runs.append(_run("kafka", 0.0, phases={}, error="it exited"))
     runs.append(_run("kafka", 3.0, cluster=MIXED))
@@ -205,6 +206,22 @@ def test_tables_have_medians_and_ratios_and_omit_phases_that_a_side_did_not_run(
     assert report.failures(runs) == ["round 1, uniform, 12 brokers, kafka failed: it exited"]
 
 
+async def test_growth_compares_a_large_run_with_the_mean_of_the_small_runs_around_it(tmp_path, monkeypatch):
+    small_seconds = iter([1, 1, 1, 5, 3, 3, 3, 3, 1, 1, 1, 1])
+
+    async def run_side(directory, plan, name, cluster, number):
+        return _run(name, 20 if name == "quorate" else next(small_seconds), round=number)
+
+    monkeypatch.setattr(rounds, "run_side", run_side)
+    plan = _plan_of("--sides quorate small=sh --brokers 12 --tenth small --tenth-runs 4", partitions=500)
+
+    found = await rounds.run(tmp_path, plan=plan)
+
+    assert [one["side"] for one in found["runs"]] == ["small", "small", "quorate", "small", "small"] * 3
+    assert [one["rounds"] for one in found["medians"]] == [3, 3]
+    assert "| create | 12 | 20 | 2 | 10.00 |" in report.tables(found["medians"])
+
+
 def test_paired_ratios_compare_the_sides_within_each_round():
     pairs = [(1, 2), (9, 3), (2, 2), (8, 1), (40, 20)]
     runs = [one for mine, theirs in pairs for one in (_run("a", mine), _run("b", theirs))]
@@ -229,10 +246,10 @@ async def test_a_phase_is_measured_at_the_speed_of_its_own_time_without_the_stol
     assert figures["probe_loops"] == 5 * speed
 
 
-def _plan_of(words):
+def _plan_of(words, partitions=100):
     parser = argparse.ArgumentParser()
     options.add_to(parser)
-    parser.set_defaults(partitions=100, times=None)
+    parser.set_defaults(partitions=partitions, times=None)
     return options.plan(parser.parse_args(words.split()))
 
 
@@ -264,13 +281,16 @@ def test_until_limits_the_phases_of_one_side():
         ("--sides other=/nonexistent/quorate", "an executable"),
         ("--sides quorate --tenth other", "names of --sides"),
         ("--sides quorate --tenth quorate", "a multiple of 500"),
+        ("--sides quorate --tenth-runs 2", "needs --tenth"),
+        ("--sides quorate --tenth quorate --tenth-runs 0", "--tenth-runs must be at least 1"),
         ("--kills 0", "at least 1"),
         ("--repeat -1", "not be negative"),
         ("--sides quorate --until kafka=return", "one of --sides"),
         ("--brokers 12 --phases rack", "rack needs --clusters mixed"),
         ("--set key", "KEY=VALUE"),
         ("--short-turns", "without kafka"),
-        ("--short-turns --sides quorate other=sh --phases fence", "excludes --phases"),
+        ("--short-turns --sides quorate other=sh --phases fence", "give --phases restart"),
+        ("--short-turns --sides quorate other=sh --kills 2", "excludes --until"),
         ("--short-turns --sides quorate other=sh", "50 --partitions for each"),
     ],
 )
@@ -331,12 +351,46 @@ async def test_sides_alternate_in_short_turns_and_no_side_reads_a_topic_twice(tm
     sides = dict.fromkeys("ab", Quorate(THIS_TREE))
     plan = attrs.evolve(_plan_of("--sides quorate --brokers 3"), sides=sides, times=2)
 
-    found = await short_turns.run(tmp_path, plan=plan)
+    found = await short_turns.run(tmp_path, plan=plan, load=short_turns.WritesAndReads)
 
     assert [one["side"] for one in found["runs"]] == ["a", "b", "b", "a"]
     first, second, third, fourth = reads.call_args_list
     assert first == second != third == fourth
     assert "| Metadata of single topics | 3 | a / b |" in report.paired(found["runs"])
+
+
+@pytest.mark.slow
+async def test_a_side_restarts_in_its_turn_only_when_the_other_side_is_idle(tmp_path, monkeypatch):
+    events, restart = [], phases.PHASES["restart"]
+
+    async def noted_restart(run):
+        before = set(run.quorum.pids().values())
+        figures = await restart(run)
+        events.append((run, f"{len(set(run.quorum.pids().values()) - before)} new processes"))
+        return figures
+
+    async def until_idle(run):
+        events.append((run, "idle"))
+        return True
+
+    monkeypatch.setattr(phases, "_WRITES", 10)
+    monkeypatch.setattr(phases, "_WRITES_PER_CLIENT", 2)
+    monkeypatch.setattr(phases.Run, "until_idle", until_idle)
+    monkeypatch.setitem(phases.PHASES, "restart", noted_restart)
+    sides = dict.fromkeys("ab", Quorate(THIS_TREE))
+    plan = attrs.evolve(_plan_of("--sides quorate --brokers 3"), sides=sides, times=1)
+
+    found = await short_turns.run(tmp_path, plan=plan, load=short_turns.Restarts)
+
+    a, b = dict.fromkeys(run for run, _ in events)
+    assert events[-5:] == [
+        (b, "idle"),
+        (a, "3 new processes"),
+        (a, "idle"),
+        (b, "3 new processes"),
+        (b, "idle"),
+    ]
+    assert "| all restarted | 3 | a / b | 1 |" in report.paired(found["runs"])
 
 
 @pytest.mark.slow
@@ -348,7 +402,7 @@ async def test_an_error_in_a_short_turn_names_its_round_and_its_side(tmp_path, m
     sides = dict.fromkeys("ab", Quorate(THIS_TREE))
     plan = attrs.evolve(_plan_of("--sides quorate --brokers 3"), sides=sides, times=2)
 
-    found = await short_turns.run(tmp_path, plan=plan)
+    found = await short_turns.run(tmp_path, plan=plan, load=short_turns.WritesAndReads)
 
     assert report.failures(found["runs"]) == ["round 2, uniform, 3 brokers, a failed: no topic"]
 

@@ -66,6 +66,13 @@ def add_to(parser: argparse.ArgumentParser) -> None:
 
 def _add_repetitions_and_settings(group: argparse._ArgumentGroup) -> None:
     group.add_argument(
+        "--tenth-runs",
+        type=int,
+        default=1,
+        metavar="N",
+        help="a side of --tenth runs N times in each round, which counts the mean; with 10 it has the others' work (1)",
+    )
+    group.add_argument(
         "--kills", type=int, default=1, metavar="N", help="failover: the median of N kills (1)"
     )
     group.add_argument(
@@ -79,7 +86,8 @@ def _add_repetitions_and_settings(group: argparse._ArgumentGroup) -> None:
     group.add_argument(
         "--short-turns",
         action="store_true",
-        help="in place of the phases: the sides run at once, and take --times turns (30) at single writes and reads",
+        help="the sides run at once, and take --times turns (30) at single writes and reads; "
+        "with --phases restart, at restarts",
     )
     group.add_argument(
         "--kafka-heap", default="4g", metavar="SIZE", help="of each of Kafka's controllers (4g)"
@@ -95,6 +103,8 @@ def plan(arguments: argparse.Namespace) -> Plan:
         raise InvalidOptions(f"--partitions must be a positive multiple of {PARTITIONS_PER_TOPIC}")
     if arguments.kills < 1 or (arguments.times is not None and arguments.times < 1):
         raise InvalidOptions("--kills and --times must be at least 1")
+    if arguments.tenth_runs < 1 or (arguments.tenth_runs > 1 and not arguments.tenth):
+        raise InvalidOptions("--tenth-runs must be at least 1, and needs --tenth")
     if arguments.repeat < 0:
         raise InvalidOptions("--repeat must not be negative")
     kinds = arguments.clusters or ([UNIFORM] if arguments.brokers else list(_BROKERS))
@@ -125,6 +135,7 @@ def plan(arguments: argparse.Namespace) -> Plan:
         kills=arguments.kills,
         repeat=arguments.repeat,
         smaller=_smaller(names, arguments.tenth, arguments.partitions),
+        smaller_runs=arguments.tenth_runs,
     )
 
 
@@ -133,8 +144,10 @@ def _check_short_turns(arguments: argparse.Namespace) -> None:
         raise InvalidOptions(
             "--short-turns: give several --sides without kafka, whose controllers serve no Metadata"
         )
-    if arguments.phases or arguments.until or arguments.tenth or arguments.repeat or arguments.kills > 1:
-        raise InvalidOptions("--short-turns excludes --phases, --until, --tenth, --repeat and --kills")
+    if arguments.phases not in (None, ["restart"]):
+        raise InvalidOptions("--short-turns: give --phases restart, or no --phases for writes and reads")
+    if arguments.until or arguments.tenth or arguments.repeat or arguments.kills > 1:
+        raise InvalidOptions("--short-turns excludes --until, --tenth, --repeat and --kills")
     if (arguments.times or _SHORT_TURNS) > arguments.partitions // PARTITIONS_PER_TOPIC:
         raise InvalidOptions(f"--short-turns: give {PARTITIONS_PER_TOPIC} --partitions for each of --times")
 

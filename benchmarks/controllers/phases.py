@@ -42,6 +42,7 @@ from benchmarks.controllers.partitions import (
 )
 from benchmarks.controllers.probe import Probe
 from benchmarks.controllers.quorums import NEW_CONTROLLER, VOTERS, Quorum, Side
+from benchmarks.controllers.report import combined
 from benchmarks.controllers.writer import Writer
 from benchmarks.load import LoadFailed, acknowledged
 from quorate.metadata.errors import ErrorCode
@@ -201,8 +202,7 @@ class Run:
             await self.quorum.start([id for id in VOTERS if id not in self.quorum.pids()])
             found.append(await self.measure("failover"))
         seconds = [one["seconds"] for one in found]
-        medians = {key: statistics.median(one[key] for one in found) for key in found[0]}
-        return medians | {"fastest_s": min(seconds), "slowest_s": max(seconds)}
+        return combined(found, statistics.median) | {"fastest_s": min(seconds), "slowest_s": max(seconds)}
 
     async def footprint(self) -> Figures:
         """The memory and the snapshot of each controller, as soon as it has a snapshot of the present topics."""

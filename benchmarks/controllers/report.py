@@ -2,7 +2,7 @@
 
 import statistics
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from benchmarks.controllers.clusters import MIXED
@@ -32,16 +32,25 @@ _COSTS: Final = ("cpu_s", "peak_mb", "longest_wait_s")
 
 
 def medians(runs: Sequence[Row]) -> list[Row]:
-    """A row for each cluster, phase and side, over the rounds that completed that phase."""
-    rounds = defaultdict(list)
+    """A row for each cluster, phase and side, over the rounds that completed that phase.
+
+    Several runs of a side in one round count as their mean, because a long run includes its slow moments too.
+    """
+    rounds: defaultdict[tuple[str, int, str, str], dict[int, list[Row]]] = defaultdict(dict)
     for run in runs:
         for phase, figures in run["phases"].items():
-            rounds[run["cluster"], run["brokers"], phase, run["side"]].append(figures)
+            found = rounds[run["cluster"], run["brokers"], phase, run["side"]]
+            found.setdefault(run["round"], []).append(figures)
     return [
         {"cluster": cluster, "brokers": brokers, "phase": phase, "side": side, "rounds": len(found)}
-        | {key: statistics.median(one[key] for one in found if key in one) for key in found[0]}
+        | combined([combined(one, statistics.mean) for one in found.values()], statistics.median)
         for (cluster, brokers, phase, side), found in rounds.items()
     ]
+
+
+def combined(found: Sequence[Row], average: Callable[[list[float]], float]) -> Row:
+    """The average of each figure that the first has."""
+    return {key: average([one[key] for one in found if key in one]) for key in found[0]}
 
 
 def label(run: Row) -> str:

@@ -37,6 +37,8 @@ class Plan:
     """Repetitions of create and delete, before the phases."""
     smaller: Mapping[str, int] = attrs.field(factory=dict)
     """The partitions of sides that have fewer."""
+    smaller_runs: int = 1
+    """Of each such side in a round. A short run has the machine's speed of one moment, and a long run an average."""
 
 
 async def run(directory: pathlib.Path, *, plan: Plan) -> dict[str, Any]:
@@ -48,16 +50,23 @@ async def run(directory: pathlib.Path, *, plan: Plan) -> dict[str, Any]:
             runs.append(await run_side(pathlib.Path(own), plan, name, cluster, number))
         if runs[-1].get("error") == _INTERRUPTED:
             break
-    return found | {"runs": runs, "medians": report.medians(runs)}
+    # The tables have the ratios of the side that comes first.
+    by_side = [one for name in plan.sides for one in runs if one["side"] == name]
+    return found | {"runs": runs, "medians": report.medians(by_side)}
 
 
 def _turns(plan: Plan) -> Iterator[tuple[str, Cluster, int]]:
-    """(side, cluster, round). Every second round has the sides in reverse."""
-    names = list(plan.sides)
+    """(side, cluster, round). Every second round has the sides in reverse.
+
+    The runs of a smaller side stand before and after the others, so that a steady drift of the speed cancels out.
+    """
+    names, further = list(plan.sides), [*plan.smaller] * (plan.smaller_runs - 1)
+    before, after = further[len(further) // 2 :], further[: len(further) // 2]
     for number in range(1, plan.times + 1):
         for cluster in plan.clusters:
-            yield from ((name, cluster, number) for name in names)
+            yield from ((name, cluster, number) for name in (*before, *names, *after))
         names.reverse()
+        before, after = after, before
 
 
 async def run_side(

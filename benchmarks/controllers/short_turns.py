@@ -1,8 +1,8 @@
-"""Single writes and reads in short turns, on quorums that run at the same time.
+"""Single writes and reads, or restarts, in short turns on quorums that run at the same time.
 
 In `rounds`, minutes lie between the same phase of two sides, and the machine's speed changes meanwhile. That hides a
-difference of a tenth in a phase that takes a second. Here less than a second lies between them. The waiting sides only
-serve their brokers' heartbeats and fetches.
+difference of a tenth in a short phase. Here less than a second lies between two sides' writes, and some seconds between
+their restarts. The waiting sides only serve their brokers' heartbeats and fetches.
 """
 
 import contextlib
@@ -10,12 +10,14 @@ import pathlib
 import random
 import sys
 import tempfile
-from typing import Any, Final
+from collections.abc import Callable, Sequence
+from typing import Any, Final, Protocol
 
 import attrs
 
 from benchmarks import machine
 from benchmarks.controllers import report
+from benchmarks.controllers.clock import Figures
 from benchmarks.controllers.clusters import Cluster
 from benchmarks.controllers.phases import Run, started
 from benchmarks.controllers.rounds import Plan, measuring
@@ -28,14 +30,58 @@ _TOPICS: Final = 100
 """In each turn."""
 
 
-async def run(directory: pathlib.Path, *, plan: Plan) -> dict[str, Any]:
+class Load(Protocol):
+    """What each side does in a turn."""
+
+    @property
+    def history(self) -> Sequence[str]:
+        """The phases before the first turn."""
+        ...
+
+    async def take_turn(self, side: Run, turn: int) -> dict[str, Figures]: ...
+
+
+class WritesAndReads:
+    """A broker is fenced first, so that not all partitions are as they were created."""
+
+    history: Final = ("create", "fence")
+
+    def __init__(self, cluster: Cluster, plan: Plan) -> None:
+        self._topics, self._turns = cluster.topics(_LABEL, plan.partitions), plan.times
+        random.Random(0).shuffle(self._topics)
+
+    async def take_turn(self, side: Run, turn: int) -> dict[str, Figures]:
+        """Each turn reads other topics, so no response comes from the cache."""
+        return {
+            "writes": await side.write_now(_WRITES, _WRITES_PER_CLIENT),
+            "single-topics": await side.read_singly(self._topics[turn :: self._turns][:_TOPICS]),
+        }
+
+
+class Restarts:
+    """A start replays the log after the last snapshot. So the single writes come last, as in `rounds`."""
+
+    history: Final = ("create", "fence", "shutdown", "return", "writes")
+
+    def __init__(self, _cluster: Cluster, _plan: Plan) -> None:
+        pass
+
+    async def take_turn(self, side: Run, turn: int) -> dict[str, Figures]:
+        figures = await side.measure("restart")
+        await _until_idle(side)  # the standbys may still be loading
+        return {"restart": figures}
+
+
+async def run(
+    directory: pathlib.Path, *, plan: Plan, load: Callable[[Cluster, Plan], Load]
+) -> dict[str, Any]:
     """As `rounds.run`, with a round for each turn. An error ends the benchmark with the clusters so far."""
     found = {"machine": attrs.asdict(await machine.floor(directory)), "partitions": plan.partitions}
     runs = []
     for cluster in plan.clusters:
         current = {"round": 1, "cluster": cluster.kind, "brokers": cluster.brokers, "phases": {}}
         with measuring(current):
-            runs += await _run_cluster(directory, cluster, plan, current)
+            runs += await _run_cluster(directory, cluster, plan, load(cluster, plan), current)
         if "error" in current:
             runs.append(current)
             break
@@ -43,7 +89,7 @@ async def run(directory: pathlib.Path, *, plan: Plan) -> dict[str, Any]:
 
 
 async def _run_cluster(
-    directory: pathlib.Path, cluster: Cluster, plan: Plan, current: report.Row
+    directory: pathlib.Path, cluster: Cluster, plan: Plan, load: Load, current: report.Row
 ) -> list[report.Row]:
     """`current` always has the round and the side that is at work, so that an error can name them."""
     async with contextlib.AsyncExitStack() as stack:
@@ -53,34 +99,28 @@ async def _run_cluster(
             print(f"{cluster.kind}, {cluster.brokers} brokers: starting {name}", file=sys.stderr)
             own = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(dir=directory)))
             sides[name] = await stack.enter_async_context(started(side, cluster, own, plan.settings))
-            await _fill(sides[name], cluster, plan.partitions)
-        return await _take_turns(sides, cluster, plan, current)
+            await _fill(sides[name], cluster, plan.partitions, load.history)
+        return await _take_turns(sides, load, plan.times, current)
 
 
-async def _fill(one: Run, cluster: Cluster, partitions: int) -> None:
-    """A broker is fenced, so that not all partitions are as they were created."""
+async def _fill(one: Run, cluster: Cluster, partitions: int, phases: Sequence[str]) -> None:
     await one.add_brokers(up_to=cluster.brokers)
     one.plan_topics(_LABEL, partitions)
-    await one.measure("create")
-    await one.measure("fence")
+    for phase in phases:
+        await one.measure(phase)
+    await _until_idle(one)
+
+
+async def _until_idle(one: Run) -> None:
     if not await one.until_idle():
         raise LoadFailed("the controllers stay busy, which would slow the other sides")
 
 
-async def _take_turns(
-    sides: dict[str, Run], cluster: Cluster, plan: Plan, current: report.Row
-) -> list[report.Row]:
-    """Each turn reads other topics, so no response comes from the cache."""
-    topics = cluster.topics(_LABEL, plan.partitions)
-    random.Random(0).shuffle(topics)
+async def _take_turns(sides: dict[str, Run], load: Load, turns: int, current: report.Row) -> list[report.Row]:
     names, runs = list(sides), []
-    for turn in range(plan.times):
+    for turn in range(turns):
         for name in names:
             current.update(round=turn + 1, side=name)
-            phases = {
-                "writes": await sides[name].write_now(_WRITES, _WRITES_PER_CLIENT),
-                "single-topics": await sides[name].read_singly(topics[turn :: plan.times][:_TOPICS]),
-            }
-            runs.append(current | {"phases": phases})
+            runs.append(current | {"phases": await load.take_turn(sides[name], turn)})
         names.reverse()
     return runs
