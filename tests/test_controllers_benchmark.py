@@ -10,6 +10,7 @@ import attrs
 import pytest
 import trio
 
+from benchmarks import __main__ as command
 from benchmarks.controllers import clock, options, phases, report, requests, rounds, short_turns
 from benchmarks.controllers.brokers import Broker
 from benchmarks.controllers.channel import prepare
@@ -246,11 +247,25 @@ async def test_a_phase_is_measured_at_the_speed_of_its_own_time_without_the_stol
     assert figures["probe_loops"] == 5 * speed
 
 
-def _plan_of(words, partitions=100):
+def _arguments_of(words, partitions=100):
     parser = argparse.ArgumentParser()
     options.add_to(parser)
-    parser.set_defaults(partitions=partitions, times=None)
-    return options.plan(parser.parse_args(words.split()))
+    parser.add_argument("--times", type=int)
+    parser.set_defaults(partitions=partitions)
+    return parser.parse_args(words.split())
+
+
+def _plan_of(words, partitions=100):
+    return options.plan(_arguments_of(words, partitions))
+
+
+@pytest.mark.parametrize(
+    ("words", "load"), [("--times 2", short_turns.WritesAndReads), ("--phases restart", short_turns.Restarts)]
+)
+def test_phases_select_the_load_of_short_turns(words, load):
+    work = command._controllers(_arguments_of(f"--short-turns --sides quorate other=sh {words}"))
+
+    assert (work.func, work.keywords["load"]) == (short_turns.run, load)
 
 
 @pytest.mark.parametrize(
@@ -361,13 +376,11 @@ async def test_sides_alternate_in_short_turns_and_no_side_reads_a_topic_twice(tm
 
 @pytest.mark.slow
 async def test_a_side_restarts_in_its_turn_only_when_the_other_side_is_idle(tmp_path, monkeypatch):
-    events, restart = [], phases.PHASES["restart"]
+    events, measure = [], phases.Run.measure
 
-    async def noted_restart(run):
-        before = set(run.quorum.pids().values())
-        figures = await restart(run)
-        events.append((run, f"{len(set(run.quorum.pids().values()) - before)} new processes"))
-        return figures
+    async def noted(run, phase):
+        events.append((run, phase))
+        return await measure(run, phase)
 
     async def until_idle(run):
         events.append((run, "idle"))
@@ -376,28 +389,26 @@ async def test_a_side_restarts_in_its_turn_only_when_the_other_side_is_idle(tmp_
     monkeypatch.setattr(phases, "_WRITES", 10)
     monkeypatch.setattr(phases, "_WRITES_PER_CLIENT", 2)
     monkeypatch.setattr(phases.Run, "until_idle", until_idle)
-    monkeypatch.setitem(phases.PHASES, "restart", noted_restart)
+    monkeypatch.setattr(phases.Run, "measure", noted)
     sides = dict.fromkeys("ab", Quorate(THIS_TREE))
     plan = attrs.evolve(_plan_of("--sides quorate --brokers 3"), sides=sides, times=1)
 
     found = await short_turns.run(tmp_path, plan=plan, load=short_turns.Restarts)
 
     a, b = dict.fromkeys(run for run, _ in events)
-    assert events[-5:] == [
-        (b, "idle"),
-        (a, "3 new processes"),
-        (a, "idle"),
-        (b, "3 new processes"),
-        (b, "idle"),
-    ]
+    history = ["create", "fence", "shutdown", "return", "writes", "idle", "idle"]
+    parts = [(a, history), (b, history), (a, ["restart", "idle"]), (b, ["restart", "idle"])]
+    assert events == [(run, event) for run, own in parts for event in own]
     assert "| all restarted | 3 | a / b | 1 |" in report.paired(found["runs"])
 
 
 @pytest.mark.slow
-async def test_an_error_in_a_short_turn_names_its_round_and_its_side(tmp_path, monkeypatch):
+async def test_an_error_in_a_short_turn_names_its_round_and_its_side_and_keeps_the_whole_turns(
+    tmp_path, monkeypatch
+):
     monkeypatch.setattr(short_turns, "_fill", mock.AsyncMock())
     monkeypatch.setattr(
-        phases.Run, "read_singly", mock.AsyncMock(side_effect=[{}, {}, {}, LoadFailed("no topic")])
+        phases.Run, "read_singly", mock.AsyncMock(side_effect=[{"seconds": 1}] * 3 + [LoadFailed("no topic")])
     )
     sides = dict.fromkeys("ab", Quorate(THIS_TREE))
     plan = attrs.evolve(_plan_of("--sides quorate --brokers 3"), sides=sides, times=2)
@@ -405,6 +416,7 @@ async def test_an_error_in_a_short_turn_names_its_round_and_its_side(tmp_path, m
     found = await short_turns.run(tmp_path, plan=plan, load=short_turns.WritesAndReads)
 
     assert report.failures(found["runs"]) == ["round 2, uniform, 3 brokers, a failed: no topic"]
+    assert "| Metadata of single topics | 3 | a / b | 1 | 1.00 |" in report.paired(found["runs"])
 
 
 @pytest.mark.slow

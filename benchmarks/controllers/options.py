@@ -148,8 +148,12 @@ def _check_short_turns(arguments: argparse.Namespace) -> None:
         raise InvalidOptions("--short-turns: give --phases restart, or no --phases for writes and reads")
     if arguments.until or arguments.tenth or arguments.repeat or arguments.kills > 1:
         raise InvalidOptions("--short-turns excludes --until, --tenth, --repeat and --kills")
-    if (arguments.times or _SHORT_TURNS) > arguments.partitions // PARTITIONS_PER_TOPIC:
-        raise InvalidOptions(f"--short-turns: give {PARTITIONS_PER_TOPIC} --partitions for each of --times")
+    turns = arguments.times or _SHORT_TURNS
+    if not arguments.phases and turns > arguments.partitions // PARTITIONS_PER_TOPIC:
+        raise InvalidOptions(
+            f"--short-turns: each of the {turns} turns reads other topics; "
+            f"give {PARTITIONS_PER_TOPIC} --partitions for each, or fewer --times"
+        )
 
 
 def _smaller(sides: Sequence[str], chosen: Sequence[str], partitions: int) -> dict[str, int]:

@@ -75,13 +75,13 @@ class Restarts:
 async def run(
     directory: pathlib.Path, *, plan: Plan, load: Callable[[Cluster, Plan], Load]
 ) -> dict[str, Any]:
-    """As `rounds.run`, with a round for each turn. An error ends the benchmark with the clusters so far."""
+    """As `rounds.run`, with a round for each turn. An error ends the benchmark with the whole turns so far."""
     found = {"machine": attrs.asdict(await machine.floor(directory)), "partitions": plan.partitions}
-    runs = []
+    runs: list[report.Row] = []
     for cluster in plan.clusters:
         current = {"round": 1, "cluster": cluster.kind, "brokers": cluster.brokers, "phases": {}}
         with measuring(current):
-            runs += await _run_cluster(directory, cluster, plan, load(cluster, plan), current)
+            await _run_cluster(directory, cluster, plan, load(cluster, plan), current, runs)
         if "error" in current:
             runs.append(current)
             break
@@ -89,9 +89,14 @@ async def run(
 
 
 async def _run_cluster(
-    directory: pathlib.Path, cluster: Cluster, plan: Plan, load: Load, current: report.Row
-) -> list[report.Row]:
-    """`current` always has the round and the side that is at work, so that an error can name them."""
+    directory: pathlib.Path,
+    cluster: Cluster,
+    plan: Plan,
+    load: Load,
+    current: report.Row,
+    runs: list[report.Row],
+) -> None:
+    """Adds to `runs`. `current` always has the round and the side that is at work, so that an error can name them."""
     async with contextlib.AsyncExitStack() as stack:
         sides = {}
         for name, side in plan.sides.items():
@@ -100,7 +105,14 @@ async def _run_cluster(
             own = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(dir=directory)))
             sides[name] = await stack.enter_async_context(started(side, cluster, own, plan.settings))
             await _fill(sides[name], cluster, plan.partitions, load.history)
-        return await _take_turns(sides, load, plan.times, current)
+        names = list(sides)
+        for turn in range(plan.times):
+            taken = []
+            for name in names:
+                current.update(round=turn + 1, side=name)
+                taken.append(current | {"phases": await load.take_turn(sides[name], turn)})
+            runs += taken
+            names.reverse()
 
 
 async def _fill(one: Run, cluster: Cluster, partitions: int, phases: Sequence[str]) -> None:
@@ -114,13 +126,3 @@ async def _fill(one: Run, cluster: Cluster, partitions: int, phases: Sequence[st
 async def _until_idle(one: Run) -> None:
     if not await one.until_idle():
         raise LoadFailed("the controllers stay busy, which would slow the other sides")
-
-
-async def _take_turns(sides: dict[str, Run], load: Load, turns: int, current: report.Row) -> list[report.Row]:
-    names, runs = list(sides), []
-    for turn in range(turns):
-        for name in names:
-            current.update(round=turn + 1, side=name)
-            runs.append(current | {"phases": await load.take_turn(sides[name], turn)})
-        names.reverse()
-    return runs
