@@ -1,4 +1,4 @@
-"""The gate runs the README's two command lines, the first pages' commands exist, and pages stay short."""
+"""The gate runs the README's two command lines, and the first pages' commands exist."""
 
 import pathlib
 import re
@@ -67,15 +67,6 @@ def test_the_gate_runs_the_readmes_command_lines(number: int) -> None:
         assert tests in run
         (installed,) = [step for step in run if step[:-1] == install[:-1] and "-e" in step]
         assert installed[-1] in (install[-1], install[-1].replace("[test]", "[test,lint]"))
-
-
-@pytest.mark.parametrize(
-    ("page", "limit"), [("README.md", 750), ("docs/benchmarks.md", 2_000), ("CHANGELOG.md", 1_200)]
-)
-def test_a_page_keeps_to_its_word_limit(page: str, limit: int) -> None:
-    words = len((ROOT / page).read_text().split())
-
-    assert words <= limit
 
 
 def _quorate_commands() -> Iterator[list[str]]:

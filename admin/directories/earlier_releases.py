@@ -34,6 +34,8 @@ RELEASES: Final[Mapping[str, Release]] = {
     "2c718cc": Release("the second 0.1.0 (commit 2c718cc)"),
     "0.2.0": Release("0.2.0"),
     "7ec3180": Release("0.2.0"),
+    "0.3.0": Release("0.3.0"),
+    "2ff1c58": Release("0.3.0"),
 }
 
 

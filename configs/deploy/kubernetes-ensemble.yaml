@@ -120,7 +120,7 @@ spec:
           labelSelector: *pods
       initContainers:
         - name: myid
-          image: &image quorate:0.3.0
+          image: &image quorate:0.4.0
           command: [sh, /etc/quorate/myid.sh]
           env: &env
             - name: POD_INDEX

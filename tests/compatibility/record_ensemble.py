@@ -1,4 +1,6 @@
-"""Has a release write the directories of three members, and of a standalone server. From today's checkout:
+"""Has a release write the directories of three members and of a standalone server, and a backup.
+
+From today's checkout:
 
 .venv/bin/python -m tests.compatibility.record_ensemble COMMIT tests/artefacts/quorate/ensemble-COMMIT.tar.xz
 """
@@ -8,6 +10,7 @@ import json
 import pathlib
 import random
 import shutil
+import subprocess
 import sys
 import tarfile
 import tempfile
@@ -19,7 +22,7 @@ from kazoo.security import make_acl, make_digest_acl
 
 from quorate.admin.cli.ports import HeldPorts
 from quorate.metadata.zookeeper.znodes import MAX_TTL_MS
-from tests.compatibility.releases import check_out, member_command
+from tests.compatibility.releases import check_out, command_of, member_command
 from tests.e2e.ensemble.servers import Server, ensemble, wait_until
 from tests.ensemble.raw_client import Port
 from tests.ensemble.requests import EPHEMERAL, create, create_container, create_with_ttl, delete, set_data
@@ -82,6 +85,8 @@ def main(release: str, archive: pathlib.Path) -> None:
 
         with ensemble(home, command, lambda _: KEYS) as members:
             _write(members, home / "three")
+        save = ("snapshot", "save", "tree.backup", "--directory", "1")
+        subprocess.run(command_of(source, *save), cwd=home / "three", check=True)
         own = {"dataDir": home / "alone" / "data", "clientPort": ports.reserve(random.Random())}
         alone = Server(home / "alone", {**own, **KEYS}, command)
         try:

@@ -34,7 +34,10 @@ def check_out(release: str, directory: pathlib.Path) -> pathlib.Path:
     return directory
 
 
+def command_of(source: pathlib.Path, *words: str) -> list[str]:
+    """Runs `quorate WORDS` of the release that `check_out` has put into `source`."""
+    return ["env", f"PYTHONPATH={source}", sys.executable, "-P", "-m", "quorate.admin", *words]
+
+
 def member_command(source: pathlib.Path, config: pathlib.Path) -> list[str]:
-    """Starts a member of the release that `check_out` has put into `source`."""
-    start = [sys.executable, "-P", "-m", "quorate.admin", "zookeeper", "start", str(config), "--stop-at-eof"]
-    return ["env", f"PYTHONPATH={source}", *start]
+    return command_of(source, "zookeeper", "start", str(config), "--stop-at-eof")

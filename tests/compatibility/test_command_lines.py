@@ -30,7 +30,7 @@ def _recorded(release: str) -> dict[str, Any]:
         return json.load(opened.extractfile("command-lines.json"))
 
 
-RECORDED: Final = {release: _recorded(release) for release in ("2c718cc", "7ec3180")}
+RECORDED: Final = {release: _recorded(release) for release in ("2c718cc", "7ec3180", "2ff1c58")}
 pytestmark = pytest.mark.parametrize("release", RECORDED)
 
 

@@ -1,4 +1,4 @@
-"""Members start on the directories that release 7ec3180 has written (`record_ensemble.py`)."""
+"""Today's code reads the members' directories and backups that earlier releases have written (`record_ensemble.py`)."""
 
 import json
 import pathlib
@@ -6,6 +6,7 @@ import pathlib
 import pytest
 from kazoo.protocol import serialization as kazoo
 
+from quorate.admin.directories.member_log import read_state
 from quorate.metadata.zookeeper.znodes import CONTAINER, MAX_TTL_MS, ErrorCode
 from tests import ROOT, unpack
 from tests.compatibility.record_ensemble import KEYS, PARTS, SEQUENTIAL, SESSION_TIMEOUT_MS
@@ -15,9 +16,12 @@ from tests.ensemble.requests import create, digest
 from tests.ensemble.storage.artefacts import LOGIN, of_clients, picture
 
 
+@pytest.mark.parametrize("release", ["7ec3180", "2ff1c58"])
 @pytest.mark.parametrize(("name", "ids"), [("standalone", [1]), ("three", [1, 2, 3])])
-async def test_released_directories_open_whole(tmp_path: pathlib.Path, name: str, ids: list[int]) -> None:
-    unpack(ROOT / "tests/artefacts/quorate/ensemble-7ec3180.tar.xz", tmp_path)
+async def test_released_directories_open_whole(
+    tmp_path: pathlib.Path, release: str, name: str, ids: list[int]
+) -> None:
+    unpack(ROOT / f"tests/artefacts/quorate/ensemble-{release}.tar.xz", tmp_path)
     served = json.loads((tmp_path / name / "served.json").read_text())
     async with members(tmp_path / name) as ensemble:
         await ensemble.start_all({**KEYS, **(ensemble.lines(ids) if name == "three" else {})}, *ids)
@@ -40,3 +44,12 @@ async def test_released_directories_open_whole(tmp_path: pathlib.Path, name: str
             assert (await owner.call(secret)).error == ErrorCode.NO_AUTH
             await owner.do(digest(LOGIN[1]), secret, kazoo.CloseInstance)
             assert f"{top}/lock" not in ensemble.running[ids[-1]].member.state.tree.nodes
+
+
+def test_a_released_backup_has_the_tree_that_was_served(tmp_path: pathlib.Path) -> None:
+    unpack(ROOT / "tests/artefacts/quorate/ensemble-2ff1c58.tar.xz", tmp_path)
+    served = json.loads((tmp_path / "three" / "served.json").read_text())
+
+    state = read_state(tmp_path / "three" / "tree.backup")
+
+    assert of_clients(picture(state)) == of_clients(served["tree"])

@@ -24,7 +24,7 @@ from tests.admin.commands.test_documented_shapes import EXAMPLES, documents_in
 from tests.admin.commands.zookeeper.test_commands import json_of, server
 from tests.compatibility.record import keys, members, metrics
 
-RELEASES: Final = ("0491d6f", "2c718cc", "7ec3180")
+RELEASES: Final = ("0491d6f", "2c718cc", "7ec3180", "2ff1c58")
 PROMISED: Final = {
     release: json.loads(pathlib.Path(__file__).with_name(f"{release}.json").read_text())
     for release in RELEASES

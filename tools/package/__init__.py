@@ -3,4 +3,4 @@
 PYTEST_DONT_REWRITE: otherwise pytest, which loads our plugin, warns if this package was imported before it started.
 """
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"
