@@ -12,6 +12,10 @@ from quorate.metadata.ids import Endpoint, is_uuid_text, parse_cluster_id
 from quorate.metadata.raft.log.initial_voters import InitialVoter, initial_voter_warnings
 from quorate.metadata.server.config.node import NodeConfig
 
+LostClusterIdOption = Annotated[
+    str | None,
+    typer.Option("--cluster-id", metavar="ID", help="The cluster's id, if meta.properties is lost."),
+]
 InitialControllersOption = Annotated[
     str | None,
     typer.Option(

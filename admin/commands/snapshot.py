@@ -9,6 +9,7 @@ import typer
 
 from quorate.admin.cli.command import CLUSTER_OPTIONS, open_session
 from quorate.admin.cli.errors import Refused
+from quorate.admin.cli.first_voters import LostClusterIdOption, check_cluster_id
 from quorate.admin.cli.make_command import make_command, offline_command
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Printer
@@ -16,8 +17,9 @@ from quorate.admin.directories.backup import Backup, replay_backup, write_backup
 from quorate.admin.directories.backup_file import check_is_new, read_backup_file
 from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
 from quorate.admin.directories.live_log import LiveLog
-from quorate.admin.directories.member_log import TreeBuilder, read_tree
-from quorate.admin.directories.offline_log import described_member
+from quorate.admin.directories.member_log import TreeBuilder, salvaged_tree
+from quorate.admin.directories.offline_log import read_consistently
+from quorate.admin.directories.salvage import Salvage, cluster_unknown, salvage
 from quorate.admin.recovery.member_backup import TreeBackup, replay_tree_backup, write_tree_backup
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.raft.core.voters import VoterHistory
@@ -31,7 +33,7 @@ _DirectoryOption = Annotated[
     typer.Option(
         "--directory",
         metavar="DIRECTORY",
-        help="Read a ZooKeeper member's directory instead, also while it runs. A standalone server has no peers' port.",
+        help="Read a node's directory instead, also while it runs. A standalone server has no peers' port.",
     ),
 ]
 
@@ -48,7 +50,10 @@ def _with_cluster_options(function: Callable[..., None]) -> Callable[..., None]:
 @app.command("save")
 @_with_cluster_options
 def save(
-    given: tuple[Printer, dict[str, Any]], path: FileArgument, directory: _DirectoryOption = None
+    given: tuple[Printer, dict[str, Any]],
+    path: FileArgument,
+    directory: _DirectoryOption = None,
+    cluster_id: LostClusterIdOption = None,
 ) -> None:
     """Backs up a running cluster or ensemble.
 
@@ -68,22 +73,38 @@ def save(
                     ["for a ZooKeeper ensemble, --bootstrap needs a peers' port, not the client port"]
                 )
                 raise
-        elif (info := described_member(directory)) is not None:
-            if not info.log.end.offset:
-                raise Refused(
-                    "This member's log is empty.",
-                    where=str(directory),
-                    why="it has fetched nothing from its ensemble, so the backup would have none of the data",
-                    remedy="name the directory of another member, or a peers' port with --bootstrap",
-                )
-            written = write_tree_backup(path, info.meta.cluster_id, read_tree(directory))
         else:
-            raise Refused(
-                "This is not the directory of a ZooKeeper member.",
-                where=str(directory),
-                remedy="name a member's dataDir, or its dataLogDir if it has one. Controllers need --bootstrap",
-            )
+            written = _save_from_directory(printer, directory, cluster_id, path)
     printer.show({"file": str(path), **written.document()}, f"Saved         {path}", *written.lines())
+
+
+def _save_from_directory(
+    printer: Printer, directory: pathlib.Path, cluster_id: str | None, path: pathlib.Path
+) -> Backup | TreeBackup:
+    def read() -> tuple[Salvage, ImageBuilder | TreeBuilder]:
+        found = salvage(directory)
+        found.check_complete()
+        return found, salvaged_tree(found) if found.is_member else found.built()
+
+    if cluster_id is not None:
+        check_cluster_id(cluster_id)
+    found, builder = read_consistently(directory, read)
+    found.check_cluster(cluster_id)
+    if not found.info.log.end.offset:
+        raise Refused(
+            "This node's log is empty.",
+            where=str(directory),
+            why="it has fetched nothing, so the backup would have none of the data",
+            remedy="name the directory of another node, or the running quorum with --bootstrap",
+        )
+    printer.warn(found.damage)
+    cluster_id = cluster_id or found.info.meta.cluster_id
+    if isinstance(builder, TreeBuilder):
+        return write_tree_backup(path, cluster_id, builder)
+    if not cluster_id:
+        raise cluster_unknown(directory)
+    voters = found.info.voters.record() if found.info.kraft_version else None
+    return write_backup(path, cluster_id, builder.image(), voters)
 
 
 async def _save_from_leader(

@@ -15,6 +15,7 @@ from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.output import plural
 from quorate.admin.cli.record_text import kind_name, record_document
 from quorate.admin.directories.offline_log import LogFiles, described_either
+from quorate.admin.directories.salvage import batches_between
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.image.changes import difference
 from quorate.metadata.image.image import MetadataImage
@@ -153,7 +154,9 @@ def _equal(one: RecordBatch, other: RecordBatch) -> bool:
 
 def _batches(directory: pathlib.Path, log: RecoveryReport, start: Offset) -> Iterator[RecordBatch]:
     """The batches that recovery would keep."""
-    return (one for one in LogFiles.at(directory).batches(start) if one.end_offset <= log.end.offset)
+    if start >= log.end.offset:
+        return iter(())
+    return batches_between(LogFiles.at(directory), start, log.end.offset)
 
 
 def _tail(first: Offset, log: RecoveryReport, batch: RecordBatch | None, rest: Iterator[RecordBatch]) -> Tail:

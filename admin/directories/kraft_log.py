@@ -19,6 +19,7 @@ from quorate.metadata.ids import (
     ZERO_UUID,
     Epoch,
     NodeId,
+    Offset,
     OffsetAndEpoch,
     ReplicaKey,
     uuid_from_text,
@@ -97,11 +98,45 @@ def segment_pieces(path: Path, position: int = 0) -> Iterator[Piece | Unreadable
         size = os.fstat(file.fileno()).st_size  # what a running node appends later is not read
         for piece in _pieces(path, file, position, size):
             if isinstance(piece, UnreadableTail):
-                if _has_batch(file, piece.position, size):
+                if _next_batch(file, piece.position, size) is not None:
                     raise KraftDamaged(path, f"byte {piece.position}: {piece.why}; intact batches follow")
                 if running_on(path.parent) and path in _segments(path.parent)[-1:]:
                     return  # the node is writing this batch
             yield piece
+
+
+def surviving_pieces(path: Path) -> Iterator[Piece | UnreadableTail]:
+    """The checksum leaves out the offset, so a batch that does not continue its neighbour counts as unreadable."""
+    expected: int | None = segment_base(path.name)
+    for piece in _pieces_around_damage(path):
+        if isinstance(piece, UnreadableTail):
+            expected = None
+            yield piece
+        elif expected is None or piece.batch.base_offset == expected:
+            expected = piece.batch.end_offset
+            yield piece
+        else:
+            why = f"offset {piece.batch.base_offset} is where offset {expected} was expected"
+            expected = None
+            yield UnreadableTail(path, piece.position, why)
+
+
+def _pieces_around_damage(path: Path) -> Iterator[Piece | UnreadableTail]:
+    with path.open("rb") as file:
+        size = os.fstat(file.fileno()).st_size
+        position: int | None = 0
+        while position is not None:
+            last = None
+            for last in _pieces(path, file, position, size):
+                yield last
+            position = (
+                _next_batch(file, last.position + 1, size) if isinstance(last, UnreadableTail) else None
+            )
+
+
+def flushed_to(directory: Path) -> Offset:
+    """Kafka keeps no mark, but it had all records before its last segment."""
+    return Offset(max((segment_base(path.name) or 0 for path in _segments(directory)), default=0))
 
 
 def position_before(path: Path, offset: int) -> int:
@@ -156,8 +191,11 @@ def _pieces(path: Path, file: BinaryIO, position: int, size: int) -> Iterator[Pi
         position += len(data)
 
 
-def _has_batch(file: BinaryIO, position: int, size: int) -> bool:
-    return any(map(kafka_format.contains_batch, _chunks(file, position, size)))
+def _next_batch(file: BinaryIO, position: int, size: int) -> int | None:
+    for number, chunk in enumerate(_chunks(file, position, size)):
+        if (at := kafka_format.find_batch(chunk)) is not None:
+            return position + number * MAX_BATCH_BYTES + at
+    return None
 
 
 def _chunks(file: BinaryIO, position: int, size: int) -> Iterator[bytes]:
@@ -216,7 +254,7 @@ def _properties(path: Path) -> dict[str, str]:
     return {key.strip(): value.strip() for key, equals, value in lines if equals}
 
 
-def _quorum_state(directory: Path) -> tuple[ElectionState | None, VoterSet]:
+def read_election(directory: Path) -> tuple[ElectionState | None, VoterSet]:
     """The election state, and the voters of a static quorum. None: the file is missing or invalid."""
     try:
         state = json.loads((directory / QUORUM_STATE).read_bytes())
@@ -260,7 +298,7 @@ def check_votes(directory: Path, info: DirectoryInfo) -> None:
 def describe(directory: Path) -> DirectoryInfo:
     meta = read_identity(directory)
     log, history = _survey(directory)
-    election, static_voters = _quorum_state(directory)
+    election, static_voters = read_election(directory)
     return DirectoryInfo(
         meta=meta,
         election=election,

@@ -6,7 +6,9 @@ from typing import Protocol
 
 import attrs
 
-from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.ids import Offset, OffsetAndEpoch
+from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.identity import MetaProperties
 from quorate.metadata.records.batch import RecordBatch
@@ -38,6 +40,18 @@ class LogFormat(Protocol):
 
     def segment_pieces(self, path: pathlib.Path, position: int = 0) -> Iterator[Piece | UnreadableTail]:
         """The batches of a segment from a position on."""
+        ...
+
+    def surviving_pieces(self, path: pathlib.Path) -> Iterator[Piece | UnreadableTail]:
+        """All intact batches of a segment. After unreadable bytes it goes on with the next intact one."""
+        ...
+
+    def flushed_to(self, directory: pathlib.Path) -> Offset:
+        """An offset that the log has certainly reached, according to the files that can be read."""
+        ...
+
+    def read_election(self, directory: pathlib.Path) -> tuple[ElectionState | None, VoterSet]:
+        """The election state, and the voters of a static quorum. None: the file is missing or invalid."""
         ...
 
     def position_before(self, path: pathlib.Path, offset: int) -> int:

@@ -2,7 +2,7 @@
 
 import hashlib
 import pathlib
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from quorate.admin.cli.errors import Refused
@@ -13,7 +13,8 @@ from quorate.admin.directories.backup_file import (
     read_backup_file,
     replaying,
 )
-from quorate.admin.directories.offline_log import LogFiles, described_member, read_consistently
+from quorate.admin.directories.offline_log import LogFiles, read_consistently
+from quorate.admin.directories.salvage import Salvage, salvage
 from quorate.ensemble.records import read_entry, write_node
 from quorate.ensemble.snapshot import load_state
 from quorate.metadata.errors import InvariantViolated, RemoteProtocolError
@@ -77,41 +78,47 @@ class TreeBuilder:
         return (total % (1 << 8 * _DIGEST_BYTES)).to_bytes(_DIGEST_BYTES).hex()
 
 
-def read_state(path: pathlib.Path) -> ServerState[Any]:
+def read_state(path: pathlib.Path, warn: Callable[[Iterable[str]], None] | None = None) -> ServerState[Any]:
     """Of a member's directory, also while it runs; of one of its snapshots; or of an ensemble's backup.
 
+    The last records of a directory may not be committed. `warn` gets the damage that has cost no record.
+
     Raises:
-        Refused, StorageRefused: it is none of these, or it is damaged.
+        Refused, StorageRefused: it is none of these, or damage has cost records.
     """
-    return (replay_tree(path, read_backup_file(path)) if is_backup(path) else read_tree(path)).state
-
-
-def read_tree(path: pathlib.Path) -> TreeBuilder:
-    """A directory gives all intact records, and the last ones may not be committed. Raises as `read_state`."""
-    return read_consistently(path, lambda: _read_tree(path))
-
-
-def _read_tree(path: pathlib.Path) -> TreeBuilder:
-    files, tree = LogFiles.at(path), TreeBuilder()
+    if is_backup(path):
+        return replay_tree(path, read_backup_file(path)).state
+    files = LogFiles.at(path)
     if (id := snapshot_id_of(path.name)) is not None and path.is_file():
+        tree = TreeBuilder()
         try:
             tree.load_snapshot(id, files.snapshot_batches(id))
         except InvariantViolated as error:
             raise Refused("This file has no tree of znodes.", where=str(path), why=str(error)) from None
-        return tree
-    info = described_member(path)
-    if info is None:
+        return tree.state
+    found, tree = read_consistently(path, lambda: _read_member(path))
+    if warn is not None:
+        warn(found.damage)
+    return tree.state
+
+
+def _read_member(path: pathlib.Path) -> tuple[Salvage, TreeBuilder]:
+    found = salvage(path) if path.is_dir() else None
+    if found is None or not found.is_member:
         raise Refused(
             "This is not the directory of a ZooKeeper member.",
             where=str(path),
             remedy="name a member's dataDir, or its dataLogDir if it has one;\n"
             "`quorate image ls --directory` reads the metadata of a controller or a broker",
         )
-    if info.log.snapshots and (newest := info.log.snapshots[-1]).offset:
-        tree.load_snapshot(newest, files.snapshot_batches(newest))
-    tree.replay_until(LogFiles.at(path), info.log.end.offset)
-    if tree.end.offset < info.log.end.offset:
-        raise Refused("The log has a gap.", where=str(path), why=f"offset {tree.end.offset} is missing")
+    found.check_complete()
+    return found, salvaged_tree(found)
+
+
+def salvaged_tree(found: Salvage) -> TreeBuilder:
+    """Replays the log of a member. Raises as `Salvage.replay_into`."""
+    tree = TreeBuilder()
+    found.replay_into(tree)
     return tree
 
 

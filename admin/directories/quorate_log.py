@@ -7,12 +7,16 @@ from typing import Final
 
 from quorate.admin.directories.log_format import Piece, UnreadableTail
 from quorate.metadata.ids import Offset, OffsetAndEpoch
+from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.core.log_interface import StorageFailed
+from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.raft.log.directory import DirectoryInfo, describe_directory
-from quorate.metadata.raft.log.files import File, RealFiles
+from quorate.metadata.raft.log.errors import QuorumStateRefused
+from quorate.metadata.raft.log.files import File, RealFiles, read_whole
 from quorate.metadata.raft.log.identity import MetaProperties, locked_by, read_meta
-from quorate.metadata.raft.log.layout import BOOTSTRAP, segment_base
+from quorate.metadata.raft.log.layout import BOOTSTRAP, FLUSHED, segment_base, unpack_mark
 from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile, check_against_log
-from quorate.metadata.raft.log.scan import Stop, scan
+from quorate.metadata.raft.log.scan import Stop, prefixes_behind, scan
 from quorate.metadata.raft.log.snapshot_files import SnapshotReader, read_batches
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.server.snapshot_formats import in_format_1
@@ -33,6 +37,41 @@ def segment_pieces(path: pathlib.Path, position: int = 0) -> Iterator[Piece | Un
                 break  # otherwise the node was writing a batch, which is complete now
         if stop.bad is not None:
             yield UnreadableTail(path, stop.position, stop.bad)
+
+
+def surviving_pieces(path: pathlib.Path) -> Iterator[Piece | UnreadableTail]:
+    position: int | None = 0
+    while position is not None:
+        last = None
+        for last in segment_pieces(path, position):
+            yield last
+        if not isinstance(last, UnreadableTail):
+            return
+        position = next((at for at, _ in _prefixes(path, last.position + 1)), None)
+
+
+def _prefixes(path: pathlib.Path, position: int) -> Iterator[tuple[int, Offset]]:
+    with contextlib.closing(_FILES.open(path, "read")) as file:
+        yield from prefixes_behind(file, segment_base(path.name) or Offset(0), position, file.size())
+
+
+def flushed_to(directory: pathlib.Path) -> Offset:
+    """The mark and the prefix of each batch have a bound. The last written segment has the highest."""
+    mark = bound = Offset(0)
+    with contextlib.suppress(OSError):
+        mark = unpack_mark(read_whole(_FILES, directory / FLUSHED)) or mark
+    segments = [name for name in _FILES.names(directory) if segment_base(name) is not None]
+    while segments and not bound:
+        with contextlib.suppress(OSError):
+            bound = max((offset for _, offset in _prefixes(directory / segments.pop(), 0)), default=bound)
+    return max(mark, bound)
+
+
+def read_election(directory: pathlib.Path) -> tuple[ElectionState | None, VoterSet]:
+    try:
+        return QuorumStateFile(_FILES, directory).read(), VoterSet.empty()
+    except (QuorumStateRefused, StorageFailed):
+        return None, VoterSet.empty()
 
 
 def position_before(path: pathlib.Path, offset: int) -> int:

@@ -18,6 +18,7 @@ from quorate.admin.directories.backup_file import (
 )
 from quorate.admin.directories.member_log import TreeBuilder, replay_tree
 from quorate.admin.directories.new_directory import check_is_empty
+from quorate.admin.directories.salvage import salvage
 from quorate.admin.recovery.new_quorum import SourceChanged
 from quorate.ensemble.agreement import ask_peers, responses
 from quorate.ensemble.config import NO_ENDPOINT, MemberConfig
@@ -27,7 +28,7 @@ from quorate.ensemble.storage.new_ensemble import end_sessions, first_zxid, repl
 from quorate.ensemble.storage.source import Source
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.ids import NodeId
-from quorate.metadata.raft.log.directory import DirectoryInfo, describe_directory
+from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.files import RealFiles, copy_file, failing_storage
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, DirectoryLock, MetaProperties, read_meta
 from quorate.metadata.raft.log.ownership import copy_access
@@ -205,9 +206,9 @@ def _unchanged(directory: pathlib.Path, info: DirectoryInfo) -> Iterator[None]:
     """Holds the directory's lock."""
     lock = DirectoryLock.take(_FILES, directory)
     try:
-        now = describe_directory(source_of_recovery(directory), form=ENSEMBLE_FORMAT)
-        if (now.meta, now.log.end) != (info.meta, info.log.end):
-            raise SourceChanged.of(directory, now.log.end, info.log.end)
+        now = salvage(source_of_recovery(directory))
+        if now.info.log.end != info.log.end or (now.has_identity and now.info.meta != info.meta):
+            raise SourceChanged.of(directory, now.info.log.end, info.log.end)
         yield
     finally:
         lock.release()

@@ -11,6 +11,7 @@ import pathlib
 import random
 import shlex
 import socket
+import uuid
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
@@ -18,6 +19,7 @@ import attrs
 import trio
 
 from quorate.admin.cli.errors import Refused, WrongUsage
+from quorate.admin.cli.first_voters import check_cluster_id
 from quorate.admin.cli.node_client import ACCEPTED_CONNECTION, RequestOptions, failure_text
 from quorate.admin.cli.quorum_view import IDENTITY_REQUEST, call_nodes
 from quorate.admin.directories.diff import (
@@ -27,22 +29,30 @@ from quorate.admin.directories.diff import (
     log_range_text,
     topic_changes,
 )
-from quorate.admin.directories.member_log import read_tree
+from quorate.admin.directories.member_log import salvaged_tree
 from quorate.admin.directories.offline_log import (
-    LogFiles,
-    described,
-    described_member,
+    read_consistently,
     refuse_kafka_directory,
     running_on,
+)
+from quorate.admin.directories.salvage import (
+    UNKNOWN_CLUSTER,
+    UNKNOWN_NODE,
+    Salvage,
+    cluster_unknown,
+    read_myid,
+    salvage,
 )
 from quorate.admin.directories.verify import verify_directory
 from quorate.admin.recovery.new_quorum import Recovery, exchange, recover_directory
 from quorate.ensemble.config import NO_ENDPOINT
 from quorate.ensemble.storage.new_ensemble import first_zxid, source_of_recovery
 from quorate.metadata.clock import wall_ms
+from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import ZERO_UUID, Endpoint, Epoch, NodeId, random_uuid, uuid_to_text
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.writer import digest
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import ClientSecurity, Failure
@@ -54,6 +64,7 @@ from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, MetaProperties, read_meta
 from quorate.metadata.raft.log.layout import BOOTSTRAP
 from quorate.metadata.records import QuorumRecoveryRecord, Voter
+from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.records.control import KRAFT_VERSIONS
 from quorate.metadata.records.features import LIGHTWEIGHT
 from quorate.metadata.zookeeper.state import ServerState
@@ -65,19 +76,49 @@ _PROBE_TIMEOUT_MS: Final = 2_000
 
 @attrs.frozen(kw_only=True)
 class GivenDirectory:
-    """A given directory. `info` None: it cannot be read; `problem` has the reason."""
+    """A given directory. `salvage` None: it cannot be read; `problem` has the reason."""
 
     directory: pathlib.Path
     is_controller: bool
     """Or a member of an ensemble."""
     is_member: bool = False
-    info: DirectoryInfo | None = None
+    salvage: Salvage | None = None
     problem: StorageRefused | None = None
     process: str | None = None
     """The process that uses it."""
 
     @property
+    def info(self) -> DirectoryInfo | None:
+        return None if self.salvage is None else self.salvage.info
+
+    @property
+    def is_kafka(self) -> bool:
+        return self.salvage is not None and self.salvage.files.is_kafka
+
+    @property
+    def has_identity(self) -> bool:
+        return self.salvage is not None and self.salvage.has_identity
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether all records that its node had are still there."""
+        return self.salvage is not None and self.salvage.cut_short is None
+
+    def findings(self) -> list[str]:
+        found = self.salvage
+        if found is None:
+            return []
+        lines = [*found.info.log.lines()[1:], *found.damage]
+        if not found.has_identity:
+            lines.append("nothing in the directory proves which cluster it belongs to")
+        if found.cut_short is not None:
+            lines.append(f"RECORDS LOST TO DAMAGE: {found.cut_short}")
+        return lines
+
+    @property
     def may_be_chosen(self) -> bool:
+        if self.is_kafka:
+            return False
         return self.is_controller and self.info is not None and not (self.is_member and self.rank[1] == 0)
 
     @property
@@ -115,7 +156,7 @@ class GivenDirectory:
             "log_end": None if info is None else info.log.end.offset,
             "last_epoch": None if info is None else info.log.end.epoch,
             "flushed_to": None if info is None else info.log.flushed_to,
-            "findings": [] if info is None else list(info.log.lines()[1:]),
+            "findings": self.findings(),
             "error": None if problem is None else problem.what,
         }
 
@@ -137,6 +178,8 @@ class Comparison:
     other: GivenDirectory
     divergence: Divergence
     topics: TopicChanges
+    problem: StorageRefused | None = None
+    """Why the topics of the other log are unknown."""
 
     @property
     def acknowledged(self) -> bool:
@@ -185,22 +228,39 @@ class Choice:
         return [brokers[one] for one in sorted(brokers) if LIGHTWEIGHT not in brokers[one].features]
 
 
-def read_directories(directories: Sequence[pathlib.Path]) -> tuple[GivenDirectory, ...]:
-    """Reads every directory. Unreadable ones are reported.
+def read_directories(
+    directories: Sequence[pathlib.Path], cluster_id: str | None = None
+) -> tuple[GivenDirectory, ...]:
+    """Reads every directory. Unreadable ones are reported. `cluster_id` is for those that have lost their identity.
 
     Raises:
         Refused: several clusters, or no usable controller's directory.
     """
     shown = tuple(_read_directory(path) for path in dict.fromkeys(path.absolute() for path in directories))
-    clusters = {one.info.meta.cluster_id for one in shown if one.info is not None}
+    clusters = {one.info.meta.cluster_id for one in shown if one.info is not None and one.has_identity}
+    for one in shown:
+        if one.salvage is not None:
+            one.salvage.check_cluster(cluster_id)
+    if cluster_id is not None:
+        check_cluster_id(cluster_id)
+        clusters.add(cluster_id)
+    if len({one.is_member for one in shown if one.rank[1] > 0}) > 1:
+        raise Refused(
+            "These directories belong to different clusters.",
+            where=", ".join(str(one.directory) for one in shown),
+            why="some have the tree of a ZooKeeper ensemble, and others Kafka's metadata",
+            remedy="name the directories of one cluster",
+        )
     if len(clusters) > 1:
         raise Refused(
             "These directories belong to different clusters.",
             where=", ".join(str(one.directory) for one in shown),
             why="their cluster ids are " + ", ".join(sorted(clusters)),
-            remedy="name the directories of one cluster",
+            remedy="name the directories of one cluster. If a meta.properties is garbled, move that file away",
         )
     if not any(one.may_be_chosen for one in shown):
+        for one in shown:
+            refuse_kafka_directory(one.directory)
         problems = [f"{one.directory}: {one.problem.why}" for one in shown if one.problem is not None]
         problems += [f"{one.directory}: its log is empty" for one in shown if one.is_member and one.info]
         role = "member" if any(one.is_member for one in shown) else "controller"
@@ -211,11 +271,12 @@ def read_directories(directories: Sequence[pathlib.Path]) -> tuple[GivenDirector
             remedy="name a controller's metadata.log.dir, or a member's dataDir (its dataLogDir, if it has one).\n"
             "If it is damaged, restore a copy of it, or a backup (`quorate storage restore`)",
         )
-    return shown
+    if not clusters and not longest(shown).is_member:  # a recovered ensemble gets a new id anyway
+        raise cluster_unknown(longest(shown).directory)
+    return tuple(_identified(one, min(clusters, default=UNKNOWN_CLUSTER)) for one in shown)
 
 
 def _read_directory(directory: pathlib.Path) -> GivenDirectory:
-    refuse_kafka_directory(directory)
     given = GivenDirectory(directory=directory, is_controller=(directory / BOOTSTRAP).exists())
     try:
         read_meta(RealFiles(), given.source, ENSEMBLE_FORMAT)
@@ -223,10 +284,25 @@ def _read_directory(directory: pathlib.Path) -> GivenDirectory:
     except StorageRefused:
         pass
     try:
-        info = described_member(given.source) or described(directory)
+        found = salvage(given.source)
     except StorageRefused as problem:
         return attrs.evolve(given, problem=problem)
-    return attrs.evolve(given, info=info, process=running_on(directory))
+    if found.is_member:
+        given = attrs.evolve(given, is_controller=True, is_member=True)
+    elif found.files.is_kafka:  # Kafka formats its brokers with a bootstrap file too
+        given = attrs.evolve(given, is_controller=found.info.meta.node_id in found.info.voters.ids)
+    return attrs.evolve(given, salvage=found, process=running_on(directory))
+
+
+def _identified(given: GivenDirectory, cluster_id: str) -> GivenDirectory:
+    """Completes the identity of a directory that has lost meta.properties."""
+    found = given.salvage
+    if found is None or found.has_identity:
+        return given
+    meta = attrs.evolve(found.info.meta, cluster_id=cluster_id)
+    if given.is_member:  # the copy that an interrupted recovery has left has no myid
+        meta = attrs.evolve(meta, node_id=read_myid(given.directory, otherwise=meta.node_id))
+    return attrs.evolve(given, salvage=attrs.evolve(found, info=attrs.evolve(found.info, meta=meta)))
 
 
 def longest(shown: Sequence[GivenDirectory]) -> GivenDirectory:
@@ -241,7 +317,8 @@ def choose(shown: tuple[GivenDirectory, ...], wanted: pathlib.Path | None, epoch
         WrongUsage: the requested one was not given. Refused: it is unusable.
     """
     chosen = longest(shown) if wanted is None else _named(shown, wanted.absolute())
-    if chosen.info is None or not chosen.may_be_chosen:
+    if chosen.salvage is None or not chosen.may_be_chosen:
+        refuse_kafka_directory(chosen.directory)
         why = "its log is empty" if chosen.is_member else "it is a broker's directory"
         raise Refused(
             "This directory cannot be chosen.",
@@ -249,32 +326,56 @@ def choose(shown: tuple[GivenDirectory, ...], wanted: pathlib.Path | None, epoch
             why=why if chosen.problem is None else chosen.problem.why,
             remedy=f"choose a readable {longest(shown).role}'s directory",
         )
-    verify_directory(chosen.source)
+    found = _with_contradictions(chosen.salvage, chosen.source)
+    chosen = attrs.evolve(chosen, salvage=found)
+    shown = tuple(chosen if one.directory == chosen.directory else one for one in shown)
+    if wanted is None and not any(one.is_complete and one.may_be_chosen for one in shown):
+        found.check_complete()  # a backup may be newer than what is left, so the operator decides
     if chosen.is_member:
-        return _choose_member(chosen, chosen.info, shown, epoch_above)
-    built = LogFiles.at(chosen.directory).built()
+        return _choose_member(chosen, found, shown, epoch_above)
+    built = found.built()
     image = built.image()
     return Choice(
         chosen=chosen,
-        info=chosen.info,
+        info=found.info,
         shown=shown,
         comparisons=tuple(
-            _compare(chosen, chosen.info, image, one, one.info)
+            _compare(chosen, found.info, image, one, one.salvage)
             for one in shown
-            if one is not chosen and one.info is not None
+            if one is not chosen and one.salvage is not None
         ),
         image=image,
         transaction_open=built.transaction_open,
         digest=digest(image),
         epoch=first_epoch([epoch_above, *_known_epochs(shown)]),
-        voter_endpoints=_own_endpoints(chosen, chosen.info, image),
+        voter_endpoints=_own_endpoints(chosen, found.info, image),
     )
 
 
+def _with_contradictions(found: Salvage, directory: pathlib.Path) -> Salvage:
+    """Adds what checksums cannot show, such as a snapshot that differs from the log before it."""
+    if found.damage or found.cut_short:
+        return found
+    try:
+        verify_directory(directory)
+    except (Refused, StorageRefused, InvariantViolated, ReplayError, MalformedRecord) as problem:
+        summary = str(problem).splitlines()[0]
+        return attrs.evolve(found, damage=(f"`quorate log verify` fails: {summary}",))
+    return found
+
+
 def _choose_member(
-    chosen: GivenDirectory, info: DirectoryInfo, shown: tuple[GivenDirectory, ...], epoch_above: int
+    chosen: GivenDirectory, found: Salvage, shown: tuple[GivenDirectory, ...], epoch_above: int
 ) -> Choice:
-    tree, no_topics = read_tree(chosen.source), TopicChanges(lost={}, back={})
+    info = found.info
+    if info.meta.node_id == UNKNOWN_NODE:
+        raise Refused(
+            "The id of this member is unknown.",
+            where=str(chosen.directory),
+            why="neither meta.properties nor myid can be read there",
+            remedy="write the member's id into a file myid in this directory, and run the command again",
+        )
+    tree, no_topics = salvaged_tree(found), TopicChanges(lost={}, back={})
     zxid = first_zxid([epoch_above, tree.state.last_zxid >> 32, *_known_epochs(shown)], wall_ms())
     divergences = [
         (one, compare_logs(chosen.source, info.log, one.source, one.info.log))
@@ -293,9 +394,7 @@ def _choose_member(
 
 
 def _known_epochs(shown: Sequence[GivenDirectory]) -> list[int]:
-    infos = [one.info for one in shown if one.info is not None]
-    voted = [info.election.epoch for info in infos if info.election is not None]
-    return [*(info.log.end.epoch for info in infos), *voted]
+    return [one.salvage.known_epoch for one in shown if one.salvage is not None]
 
 
 def _named(shown: Sequence[GivenDirectory], wanted: pathlib.Path) -> GivenDirectory:
@@ -314,10 +413,17 @@ def _compare(
     info: DirectoryInfo,
     image: MetadataImage,
     other: GivenDirectory,
-    other_info: DirectoryInfo,
+    found: Salvage,
 ) -> Comparison:
-    divergence = compare_logs(chosen.directory, info.log, other.directory, other_info.log)
-    replaced = LogFiles.at(other.directory).built().image()
+    divergence = compare_logs(chosen.directory, info.log, other.directory, found.info.log)
+    try:
+        if other.process is None:
+            replaced = found.built().image()
+        else:  # a running broker may have deleted the files that were listed
+            replaced = read_consistently(other.directory, lambda: salvage(other.directory).built()).image()
+    except StorageRefused as problem:
+        unknown = TopicChanges(lost={}, back={})
+        return Comparison(other=other, divergence=divergence, topics=unknown, problem=problem)
     return Comparison(other=other, divergence=divergence, topics=topic_changes(image, replaced))
 
 
@@ -372,7 +478,7 @@ def check_no_voter_responds(shown: Sequence[GivenDirectory], security: ClientSec
     alive = {
         node_id: response
         for node_id, response in responses.items()
-        if failure_text(response) is None and response.cluster_id == cluster_id
+        if failure_text(response) is None and cluster_id in (response.cluster_id, UNKNOWN_CLUSTER)
     }
     if not alive:
         return
@@ -498,7 +604,7 @@ def _record(choice: Choice, recovery_id: Any, now_ms: int) -> QuorumRecoveryReco
     info = choice.info
     return QuorumRecoveryRecord(
         recovery_id=recovery_id,
-        previous_recovery_id=info.meta.recovery_id or ZERO_UUID,
+        previous_recovery_id=info.meta.recovery_id or _last_recovery_id(choice.image),
         kind=RECOVER,
         time_ms=now_ms,
         operator=f"{_user()}@{socket.gethostname()}",
@@ -510,6 +616,11 @@ def _record(choice: Choice, recovery_id: Any, now_ms: int) -> QuorumRecoveryReco
         digest=choice.digest,
         shown=tuple(one.text() for one in choice.shown),
     )
+
+
+def _last_recovery_id(image: MetadataImage) -> uuid.UUID:
+    """For a directory whose meta.properties is lost, or is Kafka's."""
+    return image.recoveries[-1].recovery_id if image.recoveries else ZERO_UUID
 
 
 def _user() -> str:

@@ -6,7 +6,7 @@ from typing import Any, Final
 from quorate.admin.cli.output import Table, plural
 from quorate.admin.directories.diff import log_range_text
 from quorate.admin.recovery.member_backup import TreeSummary
-from quorate.admin.recovery.recover import Choice, Comparison, GivenDirectory, Recovered
+from quorate.admin.recovery.recover import Choice, Comparison, Recovered
 from quorate.metadata.ids import NodeId, ReplicaKey, uuid_to_text
 
 _TOPICS_NAMED: Final = 20
@@ -49,13 +49,13 @@ def choice_lines(choice: Choice) -> list[str | Table]:
         for one in choice.shown
     ]
     lines: list[str | Table] = [
-        f"Cluster {choice.info.meta.cluster_id}: {plural(len(rows), 'directory', 'directories')} given.",
+        f"Cluster {choice.info.meta.cluster_id or 'unknown'}: {plural(len(rows), 'directory', 'directories')} given.",
         Table(("", "NODE", "ROLE", "LAST EPOCH", "LOG END", "FLUSHED TO", "DIRECTORY"), rows),
     ]
     for one in choice.shown:
         if one.problem is not None:
             lines.append(f"UNREADABLE: {one.directory}: {one.problem.what}. {one.problem.why}")
-        lines += [f"Note on {one.directory}: {text}" for text in _findings(one)]
+        lines += [f"Note on {one.directory}: {text}" for text in one.findings()]
     lines += ["", f"Chosen: {choice.chosen.directory}: {log_range_text(choice.info)}."]
     if choice.tree is not None:
         lines.append(f"Its tree has {TreeSummary.of(choice.tree).text()}, which a recovery ends.")
@@ -63,10 +63,6 @@ def choice_lines(choice: Choice) -> list[str | Table]:
     lines += _unknown_loss(choice)
     lines += _stray_lines(choice)
     return lines
-
-
-def _findings(one: GivenDirectory) -> list[str]:
-    return [] if one.info is None else list(one.info.log.lines()[1:])
 
 
 def _comparison_lines(one: Comparison) -> list[str]:
@@ -92,6 +88,8 @@ def _comparison_lines(one: Comparison) -> list[str]:
     else:
         lines.append(f"  lost, acknowledged if a majority had them: {lost.text()}")
     lines.append(f"  kept, only in the chosen log: {divergence.left.text()}")
+    if one.problem is not None:
+        lines.append(f"  its topics are unknown: {one.problem.what}: {one.problem.why}")
     if one.topics.lost:
         lines.append(f"  lost topics: {_named(one.topics.lost.values())}")
     if one.topics.back:
@@ -117,6 +115,7 @@ def _missing_voters(choice: Choice) -> list[NodeId]:
         one.info.meta.node_id
         for one in choice.shown
         if one.info is not None
+        and one.is_complete
         and voters.contains(ReplicaKey(one.info.meta.node_id, one.info.meta.directory_id))
     }
     return [node_id for node_id in voters.ids if node_id not in seen]

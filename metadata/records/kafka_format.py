@@ -509,14 +509,14 @@ def is_header(data: bytes) -> bool:
     return _HEADER_PATTERN.match(data) is not None
 
 
-def contains_batch(data: bytes) -> bool:
-    """Whether an intact batch begins at any position."""
+def find_batch(data: bytes) -> int | None:
+    """The first position at which an intact batch begins."""
     for found in _HEADER_PATTERN.finditer(data):
         at = found.start()
         with contextlib.suppress(MalformedRecord):
             read_batch(data[at : at + batch_size(data[at : at + HEADER_BYTES], len(data) - at)])
-            return True
-    return False
+            return at
+    return None
 
 
 def checked_snapshot(batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:

@@ -11,6 +11,7 @@ from quorate.admin.cli.client_settings import load_client_settings
 from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.first_voters import (
     InitialControllersOption,
+    LostClusterIdOption,
     check_cluster_id,
     controller_endpoint,
     initial_voters,
@@ -91,13 +92,14 @@ def recover_storage(
     ] = False,
     although_voters_answer: FormerName = False,
     command_config: _ProbeSettingsOption = None,
+    cluster_id: LostClusterIdOption = None,
 ) -> None:
     """Recovers a cluster or ensemble without a majority.
 
     Continues with the log of one controller or member. Reports the longest log and what would be lost relative to the
     others. The old log is kept unchanged. Without --into the new one takes its place. See docs/recovery.md.
     """
-    shown = recover.read_directories(directories)
+    shown = recover.read_directories(directories, cluster_id)
     with printer.progress("Reading"):
         choice = recover.choose(shown, chosen, epoch_above)
     report = choice_lines(choice)
@@ -194,7 +196,7 @@ def _recover_member(
     new = recover_member(choice.chosen.directory, choice.info, tree, choice.epoch << 32, into)
     document |= {**new.document(), "old_directory": str(new.aside or choice.chosen.directory)}
     printer.show(document, *report, *new.lines())
-    if not recover.votes(choice.info):
+    if choice.chosen.has_identity and not recover.votes(choice.info):
         printer.warn([f"member {new.meta.node_id} did not vote: its server line must not say :observer"])
 
 

@@ -160,7 +160,7 @@ def _stored_tree(printer: Printer, path: pathlib.Path) -> StoredTree:
         sys.stderr.write(f"note: the member of {path} has its log in {printable(str(logs))}\n")
         path = logs
     with printer.progress("Reading the log"):
-        tree = read_state(path).tree
+        tree = read_state(path, printer.warn).tree
     note_running(path)
     return StoredTree(tree)
 

@@ -191,7 +191,7 @@ def test_log_diff_compares_a_kafka_log_with_a_quorate_log(run, data, tmp_path):
 @pytest.mark.parametrize("inside", ["", PARTITION])
 def test_recovery_refuses_kafkas_directory(data, inside):
     with pytest.raises(Refused, match="import-kraft"):
-        recover._read_directory(data / inside)
+        recover.read_directories([data / inside])
 
 
 def _replayed(path):

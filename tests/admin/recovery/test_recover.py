@@ -139,7 +139,7 @@ def test_a_damaged_directory_is_reported_and_not_chosen(disks):
     one.segment.write_bytes(content)
     shown = recover.read_directories([one.path, other.path])
 
-    assert [each.problem is None for each in shown] == [False, True]
+    assert [each.is_complete for each in shown] == [False, True]
     assert recover.longest(shown).directory == other.path
 
 

@@ -13,7 +13,8 @@ from kazoo.exceptions import NoAuthError
 from kazoo.security import READ_ACL_UNSAFE, make_digest_acl
 
 from quorate.admin.directories.backup_file import backup_content
-from quorate.admin.directories.member_log import read_tree
+from quorate.admin.directories.member_log import salvaged_tree
+from quorate.admin.directories.salvage import salvage
 from quorate.ensemble.snapshot import SnapshotEncoder
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.zookeeper.acls import digest_identity
@@ -128,7 +129,7 @@ def test_commands_for_kafkas_metadata_name_the_right_one(
 
 
 def test_a_backup_is_read_as_a_tree_and_as_blocks(filled: Filled, tmp_path: pathlib.Path) -> None:
-    tree = read_tree(filled.directory)
+    tree = salvaged_tree(salvage(filled.directory))
     composer = SnapshotComposer(tree.end, wall_ms=0)
     header = composer.header(last_contained_log_timestamp=0, kraft_version=None, voters=None)
     batches = [header, *composer.data(SnapshotEncoder(tree.state).records()), composer.footer()]
