@@ -13,6 +13,7 @@ from quorate.controller import findings
 from quorate.controller.config import ControllerConfig
 from quorate.controller.findings import Finding, FindingsLog
 from quorate.controller.findings_values import InvalidValues
+from quorate.controller.recovery_guard import RecoveryGuard
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.image.cluster import ClusterImage
 from quorate.metadata.slices import in_slices
@@ -28,7 +29,10 @@ _log = structlog.get_logger("controller")
 class FindingsWatch:
     """Looks again whenever a registration, an ACL or the active controller changes."""
 
-    def __init__(self, config: ControllerConfig, machine: ControllerMachine) -> None:
+    def __init__(
+        self, config: ControllerConfig, machine: ControllerMachine, guard: RecoveryGuard | None = None
+    ) -> None:
+        self._guard = guard or RecoveryGuard(None)
         self._config = config
         self._machine = machine
         self._logged = FindingsLog()
@@ -49,6 +53,7 @@ class FindingsWatch:
                 self._addresses = image.cluster, tuple(findings.shared_addresses(image.cluster))
             found += findings.all_fenced(image.cluster, sessions, config)
             found += findings.rare_heartbeats(sessions, config, self._machine.node.now_ms())
+            found += self._guard.findings(image, self._machine.node.now_ms())
             found += self._addresses[1]
             found += self._values.findings
         return found

@@ -18,6 +18,7 @@ from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.metrics import controller_samples
 from quorate.controller.partition_health import health_samples
 from quorate.controller.policy_loading import load_policies
+from quorate.controller.recovery_guard import RecoveryGuard
 from quorate.controller.self_registration import keep_registered
 from quorate.controller.server import ControllerServer
 from quorate.controller.state_machine import ControllerMachine
@@ -122,9 +123,10 @@ async def _run(
     migration = _migration(config, certificates, zookeeper, directory, machine, rng)
     active.step(BootstrapRead(cast(tuple[AnyDataRecord, ...], directory.bootstrap)), now_ms())
     scheduler = ReadScheduler()
-    kafka = _kafka_broker_service(config, parts, active)
+    guard = RecoveryGuard(directory.meta.recovery_id)
+    kafka = _kafka_broker_service(config, parts, active, guard)
     older_readers = OlderReaderService(parts.node, config.metadata_log_dir)
-    watch = FindingsWatch(config, machine)
+    watch = FindingsWatch(config, machine, guard)
     server = ControllerServer(
         config=config,
         machine=machine,
@@ -193,10 +195,16 @@ def _active(
 
 
 def _kafka_broker_service(
-    config: ControllerConfig, parts: NodeParts, active: ActiveController
+    config: ControllerConfig, parts: NodeParts, active: ActiveController, guard: RecoveryGuard
 ) -> KafkaBrokerService:
     snapshots = KafkaSnapshots(parts.directory.log, config.metadata_log_dir, parts.node.space)
-    return KafkaBrokerService(parts.node, snapshots, parts.cluster_id, active.recent_batches)
+    return KafkaBrokerService(
+        parts.node,
+        snapshots,
+        parts.cluster_id,
+        active.recent_batches,
+        refusal=lambda asked: guard.judge(active.committed_image, asked, parts.node.now_ms()),
+    )
 
 
 def _migration(

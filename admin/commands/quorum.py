@@ -1,13 +1,16 @@
-"""`quorate quorum`: status, describe, watch; add, remove and replace voters; unregister controllers."""
+"""`quorate quorum`: status, check-recovery, describe, watch; changes of the voters; unregister controllers."""
 
 import datetime
+import pathlib
 import uuid
 from typing import Annotated, Any
 
+import attrs
 import trio
 import typer
 
 from quorate.admin.cli import quorum_voters as voters
+from quorate.admin.cli.client_settings import load_client_settings
 from quorate.admin.cli.command import Session, cluster_command
 from quorate.admin.cli.errors import CommandError, Refused, TimedOut, Unhealthy, option_value
 from quorate.admin.cli.explain import translate
@@ -82,6 +85,59 @@ def _end(view: QuorumView) -> None:
     problems = view.problems()
     if problems:
         raise Unhealthy("The quorum is not healthy.", why="\n".join(problems), remedy=view.remedy)
+
+
+# --- check-recovery
+
+
+@app.command("check-recovery")
+@cluster_command
+async def check_recovery(
+    session: Session,
+    inventory: Annotated[
+        list[pathlib.Path] | None,
+        typer.Option(
+            "--inventory", metavar="FILE", help="Check that this broker's messages are served. Repeatable."
+        ),
+    ] = None,
+    voter_count: Annotated[
+        int | None,
+        typer.Option("--voters", metavar="N", min=1, help="Intended number of voters. Default: as before."),
+    ] = None,
+    broker_config: Annotated[
+        pathlib.Path | None,
+        typer.Option(
+            "--broker-command-config", metavar="FILE", help="Client settings for the brokers, if they differ."
+        ),
+    ] = None,
+) -> None:
+    """Checks that a recovery or restore is finished. Exit code 10 if not.
+
+    The quorum must be healthy and have all its voters. Every broker must serve, and every partition must have a leader
+    and its replicas in sync. With inventories, no partition may be shorter than it was on the disks.
+    """
+    # The image and the readers of disks are slow to import, and no other command of this group needs them.
+    from quorate.admin.recovery.completion_check import recovery_problems
+    from quorate.admin.recovery.disks import Disks
+    from quorate.admin.recovery.inventories import read_inventories
+
+    view = await quorum_view(session)
+    if not view.is_reachable:
+        _end(view)
+    disks = None
+    if inventory and view.cluster_id is not None:
+        disks = Disks(inventories=read_inventories(inventory, view.cluster_id))
+    at_brokers = session.request_options
+    if broker_config is not None:
+        at_brokers = attrs.evolve(at_brokers, security=load_client_settings(broker_config).login())
+    problems = await recovery_problems(session, view, voters=voter_count, disks=disks, at_brokers=at_brokers)
+    lines = [_headline(view)]
+    if not problems:
+        compared = "" if disks is None else " No partition is shorter than in the inventories."
+        lines.append(f"The recovery is finished.{compared}")
+    session.printer.show({"finished": not problems, "problems": problems}, *lines)
+    if problems:
+        raise Unhealthy("The recovery is not finished.", why="\n".join(problems), remedy=view.remedy)
 
 
 # --- describe

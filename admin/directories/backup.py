@@ -34,6 +34,11 @@ class Backup(BackupFile):
     image: MetadataImage
     records: int
 
+    @property
+    def is_converted(self) -> bool:
+        """Tells whether `migrate offline convert` wrote it. A quorum's snapshot is past the first offset of its log."""
+        return self.image.offset == 0 and not self.image.recoveries
+
     def document(self) -> dict[str, Any]:
         return {
             "cluster_id": self.cluster_id,

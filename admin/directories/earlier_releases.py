@@ -102,3 +102,14 @@ def _levels(directory: pathlib.Path) -> Iterator[tuple[int, str, int]]:
         for offset, record in enumerate(batch.records(), batch.base_offset):
             if isinstance(record, FeatureLevelRecord):
                 yield offset, record.name, record.feature_level
+
+
+def has_raised_counters(directory: pathlib.Path) -> bool:
+    """Tells whether a recovery has written the RecoveryStateRecord, which no earlier release can replay.
+
+    That record begins in a snapshot, and stays in all later ones.
+    """
+    files = LogFiles.at(directory)
+    if not files.snapshots or not files.snapshots[-1].offset:
+        return False
+    return files.image(Offset(files.snapshots[-1].offset - 1)).recovery_state is not None

@@ -60,6 +60,7 @@ def _entries(image: MetadataImage) -> Iterator[tuple[str, object]]:
     yield "the migration state", image.migration.name
     yield "the last migration order", (image.migration_order, sorted(image.migration_claims))
     yield "the list of quorum recoveries", image.recoveries
+    yield "the progress of the last recovery", image.recovery_state
 
 
 def _topic_entries(topic: TopicImage) -> dict[str, object]:

@@ -23,6 +23,7 @@ from quorate.admin.directories.kraft_directory import KraftPlan, make_kraft_dire
 from quorate.admin.directories.kraft_import import check_copy, interpret, opening_batches
 from quorate.admin.directories.new_directory import sealed
 from quorate.admin.directories.offline_log import LogFiles, refuse_kafka_directory
+from quorate.controller.handlers.recovery import holds_kafka_brokers, is_raising
 from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch, random_uuid, uuid_to_text
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.writer import digest
@@ -200,6 +201,13 @@ def _read_source(directory: pathlib.Path) -> _Source:
     files = LogFiles.at(directory)
     builder = files.built()
     image = builder.image()
+    if is_raising(image) or holds_kafka_brokers(image) or image.awaited_brokers:
+        raise Refused(
+            "The recovery of this quorum is not finished.",
+            where=str(directory),
+            why="Kafka's controllers would not complete it, so the brokers could lose messages",
+            remedy="run the cluster on Quorate's controllers until `quorate quorum check-recovery` passes",
+        )
     newest = next((one for one in reversed(files.snapshots) if one.offset > 0), None)
     end = newest or LOG_START
     time_ms = image.provenance.append_time_ms
@@ -247,7 +255,7 @@ def _checked(
     """Reads the result as Kafka's controllers will."""
     made = read_kraft_directory(into)
     found, _, _ = interpret(made)
-    check_copy(into, found, attrs.evolve(source.image, recoveries=()), "the source")
+    check_copy(into, found, attrs.evolve(source.image, recoveries=(), recovery_state=None), "the source")
     return Exported(
         source=directory,
         directory=into,
@@ -299,6 +307,6 @@ def lines(done: Exported) -> list[str]:
     return [
         *summary,
         "Repeat this for each of its controllers. Start them with controller.quorum.voters, then the brokers.",
-        "Each broker's __cluster_metadata-0 has kraft.version 1: delete that directory (not the topics' data) before",
+        "Each broker's __cluster_metadata-0 has kraft.version 1: move it out of the log directory before",
         "the broker starts. It then reads the new log from the beginning. Never start Quorate's controllers again.",
     ]

@@ -13,7 +13,7 @@ from typing import Final
 import attrs
 
 from quorate.admin.cli.errors import Refused
-from quorate.admin.directories.backup import Backup, backup_bytes, read_backup
+from quorate.admin.directories.backup import backup_bytes, read_backup
 from quorate.admin.offline_migration import controller_config, conversion, server_properties
 from quorate.admin.offline_migration.claims import Claim, claim_in
 from quorate.admin.offline_migration.formats import (
@@ -94,11 +94,6 @@ def converted(
     done = Converted(issues=made.issues, manifest=manifest, backup=backup)
     files = _controller_files(manifest, made.of_controllers, directory, metadata_dir, done.suffix)
     return attrs.evolve(done, files=dict(files))
-
-
-def is_converted(backup: Backup) -> bool:
-    """Whether `convert` wrote it. The snapshot of a quorum is past the first offset of its log."""
-    return backup.image.offset == 0 and not backup.image.recoveries
 
 
 def write_controller_files(files: Mapping[str, bytes], directory: pathlib.Path) -> list[pathlib.Path]:

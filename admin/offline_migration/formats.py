@@ -87,6 +87,15 @@ class Replica(NamedTuple):
         return f"{self.topic}-{self.partition}"
 
 
+class Extent(NamedTuple):
+    """What retention looks at in a replica."""
+
+    size_bytes: Int64
+    first_segment_bytes: Int64
+    first_segment_time_ms: Int64
+    """Retention counts the age of the first segment from this time, or from a slightly later one."""
+
+
 @attrs.frozen(kw_only=True)
 class DirectoryInventory:
     """One of log.dirs."""
@@ -104,6 +113,8 @@ class DirectoryInventory:
     """Directories that already end in -stray."""
     start_offsets: Mapping[FileName, Int64] | None = attrs.field(default=None, metadata=ADDED)
     """Of the replicas that do not begin at 0."""
+    extents: Mapping[FileName, Extent] | None = attrs.field(default=None, metadata=ADDED)
+    """Only `storage inspect` writes them, for the replicas that have messages."""
 
 
 @attrs.frozen(kw_only=True)
@@ -130,6 +141,8 @@ class Inventory:
     """The digest of a manifest under which it ran in KRaft mode before `revert`."""
     metadata_end: Int64 | None = attrs.field(default=None, metadata=ADDED)
     """The end of the metadata log that it has fetched."""
+    metadata_epoch: Int32 | None = attrs.field(default=None, metadata=ADDED)
+    """The last epoch of that log. Only `storage inspect` writes it."""
 
     @property
     def file(self) -> Configs:

@@ -1,11 +1,13 @@
 """`inspect`: the inventory of a broker's disks. Nothing is written there, and no lock is taken."""
 
 import contextlib
+import os
 import pathlib
 from collections.abc import Iterator, Mapping
 
 import attrs
 
+from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.output import plural
 from quorate.admin.offline_migration import log_dirs, segments
 from quorate.admin.offline_migration.effective import without_secrets
@@ -39,7 +41,7 @@ def inspect_broker(config: pathlib.Path, *, host: str, now_ms: int, progress: Pr
         Blocked, InvalidSettings
     """
     broker = log_dirs.read_broker(config, log_dirs.read_settings(config))
-    reader = _Reader(progress, broker.has_started)
+    reader = ReplicaReader(progress, broker.has_started)
     raise_if_any(broker.id, started_unprepared(broker))
     if broker.has_started and any(log_dirs.running(broker)):
         directories = [
@@ -117,7 +119,9 @@ def started_unprepared(broker: Broker) -> list[Blocker]:
 
 
 @attrs.define
-class _Reader:
+class ReplicaReader:
+    """Reads the replicas of log directories, and collects what is wrong with them."""
+
     progress: Progress
     has_started: bool
     blockers: list[Blocker] = attrs.field(factory=list)
@@ -191,3 +195,22 @@ class _Reader:
             producer_id=end.producer_id,
             message_format=segments.oldest_format(path, files),
         )
+
+
+def check_replaceable(out: pathlib.Path) -> None:
+    if os.path.lexists(out):
+        head = b'{"quorate_inventory"'
+        if out.is_file():
+            with out.open("rb") as file:
+                if head.startswith(file.read(len(head))):
+                    return
+        raise Refused("--out exists, and is not an inventory.", where=str(out), remedy="name a new file")
+
+
+def check_outside(out: pathlib.Path, inventory: Inventory) -> None:
+    for one in inventory.directories:
+        if out.resolve().is_relative_to(os.path.realpath(one.path)):
+            remedy = "name a file outside the log directories"
+            raise Refused(
+                "--out is in a log directory.", where=str(out), why="they are only read", remedy=remedy
+            )

@@ -137,14 +137,16 @@ def require_old_config(config: pathlib.Path, settings: Mapping[str, str]) -> Non
         _block(None, "kraft-config", str(config), why, "name the server.properties of ZooKeeper mode")
 
 
-def read_broker(config: pathlib.Path, settings: Mapping[str, str]) -> Broker:
+def read_broker(config: pathlib.Path, settings: Mapping[str, str], *, in_kraft: bool = False) -> Broker:
     """Lists the log directories.
 
     Raises:
-        Blocked: one is missing, or they are not those of one broker in ZooKeeper mode.
+        Blocked: one is missing, or they are not those of one broker in ZooKeeper mode, or with `in_kraft` in that one.
     """
     configured = configured_id(settings)
-    directories = tuple(_read_directory(path, configured) for path in configured_paths(config, settings))
+    directories = tuple(
+        _read_directory(path, configured, in_kraft) for path in configured_paths(config, settings)
+    )
     id = directories[0].meta.broker_id if configured is None else configured
     cluster_id = next((one.meta.cluster_id for one in directories if one.meta.cluster_id), None)
     directory_ids = [one.meta.directory_id for one in directories]
@@ -334,22 +336,32 @@ def _fingerprint_of_times(directory: LogDir) -> str:
     return digest.hexdigest()[:32]
 
 
-def _read_directory(path: str, broker: int | None) -> LogDir:
+def _read_directory(path: str, broker: int | None, in_kraft: bool) -> LogDir:
     try:
-        data, journal, reverted = (
-            read_small(f"{path}/{META}"),
-            read_journal(path),
-            read_journal(path, REVERTED),
-        )
+        data = read_small(f"{path}/{META}")
+        journal = None if in_kraft else read_journal(path)
+        reverted = None if in_kraft else read_journal(path, REVERTED)
         if data is None:
             remedy = "mount the disk. If the broker never used this directory, take it out of log.dirs"
+            if in_kraft:
+                remedy += ". Do the same for a disk that is lost"
             _block(broker, "no-identity", f"{path}/{META}", "the file is missing", remedy)
         meta = _parse_meta(f"{path}/{META}", data if journal is None else journal.old_meta.encode("latin-1"))
     except Unreadable as error:
         _block(broker, "unreadable", error.path, error.why, "restore the file from a copy")
-    if meta.version != 0:
+    if in_kraft and meta.version == 0:
+        why = "it has version 0: the directory is of a broker in ZooKeeper mode"
+        _block(
+            meta.broker_id,
+            "zookeeper-directory",
+            f"{path}/{META}",
+            why,
+            "use `quorate migrate offline inspect`",
+        )
+    if not in_kraft and meta.version != 0:
         why = "it has version 1, and there is no journal of `prepare`: the directory is of a KRaft node"
-        _block(meta.broker_id, "kraft-directory", f"{path}/{META}", why, "check log.dirs and the mounts")
+        remedy = "check log.dirs and the mounts. For a recovery or a restore, use `quorate storage inspect`"
+        _block(meta.broker_id, "kraft-directory", f"{path}/{META}", why, remedy)
     kinds: dict[str, list[str]] = {kind: [] for kind in ("replica", "future", "delete", "stray", "unknown")}
     with os.scandir(path) as entries:
         names = sorted(entry.name for entry in entries if entry.is_dir())

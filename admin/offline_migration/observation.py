@@ -115,7 +115,7 @@ async def observe_placement(
     for leader, partitions in led.items():
         for piece in _pieces(partitions, _PARTITIONS_PER_REQUEST):
             for offsets, which in ((ends, LATEST), (starts, EARLIEST)):
-                request = _offsets_request(piece, which)
+                request = offsets_request(piece, which)
                 response = await session.client.call_at(brokers[leader], request, session.timeout_ms)
                 for topic in response.topics:
                     for one in topic.partitions:
@@ -244,7 +244,7 @@ def _pieces(items: Sequence[_T], size: int) -> Iterator[Sequence[_T]]:
     return (items[first : first + size] for first in range(0, len(items), size))
 
 
-def _offsets_request(partitions: Sequence[Partition], which: int) -> ListOffsetsRequest:
+def offsets_request(partitions: Sequence[Partition], which: int) -> ListOffsetsRequest:
     """The high watermark lags until the followers are back, so it asks for the log's end."""
     topics: defaultdict[str, list[ListOffsetsPartition]] = defaultdict(list)
     for name, index in partitions:

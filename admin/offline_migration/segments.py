@@ -38,7 +38,8 @@ _UNCOUNTED: Final = 12
 _V2_HEADER: Final = _PREFIX.size + _V2.size
 _SMALLEST: Final = (26, 34, _V2_HEADER)
 _INDEX_ENTRY: Final = Struct(">II")
-_TWO_TIME_ENTRIES: Final = 24
+_TIME_ENTRY: Final = Struct(">q4x")
+_TWO_TIME_ENTRIES: Final = 2 * _TIME_ENTRY.size
 _SNAPSHOT_HEADER: Final = Struct(">hIi")
 _SNAPSHOT_ENTRY: Final = Struct(">q38x")
 _CHUNK: Final = 1024 * 1024
@@ -157,6 +158,39 @@ def has_untrimmed_index(replica: str) -> bool:
             file.seek(-_TWO_TIME_ENTRIES, os.SEEK_END)  # fails if it is shorter
             return not any(file.read(_TWO_TIME_ENTRIES))
     return False
+
+
+def retention_time_ms(segment: str) -> int:
+    """Returns the highest timestamp of a segment, or a lower one if its index lacks the last batches.
+
+    Kafka dates a segment without timestamps by its file.
+    """
+    with open(segment, "rb") as file:
+        head = file.read(_V2_HEADER)
+    of_first_batch = 0
+    if len(head) == _V2_HEADER:
+        _, _, _, magic = _PREFIX.unpack_from(head)
+        _, _, _, _, max_timestamp, *_ = _V2.unpack_from(head, _PREFIX.size)
+        of_first_batch = max_timestamp if magic == 2 else 0
+    highest = max(of_first_batch, _last_indexed_time_ms(segment))
+    return highest if highest > 0 else max(os.stat(segment).st_mtime_ns // 1_000_000, 0)
+
+
+def _last_indexed_time_ms(segment: str) -> int:
+    """Returns 0 if the time index is missing or empty. A killed broker leaves preallocated zeros at its end."""
+    with (
+        contextlib.suppress(FileNotFoundError),
+        open(segment.removesuffix(".log") + ".timeindex", "rb") as file,
+    ):
+
+        def timestamp(at: int) -> int:
+            (value,) = _TIME_ENTRY.unpack(os.pread(file.fileno(), _TIME_ENTRY.size, at * _TIME_ENTRY.size))
+            return int(value)
+
+        entries = range(os.fstat(file.fileno()).st_size // _TIME_ENTRY.size)
+        if used := bisect.bisect_left(entries, True, key=lambda at: timestamp(at) == 0):
+            return timestamp(used - 1)
+    return 0
 
 
 def read_log_end(replica: str, names: Sequence[str], recovery_point: int | None) -> LogEnd:

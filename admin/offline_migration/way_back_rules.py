@@ -241,7 +241,9 @@ def _check_backup(
     issues: IssueCollector,
 ) -> None:
     sources, digest = [one.source for one in backup.image.recoveries], content_digest(manifest)
-    if sources and manifest.backup_sha256 not in sources:
+    # A recovery from the log of Kafka's broker has forgotten the restores before it.
+    knows_origin = bool(sources) and backup.image.recoveries[0].kind == "restore"
+    if knows_origin and manifest.backup_sha256 not in sources:
         words = "Its controllers were not restored from this conversion: it is of another attempt"
         issues.block(Category.CLUSTER, "the backup", "backup-outdated", words, _SAVE)
     for plan, inventory in usable:

@@ -1,17 +1,12 @@
-"""Recovery without a quorum: chooses a log, reports what would be lost, and creates the new directory.
+"""The first half of `quorate storage recover`: it chooses a log, and finds what would be lost.
 
 A record was acknowledged if a majority of the voters had it on disk. A single log does not show that. So the log with
-the highest last epoch is chosen, and of these the longest, as in Raft's elections. Brokers' logs are evidence: brokers
-only get committed records, so all of theirs were acknowledged. The report lists what would be lost relative to each
-given log, in records, offsets and topics. Losses relative to other logs are unknown.
+the highest last epoch is chosen, and of these the longest, as in Raft's elections. It may be a broker's: brokers only
+get committed records, so all of theirs were acknowledged. The report lists what would be lost relative to each given
+log, in records, offsets and topics. Losses relative to other logs are unknown.
 """
 
-import getpass
 import pathlib
-import random
-import shlex
-import socket
-import uuid
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
@@ -29,10 +24,10 @@ from quorate.admin.directories.diff import (
     log_range_text,
     topic_changes,
 )
+from quorate.admin.directories.kraft_import import check_levels
 from quorate.admin.directories.member_log import salvaged_tree
 from quorate.admin.directories.offline_log import (
     read_consistently,
-    refuse_kafka_directory,
     running_on,
 )
 from quorate.admin.directories.salvage import (
@@ -44,12 +39,11 @@ from quorate.admin.directories.salvage import (
     salvage,
 )
 from quorate.admin.directories.verify import verify_directory
-from quorate.admin.recovery.new_quorum import Recovery, exchange, recover_directory
 from quorate.ensemble.config import NO_ENDPOINT
 from quorate.ensemble.storage.new_ensemble import first_zxid, source_of_recovery
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.errors import InvariantViolated
-from quorate.metadata.ids import ZERO_UUID, Endpoint, Epoch, NodeId, random_uuid, uuid_to_text
+from quorate.metadata.ids import Epoch, NodeId, uuid_to_text
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
@@ -63,13 +57,11 @@ from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, MetaProperties, read_meta
 from quorate.metadata.raft.log.layout import BOOTSTRAP
-from quorate.metadata.records import QuorumRecoveryRecord, Voter
+from quorate.metadata.records import Voter
 from quorate.metadata.records.codec import MalformedRecord
-from quorate.metadata.records.control import KRAFT_VERSIONS
 from quorate.metadata.records.features import LIGHTWEIGHT
 from quorate.metadata.zookeeper.state import ServerState
 
-RECOVER: Final = "recover"
 _PROBE_TIMEOUT_MS: Final = 2_000
 """Timeout of the check whether a voter responds."""
 
@@ -117,9 +109,7 @@ class GivenDirectory:
 
     @property
     def may_be_chosen(self) -> bool:
-        if self.is_kafka:
-            return False
-        return self.is_controller and self.info is not None and not (self.is_member and self.rank[1] == 0)
+        return self.info is not None and self.info.log.end.offset > 0
 
     @property
     def role(self) -> str:
@@ -131,12 +121,16 @@ class GivenDirectory:
         return source_of_recovery(self.directory)
 
     @property
-    def rank(self) -> tuple[int, int, int]:
-        """Raft's rule: the last epoch, then the length. For equal logs, the offset that is certainly flushed."""
+    def rank(self) -> tuple[int, int, bool, bool, int]:
+        """Raft's rule: the last epoch, then the length.
+
+        Of equal logs ours come first, because Kafka's form lacks our own records. Then come those of controllers, and
+        then the one that is certainly flushed furthest.
+        """
         if self.info is None:
-            return -1, -1, -1
+            return -1, -1, False, False, -1
         log = self.info.log
-        return log.end.epoch, log.end.offset, log.flushed_to
+        return log.end.epoch, log.end.offset, not self.is_kafka, self.is_controller, log.flushed_to
 
     def text(self) -> str:
         if self.info is None:
@@ -211,8 +205,6 @@ class Choice:
     digest: bytes
     epoch: Epoch
     image: MetadataImage = MetadataImage.EMPTY
-    transaction_open: bool = False
-    voter_endpoints: tuple[Endpoint, ...] = ()
     tree: ServerState[Any] | None = None
     """That of a member, which has no image."""
 
@@ -234,7 +226,7 @@ def read_directories(
     """Reads every directory. Unreadable ones are reported. `cluster_id` is for those that have lost their identity.
 
     Raises:
-        Refused: several clusters, or no usable controller's directory.
+        Refused: several clusters, or no usable log.
     """
     shown = tuple(_read_directory(path) for path in dict.fromkeys(path.absolute() for path in directories))
     clusters = {one.info.meta.cluster_id for one in shown if one.info is not None and one.has_identity}
@@ -244,7 +236,7 @@ def read_directories(
     if cluster_id is not None:
         check_cluster_id(cluster_id)
         clusters.add(cluster_id)
-    if len({one.is_member for one in shown if one.rank[1] > 0}) > 1:
+    if len({one.is_member for one in shown if one.may_be_chosen}) > 1:
         raise Refused(
             "These directories belong to different clusters.",
             where=", ".join(str(one.directory) for one in shown),
@@ -259,17 +251,15 @@ def read_directories(
             remedy="name the directories of one cluster. If a meta.properties is garbled, move that file away",
         )
     if not any(one.may_be_chosen for one in shown):
-        for one in shown:
-            refuse_kafka_directory(one.directory)
         problems = [f"{one.directory}: {one.problem.why}" for one in shown if one.problem is not None]
-        problems += [f"{one.directory}: its log is empty" for one in shown if one.is_member and one.info]
-        role = "member" if any(one.is_member for one in shown) else "controller"
+        problems += [f"{one.directory}: its log is empty" for one in shown if one.info is not None]
+        kind = "member's" if any(one.is_member for one in shown) else "metadata"
         raise Refused(
-            f"There is no {role}'s log to recover from.",
+            f"There is no {kind} log to recover from.",
             where=", ".join(str(one.directory) for one in shown),
-            why="\n".join(problems) or "all of these are brokers' directories",
-            remedy="name a controller's metadata.log.dir, or a member's dataDir (its dataLogDir, if it has one).\n"
-            "If it is damaged, restore a copy of it, or a backup (`quorate storage restore`)",
+            why="\n".join(problems),
+            remedy="name the metadata.log.dir of a controller or a broker, or a member's dataDir (its dataLogDir,\n"
+            "if it has one). If it is damaged, restore a copy of it, or a backup (`quorate storage restore`)",
         )
     if not clusters and not longest(shown).is_member:  # a recovered ensemble gets a new id anyway
         raise cluster_unknown(longest(shown).directory)
@@ -318,13 +308,11 @@ def choose(shown: tuple[GivenDirectory, ...], wanted: pathlib.Path | None, epoch
     """
     chosen = longest(shown) if wanted is None else _named(shown, wanted.absolute())
     if chosen.salvage is None or not chosen.may_be_chosen:
-        refuse_kafka_directory(chosen.directory)
-        why = "its log is empty" if chosen.is_member else "it is a broker's directory"
         raise Refused(
             "This directory cannot be chosen.",
             where=str(chosen.directory),
-            why=why if chosen.problem is None else chosen.problem.why,
-            remedy=f"choose a readable {longest(shown).role}'s directory",
+            why="its log is empty" if chosen.problem is None else chosen.problem.why,
+            remedy=f"choose a readable directory, such as {longest(shown).directory}",
         )
     found = _with_contradictions(chosen.salvage, chosen.source)
     chosen = attrs.evolve(chosen, salvage=found)
@@ -333,8 +321,8 @@ def choose(shown: tuple[GivenDirectory, ...], wanted: pathlib.Path | None, epoch
         found.check_complete()  # a backup may be newer than what is left, so the operator decides
     if chosen.is_member:
         return _choose_member(chosen, found, shown, epoch_above)
-    built = found.built()
-    image = built.image()
+    image = found.built().image()
+    _check_usable(chosen.directory, image)
     return Choice(
         chosen=chosen,
         info=found.info,
@@ -345,11 +333,19 @@ def choose(shown: tuple[GivenDirectory, ...], wanted: pathlib.Path | None, epoch
             if one is not chosen and one.salvage is not None
         ),
         image=image,
-        transaction_open=built.transaction_open,
         digest=digest(image),
         epoch=first_epoch([epoch_above, *_known_epochs(shown)]),
-        voter_endpoints=_own_endpoints(chosen, found.info, image),
     )
+
+
+def _check_usable(directory: pathlib.Path, image: MetadataImage) -> None:
+    if not image.features.levels:
+        raise Refused(
+            "This log has no metadata yet.",
+            where=str(directory),
+            remedy="name another node's directory, restore a backup, or begin anew with `quorate storage format`",
+        )
+    check_levels(directory, image)  # the log may be one of Kafka's quorum
 
 
 def _with_contradictions(found: Salvage, directory: pathlib.Path) -> Salvage:
@@ -427,22 +423,6 @@ def _compare(
     return Comparison(other=other, divergence=divergence, topics=topic_changes(image, replaced))
 
 
-def _own_endpoints(chosen: GivenDirectory, info: DirectoryInfo, image: MetadataImage) -> tuple[Endpoint, ...]:
-    """The endpoint of the new quorum's voter: from the voters' records, or from its registration."""
-    voter = info.voters.voters.get(info.meta.node_id)
-    if voter is not None:
-        return voter.endpoints
-    registered = image.cluster.controllers.get(info.meta.node_id)
-    if registered is None or not registered.listeners:
-        raise Refused(
-            "The address of this controller is unknown.",
-            where=str(chosen.directory),
-            why=f"node {info.meta.node_id} is not a voter in its log, and has never registered",
-            remedy="choose another directory",
-        )
-    return tuple(Endpoint(one.name, one.host, one.port) for one in registered.listeners)
-
-
 def check_all_stopped(shown: Sequence[GivenDirectory]) -> None:
     """Raises: Refused: a process uses a controller's directory. Brokers may keep running."""
     for one in shown:
@@ -483,7 +463,7 @@ def check_no_voter_responds(shown: Sequence[GivenDirectory], security: ClientSec
     if not alive:
         return
     leaders = {response.controller_id for response in alive.values()} - {-1}
-    role = longest(shown).role
+    role = "member" if longest(shown).is_member else "controller"
     replace = "by emptying them" if role == "member" else "with `quorate quorum replace-controller`"
     reasons = [f"{role} {node_id} at {addresses[node_id]} responds" for node_id in alive]
     reasons += [f"{role} {leader} is the leader: the quorum is working" for leader in sorted(leaders)]
@@ -533,98 +513,3 @@ def voters_of(shown: Sequence[GivenDirectory]) -> VoterSet:
         if one.info is not None:
             found |= one.info.voters.voters
     return VoterSet.of(found.values())
-
-
-@attrs.frozen(kw_only=True)
-class Recovered:
-    """The result. `aside`: the new name of the old directory; None: it was not renamed."""
-
-    directory: pathlib.Path
-    aside: pathlib.Path | None
-    record: QuorumRecoveryRecord
-
-
-def recover(choice: Choice, into: pathlib.Path | None, rng: random.Random) -> Recovered:
-    """Creates the new single-voter quorum. Without `into` its directory takes the old one's name.
-
-    Raises:
-        Refused: the directory cannot be renamed; nothing was created.
-        StorageRefused, StorageFailed: see `new_quorum`; the old directory has its old or its new name.
-    """
-    old = choice.chosen.directory
-    if old.is_symlink():
-        old = old.resolve()  # renaming the link would move the log to the link's file system
-    if into is None and old.is_mount():
-        raise Refused(
-            "The chosen directory cannot be renamed.",
-            where=str(old),
-            why="it is a mount point",
-            remedy="name a new directory with --into, and set metadata.log.dir to it",
-        )
-    now_ms = wall_ms()
-    record = _record(choice, random_uuid(rng), now_ms)
-    name = uuid_to_text(record.recovery_id)
-    target = into.absolute() if into is not None else old.with_name(f"{old.name}.recovered-{name}")
-    directory_id = random_uuid(rng)
-    meta = attrs.evolve(choice.info.meta, directory_id=directory_id, recovery_id=record.recovery_id)
-    recover_directory(
-        Recovery(
-            source=old,
-            target=target,
-            end=choice.info.log.end,
-            meta=meta,
-            voter=Voter(
-                voter_id=meta.node_id,
-                voter_directory_id=directory_id,
-                endpoints=choice.voter_endpoints,
-                kraft_version_feature=KRAFT_VERSIONS,
-            ),
-            record=record,
-            transaction_open=choice.transaction_open,
-            append_time_ms=now_ms,
-        )
-    )
-    if into is not None:
-        return Recovered(directory=target, aside=None, record=record)
-    aside = old.with_name(f"{old.name}.before-{name}")
-    exchange(old, target, aside)
-    return Recovered(directory=old, aside=aside, record=record)
-
-
-def owner_warnings(choice: Choice, done: Recovered) -> list[str]:
-    """A warning if the new directory has another owner than its source: only root can give files away."""
-    before, now = (done.aside or choice.chosen.directory).stat().st_uid, done.directory.stat().st_uid
-    if now == before:
-        return []
-    chown = shlex.join(["chown", "-R", str(before), str(done.directory)])
-    return [f"the new directory belongs to user {now}. If the node runs as user {before}, run: {chown}"]
-
-
-def _record(choice: Choice, recovery_id: Any, now_ms: int) -> QuorumRecoveryRecord:
-    info = choice.info
-    return QuorumRecoveryRecord(
-        recovery_id=recovery_id,
-        previous_recovery_id=info.meta.recovery_id or _last_recovery_id(choice.image),
-        kind=RECOVER,
-        time_ms=now_ms,
-        operator=f"{_user()}@{socket.gethostname()}",
-        source=str(choice.chosen.directory),
-        source_directory_id=info.meta.directory_id,
-        source_end_offset=info.log.end.offset,
-        source_epoch=info.log.end.epoch,
-        epoch=choice.epoch,
-        digest=choice.digest,
-        shown=tuple(one.text() for one in choice.shown),
-    )
-
-
-def _last_recovery_id(image: MetadataImage) -> uuid.UUID:
-    """For a directory whose meta.properties is lost, or is Kafka's."""
-    return image.recoveries[-1].recovery_id if image.recoveries else ZERO_UUID
-
-
-def _user() -> str:
-    try:
-        return getpass.getuser()
-    except (OSError, KeyError):  # a user id without a name, as in containers
-        return "unknown"

@@ -1,12 +1,14 @@
-"""The output of `quorate storage recover` and `storage restore`: the report, and the next steps."""
+"""The output of `quorate storage recover`: the report, and the next steps."""
 
 from collections.abc import Iterable
 from typing import Any, Final
 
 from quorate.admin.cli.output import Table, plural
 from quorate.admin.directories.diff import log_range_text
+from quorate.admin.recovery.beginning import Beginning
 from quorate.admin.recovery.member_backup import TreeSummary
-from quorate.admin.recovery.recover import Choice, Comparison, Recovered
+from quorate.admin.recovery.recover import Choice, Comparison
+from quorate.admin.recovery.recovered_controller import NewVoter, Recovered
 from quorate.metadata.ids import NodeId, ReplicaKey, uuid_to_text
 
 _TOPICS_NAMED: Final = 20
@@ -61,7 +63,6 @@ def choice_lines(choice: Choice) -> list[str | Table]:
         lines.append(f"Its tree has {TreeSummary.of(choice.tree).text()}, which a recovery ends.")
     lines += [text for one in choice.comparisons for text in _comparison_lines(one)]
     lines += _unknown_loss(choice)
-    lines += _stray_lines(choice)
     return lines
 
 
@@ -137,20 +138,29 @@ def _unknown_loss(choice: Choice) -> list[str]:
     return [f"Not given: the logs of voters {names}. {whole}"]
 
 
-def _stray_lines(choice: Choice) -> list[str]:
-    lines = []
-    if choice.stray:
-        lines.append(f"Topics whose data would be orphaned on the brokers: {_named(choice.stray.values())}.")
-    if choice.data_brokers:
-        lines.append(
-            "Apache Kafka's brokers do not discard their old metadata log. On each of them, while it is stopped,"
-        )
-        lines.append("delete the directory __cluster_metadata-0 in its metadata.log.dir (nothing else):")
-        lines += [
-            f"  broker {one.id} at " + ", ".join(f"{each.host}:{each.port}" for each in one.listeners)
-            for one in choice.data_brokers
-        ]
-    return lines
+def controller_report(choice: Choice, beginning: Beginning, now_ms: int) -> list[str | Table]:
+    """Adds what the recovery means for the brokers' disks."""
+    lines = choice_lines(choice)
+    if strays := _strays(choice, beginning):
+        lines.append(f"Topics whose data would be orphaned on the brokers: {_named(strays.values())}.")
+    return [*lines, *beginning.lines(now_ms)]
+
+
+def controller_document(
+    choice: Choice, beginning: Beginning, voter: NewVoter | None, done: Recovered | None
+) -> dict[str, Any]:
+    return {
+        **choice_document(choice, dry_run=done is None, done=done),
+        "would_be_stray": _strays(choice, beginning),
+        "epoch": beginning.snapshot_id.epoch,
+        "voter": None if voter is None else voter.node_id,
+        **beginning.document(),
+    }
+
+
+def _strays(choice: Choice, beginning: Beginning) -> dict[str, str]:
+    """The comparison with the disks takes back every topic that has data."""
+    return choice.stray if beginning.disks is None else {}
 
 
 def _named(names: Iterable[str]) -> str:
@@ -159,24 +169,14 @@ def _named(names: Iterable[str]) -> str:
     return ", ".join(found[:_TOPICS_NAMED]) + more
 
 
-def done_lines(choice: Choice, done: Recovered) -> list[str]:
+def done_lines(choice: Choice, beginning: Beginning, voter: NewVoter, done: Recovered) -> list[str]:
     """The result, and the next steps."""
-    node_id = choice.info.meta.node_id
-    others = [one for one in choice.info.voters.ids if one != node_id]
-    lines = [
+    return [
         "",
-        f"Created a single-voter quorum: controller {node_id}, epoch {choice.epoch}, in {done.directory}.",
+        f"Created a single-voter quorum: controller {voter.node_id}, epoch {done.record.epoch}, in {done.directory}.",
         f"Recovery id {uuid_to_text(done.record.recovery_id)}, image digest {choice.digest.hex()}.",
-        f"The old directory is kept as {done.aside or choice.chosen.directory}.",
-        "",
-        "Next:",
-        f"  start controller {node_id}; Quorate's brokers and observers find it and discard their old log",
+        "No given directory was changed."
+        if done.aside is None
+        else f"The old directory is kept as {done.aside}.",
+        *beginning.next_steps(voter_count=1),
     ]
-    if others:
-        names = ", ".join(map(str, others))
-        lines += [
-            f"  controllers {names} must not start with their old directories: move these away, format empty ones",
-            "  with `quorate storage format --no-initial-controllers`, start them, and add them as voters, one by one:",
-            *(f"  quorate quorum add-controller {one}" for one in others),
-        ]
-    return lines

@@ -10,25 +10,31 @@ from typing import Any, Final
 import attrs
 
 from quorate.admin.cli.errors import Refused
+from quorate.admin.cli.output import Table
 from quorate.admin.directories.backup import Backup
-from quorate.admin.recovery.new_quorum import OFFSETS_SKIPPED, Restoration, restore_directory, with_recovery
+from quorate.admin.recovery.beginning import Beginning, Uncompared, begin
+from quorate.admin.recovery.disks import Disks
+from quorate.admin.recovery.new_quorum import Restoration, restore_directory, with_recovery
 from quorate.metadata.ids import (
     FIRST_FREE_UUID,
     ZERO_UUID,
     Endpoint,
-    Epoch,
     NodeId,
-    Offset,
     OffsetAndEpoch,
     uuid_to_text,
 )
-from quorate.metadata.raft.core.recovery_ids import first_epoch
+from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, first_voters
 from quorate.metadata.raft.log.identity import MetaProperties
 from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.records import QuorumRecoveryRecord, VotersRecord
 
 RESTORE: Final = "restore"
+
+_LOST_SINCE: Final = (
+    "Credentials, ACLs, quotas, configs and feature levels return to those of the backup.",
+    "Later ones are lost, and those that were REVOKED since are valid again.",
+)
 
 
 @attrs.frozen(kw_only=True)
@@ -43,15 +49,46 @@ class Restored:
     record: QuorumRecoveryRecord
 
 
+def beginning_of(
+    backup: Backup,
+    *,
+    disks: Disks | None = None,
+    accepts_loss: bool = False,
+    cluster_id: str | None = None,
+    epoch_above: int = 0,
+    now_ms: int = 0,
+) -> Beginning:
+    """Raises: Refused: see `beginning.begin`."""
+    control = [one for batch in backup.batches if batch.is_control for one in batch.records()]
+    return begin(
+        backup.image,
+        backup.snapshot_id,
+        disks=disks or _without_inventories(backup, accepts_loss, cluster_id),
+        former_voters=sum(len(one.voters) for one in control if isinstance(one, VotersRecord)),
+        known_epochs=[epoch_above],
+        now_ms=now_ms,
+    )
+
+
+def _without_inventories(backup: Backup, accepts_loss: bool, cluster_id: str | None) -> Uncompared:
+    if backup.is_converted or cluster_id not in (None, backup.cluster_id):
+        return Uncompared.NEW
+    brokers = backup.image.cluster.brokers.values()
+    has_only_lightweight = len(brokers) > 0 and all(one.is_lightweight for one in brokers)
+    if accepts_loss or (has_only_lightweight and not backup.image.awaited_brokers):
+        return Uncompared.SERVED
+    return Uncompared.HELD
+
+
 def restore(
     backup: Backup,
+    beginning: Beginning,
     *,
     directory: pathlib.Path,
     node_id: NodeId,
     endpoint: Endpoint | None,
     initial: Sequence[InitialVoter],
     cluster_id: str | None,
-    epoch_above: int,
     rng: random.Random,
 ) -> Restored:
     """Creates the directory of one of the new voters. All of them get the same bytes.
@@ -72,16 +109,15 @@ def restore(
     directory_id, voters = first_voters(plan, rng)
     if voters is None:
         raise Refused("The new quorum would have no voters.", where=str(directory))
-    epoch = first_epoch([backup.snapshot_id.epoch, epoch_above])
-    snapshot_id = OffsetAndEpoch(Offset(backup.snapshot_id.offset + OFFSETS_SKIPPED), epoch)
-    record = _record(backup, plan.cluster_id, voters, epoch)
+    snapshot_id = beginning.snapshot_id
+    record = _record(backup, plan.cluster_id, voters, beginning)
     meta = MetaProperties(
         cluster_id=plan.cluster_id,
         node_id=node_id,
         directory_id=directory_id,
         recovery_id=record.recovery_id,
     )
-    image = with_recovery(backup.image, record)
+    image = with_recovery(beginning.image, record)
     restore_directory(
         Restoration(target=directory, meta=meta, snapshot_id=snapshot_id, voters=voters, image=image)
     )
@@ -95,14 +131,20 @@ def restore(
     )
 
 
-def _record(backup: Backup, cluster_id: str, voters: VotersRecord, epoch: Epoch) -> QuorumRecoveryRecord:
+def _record(
+    backup: Backup, cluster_id: str, voters: VotersRecord, beginning: Beginning
+) -> QuorumRecoveryRecord:
     """The same for every voter of the new quorum: independent of time and machine.
 
     The history id tells two restores apart. A restore by a release without history ids has another recovery id.
     """
-    before = backup.image.recoveries
+    before, epoch = backup.image.recoveries, beginning.snapshot_id.epoch
+    origin = f"{backup.sha256} {cluster_id} {epoch} {voters} with history id"
+    if beginning.image.recovery_state is not None:
+        # Voters that were restored with different inventories or options must not form one quorum.
+        origin += f" {digest(beginning.image).hex()}"
     return QuorumRecoveryRecord(
-        recovery_id=_derived_id(f"{backup.sha256} {cluster_id} {epoch} {voters} with history id"),
+        recovery_id=_derived_id(origin),
         previous_recovery_id=before[-1].recovery_id if before else ZERO_UUID,
         kind=RESTORE,
         time_ms=backup.image.provenance.append_time_ms,
@@ -141,10 +183,16 @@ def document(done: Restored) -> dict[str, Any]:
     }
 
 
+def report(backup: Backup, beginning: Beginning, now_ms: int) -> list[str | Table]:
+    """Returns what the operator reads before anything is written."""
+    if beginning.is_for_new_brokers:
+        return [*backup.lines()]
+    return [*backup.lines(), *beginning.lines(now_ms), "", *_LOST_SINCE]
+
+
 def lines(done: Restored) -> list[str]:
     voters = ", ".join(str(one.voter_id) for one in done.voters.voters)
     return [
-        *done.backup.lines(),
         "",
         f"Restored {done.directory} for controller {done.meta.node_id} of cluster {done.meta.cluster_id}.",
         f"Voters {voters}; the log continues after snapshot {done.snapshot_id}.",

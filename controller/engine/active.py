@@ -44,6 +44,7 @@ from quorate.controller.engine.limits import DEFAULT_LIMITS, EngineLimits
 from quorate.controller.engine.long_request import LongRequest, Prepared
 from quorate.controller.engine.operations import Handled, Operations, Outcome
 from quorate.controller.engine.purgatory import Parked, Purgatory
+from quorate.controller.engine.rejected_brokers import RejectedBrokers
 from quorate.controller.engine.requests import OutboundResponse, OwnOperation, PendingRequest
 from quorate.controller.engine.sessions import NOTHING_READ, BrokerSessions
 from quorate.controller.engine.uncommitted import RecordGroup, UncommittedState
@@ -51,7 +52,6 @@ from quorate.controller.handlers import heartbeats, migration_guard
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.policy_checks import NO_POLICIES, Policies
 from quorate.controller.handlers.registration import has_address_of
-from quorate.controller.handlers.rejected_brokers import RejectedBrokers
 from quorate.controller.handlers.result import ControllerResult
 from quorate.controller.handlers.table import HANDLERS
 from quorate.metadata.errors import ErrorCode, RequestRejected, check
@@ -495,6 +495,8 @@ class ActiveController:
                 outcome.responses.append(leadership.expire(queue.popleft()))
                 outcome.cost += 1 + pending.elements // _REJECTED_PER_UNIT
                 continue
+            if leadership.tasks.is_raising_counters:
+                return
             cost = leadership.cost(pending)
             if cost > limits.long_cost and self._has_worker:
                 may_start = leadership.may_start(pending.request, outcome.now_ms)

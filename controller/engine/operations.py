@@ -235,6 +235,8 @@ class Operations(abc.ABC, Generic[U]):
             changed_configs = delta.changed_configs
             if changed_configs:
                 self.tasks.configs_changed(changed_configs, self.uncommitted.image, outcome.now_ms)
+            if delta.image.awaited_brokers and not self.uncommitted.image.awaited_brokers:
+                self.tasks.unclean_elections_resumed(outcome.now_ms)
         if result.more_partitions_of is not None:
             self.tasks.add_remaining_partitions(result.more_partitions_of, self.uncommitted.image)
         if result.unclean_broker is not None:

@@ -5,6 +5,8 @@ They exist only while a node is the active controller. A failed task is retried.
 Work on many partitions is cut into slices, and each turn takes one slice of each queue. The jobs of a queue take turns.
 Clients wait for the partitions that a fenced broker leads. While there are any, only brokers that shut down get a slice
 too. ISR shrinks, failed directories, brokers that return and all other elections wait.
+
+After a recovery, everything waits until the counters are raised (`handlers.recovery`).
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
@@ -18,7 +20,7 @@ import attrs
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.activation import no_op
 from quorate.controller.engine.sessions import BrokerSessions
-from quorate.controller.handlers import elections, isr
+from quorate.controller.handlers import elections, isr, recovery
 from quorate.controller.handlers.context import UNCLEAN_ELECTION, Context
 from quorate.controller.handlers.result import ControllerResult
 from quorate.controller.handlers.scans import Slice, in_slices
@@ -148,10 +150,14 @@ class Tasks:
         self._scanned_for: dict[int, tuple[int, set[UUID]]] = {}
         """By broker: its epoch and its failed directories."""
         self._not_before_ms = now_ms
+        self._raise_counters = Task("raise the counters", recovery.CounterRaise().step, is_logged=False)
 
     def due(self, image: MetadataImage, now_ms: int) -> Iterator[Task]:
         """The tasks that are due."""
         if now_ms < self._not_before_ms:
+            return
+        if self.is_raising_counters:
+            yield self._raise_counters
             return
         urgent = self._next_slice(self._leaders, image, now_ms) if self._leaders else None
         if urgent is not None:
@@ -203,6 +209,10 @@ class Tasks:
         for jobs in (self._leaders, self._failures, self._stopping, self._elections):
             jobs.pop(broker_id, None)
         self._sessions.partitions_pending(broker_id)
+
+    @property
+    def is_raising_counters(self) -> bool:
+        return recovery.is_raising(self._newest())
 
     @property
     def is_failing_over(self) -> bool:
@@ -281,10 +291,14 @@ class Tasks:
                 slices = in_slices(topic.rows, self.partitions_per_slice)
                 self._elections[name] = _Job(f"elect leaders for {name}", slices, elections.elect_leaderless)
 
+    def unclean_elections_resumed(self, now_ms: int) -> None:
+        """Elects leaders at once, because a recovery awaits no more brokers."""
+        self._leaderless.restart(now_ms)
+
     def next_deadline_ms(self, now_ms: int) -> int:
         """When the next task is due."""
         has_work = self._leaders or self._failures or self._stopping or self._elections
-        next_ms = now_ms if has_work else self._leaderless.due_ms
+        next_ms = now_ms if has_work or self.is_raising_counters else self._leaderless.due_ms
         dues_ms = (self._sessions.next_expiry_ms(), self._tokens_due_ms, *[one.due_ms for one in self._scans])
         for due_ms in dues_ms:
             if due_ms is not None and due_ms < next_ms:

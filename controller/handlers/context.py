@@ -148,7 +148,12 @@ class Context:
         return min(wanted, topic.replication_factor)
 
     def unclean_election_allowed(self, topic: str) -> bool:
-        """The effective unclean.leader.election.enable of a topic."""
+        """The effective unclean.leader.election.enable of a topic.
+
+        After a recovery it is off until all brokers are back, or the first one to start would lead with what it has.
+        """
+        if self.image.awaited_brokers:
+            return False
         return unclean_election_allowed(self.image, self.config, topic)
 
 

@@ -14,7 +14,7 @@ from uuid import UUID
 
 import attrs
 
-from quorate.controller.handlers import isr
+from quorate.controller.handlers import isr, recovery
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode
@@ -108,8 +108,7 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
             f"Broker {request.broker_id} is not registered with epoch {request.broker_epoch}. Register again.",
         )
     now = control_state(broker)
-    # The broker epoch is the offset of the registration record.
-    caught_up = request.current_metadata_offset >= broker.epoch
+    caught_up = request.current_metadata_offset >= recovery.registration_offset(context, broker)
     partitions_done = context.sessions.are_partitions_done(broker.id)
     following = next_state(
         now,

@@ -22,6 +22,7 @@ from uuid import UUID
 
 import attrs
 
+from quorate.controller.handlers import recovery
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Decisions, Electorate
 from quorate.controller.handlers.partition_change import (
@@ -79,7 +80,10 @@ def unfence(context: Context, broker: BrokerRegistration) -> BrokerChange:
     """Unfences a broker, which may then become the leader of leaderless partitions."""
     first, _, has_more = _first(context, broker.id)
     change = _registration_change(context, broker, fenced=False)
-    return BrokerChange(Records([change], _given_to(context, broker, first)), broker.id if has_more else None)
+    records = Records(
+        [change], recovery.stop_awaiting(context.image, broker.id), _given_to(context, broker, first)
+    )
+    return BrokerChange(records, broker.id if has_more else None)
 
 
 def begin_controlled_shutdown(context: Context, broker: BrokerRegistration) -> BrokerChange:
@@ -289,10 +293,10 @@ def _first_taken_from(context: Context, broker_id: int) -> tuple[Records, int | 
 
 def _taken_from(context: Context, broker_id: int, partitions: Slice) -> Records:
     """A change for each partition that has the broker in its ISR. An imported ISR waits for brokers to register."""
-    is_unknown = context.broker(broker_id) is None
+    is_expected = context.broker(broker_id) is None or broker_id in context.image.awaited_brokers
 
     def target(partition: PartitionRegistration) -> Target | None:
-        if is_unknown and awaits_any_member(partition):
+        if is_expected and awaits_any_member(partition):
             return None
         return Target(isr=without(partition.isr, broker_id)) if broker_id in partition.isr else None
 

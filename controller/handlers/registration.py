@@ -1,7 +1,9 @@
 """Registration and unregistration of brokers and controllers (KIP-631, KIP-858, KIP-866, KIP-919, KIP-1312).
 
-A broker's epoch is the offset of its registration record. A repeated registration by the same process keeps epoch and
-flags. Another process with the same id is rejected while the first one is alive, and replaces it afterwards. A killed
+A broker's epoch is the offset of its registration record, plus a base after a recovery (`recovery`).
+A repeated registration by the same process keeps epoch and flags.
+
+Another process with the same id is rejected while the first one is alive, and replaces it afterwards. A killed
 and restarted broker need not wait for the end of its session: it has the same directories, and the connection of its
 previous process is closed. The directories alone prove nothing, since they may be copies.
 
@@ -19,7 +21,7 @@ uncleanly.
 from collections.abc import Iterable
 from uuid import UUID
 
-from quorate.controller.handlers import isr
+from quorate.controller.handlers import isr, recovery
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.migration_guard import is_claiming, is_migrating
 from quorate.controller.handlers.result import ControllerResult, Records, reject
@@ -81,6 +83,8 @@ def register_broker(
     """
     known = context.broker(request.broker_id)
     _check_cluster(context, request)
+    if recovery.holds_kafka_brokers(context.image) and not _is_lightweight(request):
+        reject(ErrorCode.broker_id_not_registered, recovery.HELD)
     _check_incarnation(context, request, known)
     warning = _check_controllers(context, request, known)
     _check_mode(context, request)
@@ -90,8 +94,9 @@ def register_broker(
     former = isr.NO_CHANGE if same_process else _former_process_removed(context, request, known)
     if former is None:
         return _not_yet(context, request.broker_id)
-    # After the partition changes: the epoch is the offset of the registration record.
-    epoch = known.epoch if same_process and known is not None else context.next_offset + len(former.records)
+    # After the partition changes: the epoch follows from the offset of the registration record.
+    new_epoch = recovery.broker_epoch_at(context.image, context.next_offset + len(former.records))
+    epoch = known.epoch if same_process and known is not None else new_epoch
     record = RegisterBrokerRecord(
         version=context.version_of(RegisterBrokerRecord),
         broker_id=NodeId(request.broker_id),
@@ -120,6 +125,8 @@ def _former_process_removed(
     context: Context, request: BrokerRegistrationRequest, known: BrokerRegistration | None
 ) -> isr.BrokerChange | None:
     """None: the broker stopped uncleanly, and one slice does not find all its partitions."""
+    if request.broker_id in context.image.awaited_brokers:
+        return isr.NO_CHANGE  # its ISRs come from its disks as they were after its stop, clean or not
     topics = context.image.topics
     may_be_eligible = context.keeps_eligible_leaders or topics.table.count(Trait.ELIGIBLE, request.broker_id)
     if may_be_eligible and not _kept_its_data(request, known):
@@ -147,13 +154,19 @@ def unregister_broker(
         RequestRejected: BROKER_ID_NOT_REGISTERED.
     """
     known = context.broker(request.broker_id)
+    given_up = recovery.stop_awaiting(context.image, request.broker_id)
+    if known is None and given_up:
+        return ControllerResult(given_up, UnregisterBrokerResponse())
     if known is None:
         reject(
             ErrorCode.broker_id_not_registered, f"Broker ID {request.broker_id} is not currently registered."
         )
     change = isr.unregister(context, known)
     return ControllerResult(
-        change.records, UnregisterBrokerResponse(), atomic=False, more_partitions_of=change.more_partitions_of
+        Records(change.records, given_up),
+        UnregisterBrokerResponse(),
+        atomic=False,
+        more_partitions_of=change.more_partitions_of,
     )
 
 

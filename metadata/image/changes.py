@@ -94,7 +94,8 @@ def difference(before: MetadataImage, after: MetadataImage) -> Changes:
         producer_ids_changed=before.producer_ids != after.producer_ids,
         migration_changed=(before.migration, before.migration_order, before.migration_claims)
         != (after.migration, after.migration_order, after.migration_claims),
-        recoveries_changed=before.recoveries != after.recoveries,
+        recoveries_changed=before.recoveries != after.recoveries
+        or before.recovery_state != after.recovery_state,
     )
 
 

@@ -42,6 +42,7 @@ from quorate.metadata.records import (
     PartitionRecord,
     ProducerIdsRecord,
     QuorumRecoveryRecord,
+    RecoveryStateRecord,
     RegisterBrokerRecord,
     RegisterControllerRecord,
     RemoveAccessControlEntryRecord,
@@ -72,6 +73,7 @@ class MetadataDelta:
         "_producer_ids",
         "_quotas",
         "_recoveries",
+        "_recovery_state",
         "_tokens",
         "_topics",
         "image",
@@ -93,6 +95,7 @@ class MetadataDelta:
         self._migration_order = image.migration_order
         self._migration_claims = image.migration_claims
         self._recoveries = image.recoveries
+        self._recovery_state = image.recovery_state
 
     def replay(self, record: AnyRecord | Run, offset: int | None = None) -> None:
         """Replays one record.
@@ -140,6 +143,7 @@ class MetadataDelta:
             migration_order=self._migration_order,
             migration_claims=self._migration_claims,
             recoveries=self._recoveries,
+            recovery_state=self._recovery_state,
         )
 
     @property
@@ -195,7 +199,8 @@ class MetadataDelta:
             producer_ids_changed=self._producer_ids != self.image.producer_ids,
             migration_changed=(self._migration, self._migration_order, self._migration_claims)
             != (self.image.migration, self.image.migration_order, self.image.migration_claims),
-            recoveries_changed=self._recoveries != self.image.recoveries,
+            recoveries_changed=self._recoveries != self.image.recoveries
+            or self._recovery_state != self.image.recovery_state,
         )
 
     # Records that no single sub-delta replays.
@@ -229,6 +234,9 @@ class MetadataDelta:
         if any(one.recovery_id == record.recovery_id for one in self._recoveries):
             raise ReplayError(f"{record} names a recovery id that was used before")
         self._recoveries = (*self._recoveries, record)
+
+    def _replay_recovery_state(self, record: RecoveryStateRecord) -> None:
+        self._recovery_state = record
 
     def _features_delta(self) -> FeaturesDelta:
         if self._features is None:
@@ -303,5 +311,6 @@ _INTERPRETERS: Final[Mapping[type, Callable[[MetadataDelta, Any], object]]] = {
     UnregisterControllerRecord: lambda d, r: d._cluster_delta().replay_unregister_controller(r),
     ClearElrRecord: lambda d, r: d._topics_delta().replay_clear_elr(r),
     QuorumRecoveryRecord: _D._replay_recovery,
+    RecoveryStateRecord: _D._replay_recovery_state,
     MigrationOrderRecord: _D._replay_migration_order,
 }

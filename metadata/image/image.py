@@ -15,7 +15,12 @@ from quorate.metadata.image.configs import ConfigsImage
 from quorate.metadata.image.security import AclsImage, CredentialsImage, TokensImage
 from quorate.metadata.image.settings import FeaturesImage, ProducerIdsImage, QuotasImage
 from quorate.metadata.image.topics import TopicsImage
-from quorate.metadata.records import MigrationOrderRecord, MigrationState, QuorumRecoveryRecord
+from quorate.metadata.records import (
+    MigrationOrderRecord,
+    MigrationState,
+    QuorumRecoveryRecord,
+    RecoveryStateRecord,
+)
 from quorate.metadata.values import value_class
 
 
@@ -57,6 +62,13 @@ class MetadataImage:
     and claims that it was allowed to replace."""
     recoveries: tuple[QuorumRecoveryRecord, ...]
     """The quorum's recoveries without a majority, oldest first."""
+    recovery_state: RecoveryStateRecord | None
+    """The progress of the last recovery; None if it left nothing to do, or if there was none."""
+
+    @property
+    def awaited_brokers(self) -> tuple[int, ...]:
+        """The brokers whose disks a recovery has compared, and that have not served since."""
+        return () if self.recovery_state is None else self.recovery_state.awaited_brokers
 
     @property
     def offset(self) -> int:
@@ -83,4 +95,5 @@ MetadataImage.EMPTY = MetadataImage(
     migration_order=None,
     migration_claims=frozenset(),
     recoveries=(),
+    recovery_state=None,
 )

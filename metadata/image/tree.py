@@ -428,8 +428,18 @@ def _token_json(token: DelegationToken) -> dict[str, Json]:
 
 
 def _recoveries(image: MetadataImage) -> Directory:
-    """By recovery id, in the order in which they happened."""
-    return _values({uuid_to_text(one.recovery_id): recovery_json(one) for one in image.recoveries})
+    """By recovery id, in the order in which they happened. The last one has its progress too."""
+    documents = {uuid_to_text(one.recovery_id): recovery_json(one) for one in image.recoveries}
+    if image.recoveries and (state := image.recovery_state) is not None:
+        documents[uuid_to_text(image.recoveries[-1].recovery_id)]["progress"] = {
+            "formerVoters": state.former_voters,
+            "holdsKafkaBrokers": state.holds_kafka_brokers,
+            "awaitedBrokers": list(state.awaited_brokers),
+            "firstEpoch": state.first_epoch,
+            "brokerEpochBase": state.broker_epoch_base,
+            "countersRaised": state.is_raised,
+        }
+    return _values(documents)
 
 
 def _migration_order(order: MigrationOrderRecord | None) -> Leaf:

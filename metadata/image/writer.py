@@ -110,6 +110,8 @@ def _small_parts(image: MetadataImage) -> Iterator[AnyDataRecord]:
     yield from _credentials(image)
     yield from _tokens(image)
     yield from image.recoveries
+    if image.recovery_state is not None:
+        yield image.recovery_state
     for claim in sorted(image.migration_claims):
         yield MigrationOrderRecord.of_claim(claim)
     if image.migration_order is not None:

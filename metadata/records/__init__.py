@@ -43,7 +43,7 @@ from quorate.metadata.records.nodes import (
     UnregisterControllerRecord,
 )
 from quorate.metadata.records.opaque import OpaqueRecord
-from quorate.metadata.records.recovery import QuorumRecoveryRecord
+from quorate.metadata.records.recovery import QuorumRecoveryRecord, RecoveryStateRecord
 from quorate.metadata.records.security import (
     AccessControlEntryRecord,
     DelegationTokenRecord,
@@ -100,6 +100,7 @@ AnyDataRecord: TypeAlias = (
     | UnregisterControllerRecord
     | QuorumRecoveryRecord
     | MigrationOrderRecord
+    | RecoveryStateRecord
 )
 AnyControlRecord: TypeAlias = (
     LeaderChangeRecord | SnapshotHeaderRecord | SnapshotFooterRecord | KRaftVersionRecord | VotersRecord
@@ -154,6 +155,7 @@ __all__ = [
     "PartitionRecord",
     "ProducerIdsRecord",
     "QuorumRecoveryRecord",
+    "RecoveryStateRecord",
     "QuotaEntity",
     "Record",
     "RegisterBrokerRecord",

@@ -1,6 +1,6 @@
-"""The record of a recovery without a majority of the old quorum (`quorate storage recover|restore`).
+"""The records of a recovery without a majority of the old quorum (`quorate storage recover|restore`).
 
-Kafka has no such record: its form has a NoOp at this offset (`DataRecord.in_kafka`).
+Kafka has no such records: its form has a NoOp at their offsets (`DataRecord.in_kafka`).
 """
 
 import uuid
@@ -8,7 +8,17 @@ from typing import ClassVar
 
 from attrs import field
 
-from quorate.metadata.records.declare import BYTES, INT32, INT64, STRING, UUID, ArrayOf, DataRecord, ours
+from quorate.metadata.records.declare import (
+    BOOL,
+    BYTES,
+    INT32,
+    INT64,
+    STRING,
+    UUID,
+    ArrayOf,
+    DataRecord,
+    ours,
+)
 from quorate.metadata.values import value_class
 
 
@@ -45,3 +55,44 @@ class QuorumRecoveryRecord(DataRecord):
     shown: tuple[str, ...] = field(
         metadata=ours(ArrayOf(STRING), "All logs that were compared, one sentence each.")
     )
+
+
+@value_class(kw_only=True)
+class RecoveryStateRecord(DataRecord):
+    """What the last recovery has left for the controllers to do, and how far they are. Each record replaces the last.
+
+    The command writes the first one. `controller.handlers.recovery` has the rules.
+    """
+
+    api_key: ClassVar = 20_004
+    versions: ClassVar = (0, 0)
+    in_kafka: ClassVar = False
+
+    first_offset: int = field(metadata=ours(INT64, "Where the log of the new quorum begins."))
+    former_voters: int = field(metadata=ours(INT32, "How many voters the old quorum had; 0 if unknown."))
+    known_at_ms: int = field(metadata=ours(INT64, "When the next three values were seen, wall clock ms."))
+    highest_epoch: int = field(metadata=ours(INT32, "The highest known leader epoch or partition epoch."))
+    highest_producer_id: int = field(metadata=ours(INT64, "The highest known producer id."))
+    highest_broker_epoch: int = field(metadata=ours(INT64, "The highest known broker epoch."))
+    holds_kafka_brokers: bool = field(
+        default=False,
+        metadata=ours(BOOL, "Kafka's brokers are not served, since their disks were not compared."),
+    )
+    awaited_brokers: tuple[int, ...] = field(
+        default=(),
+        metadata=ours(
+            ArrayOf(INT32), "The brokers whose disks were compared, and that have not served since."
+        ),
+    )
+    first_epoch: int = field(
+        default=0, metadata=ours(INT32, "The new leader epoch and partition epoch; 0 until it is decided.")
+    )
+    broker_epoch_base: int = field(
+        default=0, metadata=ours(INT64, "A broker's epoch is the offset of its registration plus this.")
+    )
+    is_raised: bool = field(default=False, metadata=ours(BOOL, "Every partition has its new epochs."))
+
+    @property
+    def is_decided(self) -> bool:
+        """Tells whether an active controller has chosen the new values."""
+        return self.first_epoch > 0

@@ -18,9 +18,9 @@ from quorate.admin.demos.failover_parts import (
     Writer,
     create_topics,
     replicated_to,
-    values_in_log,
 )
 from quorate.admin.directories.offline_log import LogFiles
+from tests.admin.commands.test_documented_shapes import check_documented
 from tests.e2e.commands import directory_id, reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster
 from tests.e2e.test_failover import caught_up, progress
@@ -29,13 +29,21 @@ from tests.e2e.test_membership import quorum, registered, voters
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 
-async def command(*words: object, code: int = 0) -> dict[str, Any]:
+async def command(*words: object, code: int | None = 0) -> dict[str, Any]:
     """A `quorate` command, its document, and the exit code that it must have."""
     line = [sys.executable, "-m", "quorate.admin", *map(str, words), "--output", "json"]
     with trio.fail_after(WITHIN_S):
         done = await trio.run_process(line, capture_stdout=True, capture_stderr=True, check=False)
-    assert done.returncode == code, done.stderr.decode()
+    assert code in (None, done.returncode), done.stderr.decode()
     document: dict[str, Any] = json.loads(done.stdout)
+    return document
+
+
+async def check_recovery(
+    cluster: Cluster[NodeProcess], node: NodeProcess, code: int | None
+) -> dict[str, Any]:
+    document = await command("quorum", "check-recovery", *reach(cluster.files, node.files.address), code=code)
+    check_documented("quorum check-recovery", document)
     return document
 
 
@@ -73,7 +81,7 @@ async def add_back(cluster: Cluster[NodeProcess], node_id: int) -> list[int]:
     return voters(await quorum(cluster, "add-controller", str(node_id)))
 
 
-async def test_recover_rebuilds_a_quorum_from_one_lagging_disk_and_reports_the_loss(
+async def test_recover_rebuilds_a_quorum_from_a_broker_that_is_ahead_of_the_last_voter(
     make_cluster: MakeCluster,
 ) -> None:
     """The third voter was dead while the others went on: the brokers, which run all the time, are ahead of it."""
@@ -86,7 +94,7 @@ async def test_recover_rebuilds_a_quorum_from_one_lagging_disk_and_reports_the_l
             held = values_on(cluster.node(3).files.data)
             await progress(writer, more=30)
             await writer.stop()
-        everything = {one.value for one in writer.acknowledged}
+        last_value = writer.acknowledged[-1].value
         third, broker = cluster.node(3).files.data, cluster.node(101).files.data
 
         login = reach(cluster.files, "")[2:]
@@ -100,7 +108,7 @@ async def test_recover_rebuilds_a_quorum_from_one_lagging_disk_and_reports_the_l
         for lost in (1, 2):
             shutil.rmtree(cluster.node(lost).files.data)
 
-        report = await command("storage", "recover", third, broker, "--dry-run")
+        report = await command("storage", "recover", third, broker, "--from", third, "--dry-run")
         (against,) = report["comparisons"]
         assert against["surely_acknowledged"]
         assert against["lost"]["types"]["CONFIG_RECORD"] >= 30
@@ -112,22 +120,32 @@ async def test_recover_rebuilds_a_quorum_from_one_lagging_disk_and_reports_the_l
 
         status = await quorum(cluster, "status")
         assert (status["recovery_id"], status["leader_id"]) == (done["recovery_id"], 3)
-        assert await topics(cluster) == set(TOPICS)
-        kept = await values_in_log(cluster.files)
-        assert held <= kept
-        assert everything - kept, "the writes that only the lost disks had are gone, as the report said"
+        assert await topics(cluster) == {*TOPICS, "late"}
+        assert LogFiles.at(third).image().configs.of(2, TOPIC)["retention.ms"] == last_value
+        unfinished = await check_recovery(cluster, cluster.node(3), code=10)
+        assert "1 of 3 voters" in unfinished["problems"][0]
         said = cluster.node(101).files.log.read_text()
         assert "discards its copy" in said
         assert "Traceback" not in said
 
-        assert await add_back(cluster, 1) == [1, 3]
-        assert await add_back(cluster, 2) == [1, 2, 3]
+        await add_voters_and_check_at_every_node(cluster)
         async with Writer.writing(cluster.files) as again:
             again.go()
             await progress(again)
             await kill(cluster.node(3))
             await progress(again)
             await again.stop()
+
+
+async def add_voters_and_check_at_every_node(cluster: Cluster[NodeProcess]) -> None:
+    assert await add_back(cluster, 1) == [1, 3]
+    for node in (cluster.node(1), cluster.node(101)):
+        await check_recovery(cluster, node, code=10)
+    assert await add_back(cluster, 2) == [1, 2, 3]
+    for node_id in (1, 2, 3, 101, 102):
+        with trio.fail_after(WITHIN_S):
+            while not (await check_recovery(cluster, cluster.node(node_id), code=None))["finished"]:
+                pass
 
 
 def values_on(directory: pathlib.Path) -> set[str]:

@@ -105,15 +105,15 @@ def backup_and_restore(scratch, image):
     backup = write_backup(scratch / "backup", CLUSTER, image, None)
     restore.restore(
         backup,
+        restore.beginning_of(backup),
         directory=scratch / "restored",
         node_id=NODE,
         endpoint=ENDPOINT,
         initial=(),
         cluster_id=None,
-        epoch_above=0,
         rng=random.Random(1),
     )
-    return attrs.evolve(restart(scratch / "restored"), recoveries=())
+    return attrs.evolve(restart(scratch / "restored"), recoveries=(), recovery_state=None)
 
 
 def export_and_import(scratch, directory, *, static):

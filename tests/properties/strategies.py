@@ -42,6 +42,7 @@ from quorate.metadata.records import (
     ProducerIdsRecord,
     QuorumRecoveryRecord,
     QuotaEntity,
+    RecoveryStateRecord,
     RegisterBrokerRecord,
     RegisterControllerRecord,
     RemoveAccessControlEntryRecord,
@@ -224,6 +225,17 @@ class _DrawnCluster:
             self.write(FeatureLevelRecord, name="group.version", feature_level=self.pick([0, 1]))
 
     def recover(self) -> None:
+        if self.draw(st.booleans()):
+            self.write(
+                RecoveryStateRecord,
+                first_offset=len(self.history),
+                former_voters=3,
+                known_at_ms=0,
+                highest_epoch=1,
+                highest_producer_id=1,
+                highest_broker_epoch=1,
+                awaited_brokers=self.pick([(), (1, 2)]),
+            )
         used = {one.recovery_id for one in self.history if isinstance(one, QuorumRecoveryRecord)}
         self.write(
             QuorumRecoveryRecord,

@@ -12,7 +12,6 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.recovery.new_quorum import first_batches
 from quorate.lab.sim.disk import SimLog
 from quorate.metadata.ids import (
     ZERO_UUID,
@@ -76,6 +75,7 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.batch import RecordBatch
 from tests.metadata.raft.executing import carry_out
+from tests.metadata.records.building import recovery_batches
 
 CLUSTER_ID = "scenario"
 MESSAGE_MS = 1
@@ -432,7 +432,7 @@ class ScriptedCluster:
         node.log, node.election = fresh, ElectionState.primordial()
 
     def recover(self, node: ScriptedNode) -> None:
-        """Makes a quorum of one from a dead node's log, as `quorate storage recover` does; the disk gets a new id."""
+        """Makes a quorum of one from a dead node's log, under a recovery id; the disk gets a new id."""
         end = node.log.summary().end
         key = ReplicaKey(node.id, random_uuid(self._ids))
         epoch = recovery_ids.first_epoch([end.epoch, node.election.epoch])
@@ -450,7 +450,7 @@ class ScriptedCluster:
             digest=b"",
             shown=(),
         )
-        batches = first_batches(end, _voter(key), record, append_time_ms=self.now_ms)
+        batches = recovery_batches(end, _voter(key), record, append_time_ms=self.now_ms)
         node.log.append(batches, end.offset)
         node.log.flush()
         node.config = attrs.evolve(node.config, replica=key, recovery_id=record.recovery_id)

@@ -25,6 +25,9 @@ app = lazy_group(
             "storage.kraft:export_kraft_storage",
         ),
         Entry(
+            "inspect", "Writes the inventory of a stopped Kafka broker.", "storage.inspect:inspect_storage"
+        ),
+        Entry(
             "recover",
             "Recovers a cluster or ensemble without a majority.",
             "storage.recovery:recover_storage",

@@ -10,7 +10,13 @@ from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_either
 from quorate.admin.cli.output import Printer, plural
 from quorate.admin.directories.backup_file import is_backup
-from quorate.admin.directories.earlier_releases import FIRST_RELEASE, RELEASES, Obstacle, obstacles
+from quorate.admin.directories.earlier_releases import (
+    FIRST_RELEASE,
+    RELEASES,
+    Obstacle,
+    has_raised_counters,
+    obstacles,
+)
 from quorate.admin.directories.offline_log import described, described_either, refuse_kafka_directory
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.packed import RECORDS_FORMAT
@@ -53,6 +59,8 @@ def downgrade_storage(
     try:
         log = described(directory).log
         is_empty = not log.end.offset
+        if not is_empty and has_raised_counters(directory):
+            raise _recovered(directory)
         found = (
             [] if is_empty else obstacles(directory, FIRST_RELEASE if release is None else RELEASES[release])
         )
@@ -87,6 +95,15 @@ def _refused(directory: pathlib.Path, release: str, found: list[Obstacle]) -> Re
         where=str(directory),
         why="\n".join(one.why for one in found),
         remedy=found[0].remedy + other,
+    )
+
+
+def _recovered(directory: pathlib.Path) -> Refused:
+    return Refused(
+        "No release before 0.4.0 can run on this directory. Nothing was changed.",
+        where=str(directory),
+        why="a recovery or a restore has raised its counters, and earlier releases would issue them again",
+        remedy="stay on this release",
     )
 
 

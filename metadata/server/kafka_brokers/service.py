@@ -13,7 +13,7 @@ then this node usually knows that epoch too.
 """
 
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import chain, takewhile
@@ -62,8 +62,15 @@ class KafkaBrokerService:
     """Handles Fetch and FetchSnapshot of the log in Kafka's format."""
 
     def __init__(
-        self, node: RaftNode, snapshots: KafkaSnapshots, cluster_id: str, recent: RecentBatches | None = None
+        self,
+        node: RaftNode,
+        snapshots: KafkaSnapshots,
+        cluster_id: str,
+        recent: RecentBatches | None = None,
+        refusal: Callable[[FetchRequest | FetchSnapshotRequest], str | None] = lambda _: None,
     ) -> None:
+        """`refusal` returns why a broker must not get the log now, or None."""
+        self._refusal = refusal
         self._node = node
         self._snapshots = snapshots
         self._cluster_id = cluster_id
@@ -107,6 +114,7 @@ class KafkaBrokerService:
 
     def _fetch(self, call: Call, asked: FetchRequest) -> None:
         self._check_replica(asked.replica)
+        self._check_not_refused(call, asked)
         self._node.receive(asked, self._quorum_name(call), call.guard(partial(self._fetched, call, asked)))
 
     def _fetched(self, call: Call, asked: FetchRequest, response: Response | None) -> None:
@@ -178,6 +186,7 @@ class KafkaBrokerService:
 
     def _fetch_snapshot(self, call: Call, asked: FetchSnapshotRequest) -> None:
         self._check_replica(asked.replica)
+        self._check_not_refused(call, asked)
         respond = partial(self._send_chunk, call, asked)
         self._snapshots.fetch(self._node, call, asked, self._quorum_name(call), respond)
 
@@ -212,6 +221,16 @@ class KafkaBrokerService:
         if len(self.brokers) >= self._node.config.replicas_max:
             self.brokers.clear()  # live brokers return with their next Fetch
         self.brokers.add(replica)
+
+    def _check_not_refused(self, call: Call, asked: FetchRequest | FetchSnapshotRequest) -> None:
+        """A refused broker learns neither the leader nor the epoch, so its disk stays as it is.
+
+        Raises:
+            RequestRejected: BROKER_NOT_AVAILABLE, after which Kafka's broker asks again.
+        """
+        is_of_this_cluster = call.request.cluster_id in (None, self._cluster_id)
+        if is_of_this_cluster and (why := self._refusal(asked)) is not None:
+            raise RequestRejected(ErrorCode.broker_not_available, why)
 
     def _reject_cluster(self, call: Call) -> None:
         call.reject(ErrorCode.inconsistent_cluster_id, f"this is cluster {self._cluster_id}")

@@ -22,13 +22,14 @@ from quorate.admin.directories.kraft_import import read_source
 from quorate.admin.directories.kraft_log import PARTITION
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.directories.stored_log import StoredLog
-from quorate.admin.recovery import recover
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.layout import segment_name
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.kafka_format import decoded, encode_batch, read_batches
 from tests.admin.commands.storage.test_kraft import finalized, imported
 from tests.admin.disks import Disk
+from tests.admin.offline_migration.hosts import tree
+from tests.admin.recovery.site import Site
 
 ARTEFACTS = pathlib.Path(__file__).parents[2] / "artefacts" / "kafka"
 CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
@@ -189,9 +190,16 @@ def test_log_diff_compares_a_kafka_log_with_a_quorate_log(run, data, tmp_path):
 
 
 @pytest.mark.parametrize("inside", ["", PARTITION])
-def test_recovery_refuses_kafkas_directory(data, inside):
-    with pytest.raises(Refused, match="import-kraft"):
-        recover.read_directories([data / inside])
+def test_recovery_continues_from_kafkas_directory_and_leaves_it_unchanged(
+    data, inside, tmp_path_factory, capsys
+):
+    site, before = Site(tmp_path_factory.mktemp("site"), capsys), tree(data)
+    options = ["--config", site.controller_config(4000), "--yes", "--ignore-live-voters"]
+    site.run("storage", "recover", data / inside, *options)
+
+    assert site.image().topics == LogFiles.at(data).image().topics
+    assert site.image().topics.topic_count > 0
+    assert tree(data) == before
 
 
 def _replayed(path):

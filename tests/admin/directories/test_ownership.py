@@ -97,8 +97,8 @@ def test_a_recovered_directory_has_the_owner_and_modes_of_the_old_one(source):
     (aside,) = source.parent.glob("source.before-*")
     assert access(source) == (*NODE, 0o700)
     made = {one.name: access(one) for one in source.iterdir()}
-    assert {one.name: access(one) for one in aside.iterdir()}.items() <= made.items()
-    assert {found for name, found in made.items() if name.endswith(".log")} == {(*NODE, 0o600)}
+    assert all(made[one.name] == access(one) for one in aside.iterdir() if one.name in made)
+    assert {found for name, found in made.items() if name.startswith("0")} == {(*NODE, 0o600)}
     assert access(source / "meta.properties") == (*NODE, 0o604)
     assert owners(aside) == {NODE}
 

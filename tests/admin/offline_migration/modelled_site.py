@@ -30,7 +30,7 @@ from quorate.admin.offline_migration.way_back import (
 )
 from quorate.admin.offline_migration.way_back_rules import Disks
 from quorate.admin.recovery.new_quorum import with_recovery
-from quorate.admin.recovery.restore import restore
+from quorate.admin.recovery.restore import beginning_of, restore
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.records import PartitionChangeRecord
@@ -118,12 +118,12 @@ class Site:
             shutil.rmtree(self.root / "controller", ignore_errors=True)
             done = restore(
                 attempt.backup,
+                beginning_of(attempt.backup),
                 directory=self.root / "controller",
                 node_id=NodeId(100),
                 endpoint=Endpoint("CONTROLLER", "c.example", 9093),
                 initial=(),
                 cluster_id=None,
-                epoch_above=0,
                 rng=random.Random(1),
             )
             image = with_recovery(attempt.backup.image, done.record)

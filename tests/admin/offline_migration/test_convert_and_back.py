@@ -29,7 +29,7 @@ from quorate.admin.offline_migration.formats import (
 from quorate.admin.offline_migration.way_back import Return, WayBack, go_back, plan_way_back
 from quorate.admin.offline_migration.way_back_rules import Disks
 from quorate.admin.recovery.new_quorum import with_recovery
-from quorate.admin.recovery.restore import restore
+from quorate.admin.recovery.restore import beginning_of, restore
 from quorate.metadata.ids import Endpoint, NodeId, uuid_from_text
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.raft.log.initial_voters import InitialVoter
@@ -148,12 +148,12 @@ def test_the_backup_is_restored_and_exported_for_kafkas_controllers(tmp_path: pa
 
     restore(
         backup,
+        beginning_of(backup),
         directory=tmp_path / "ours",
         node_id=id,
         endpoint=own,
         initial=(),
         cluster_id=None,
-        epoch_above=0,
         rng=rng,
     )
     exported = kraft_export.export_dynamic(
@@ -482,12 +482,12 @@ def test_revert_refuses_the_backup_of_another_attempt(tmp_path: pathlib.Path, is
     manifest, backup = converting(server, tmp_path), saved(tmp_path)
     record = restore(
         attrs.evolve(backup, sha256=manifest.backup_sha256 if is_own else "earlier"),
+        beginning_of(backup),
         directory=tmp_path / "controller",
         node_id=NodeId(100),
         endpoint=Endpoint("CONTROLLER", "c.example", 9093),
         initial=(),
         cluster_id=None,
-        epoch_above=0,
         rng=random.Random(1),
     ).record
 

@@ -1,4 +1,4 @@
-"""Recovering, restoring and discarding a directory, with a power loss at every single file operation."""
+"""Writing a recovered directory and discarding a copy, with a power loss at every single file operation."""
 
 import random
 import uuid
@@ -8,15 +8,12 @@ import attrs
 import pytest
 
 from quorate.admin.recovery.new_quorum import (
-    Recovery,
     Restoration,
-    SourceChanged,
     exchange,
-    recover_directory,
     restore_directory,
     with_recovery,
 )
-from quorate.metadata.ids import Endpoint, Epoch, NodeId, OffsetAndEpoch
+from quorate.metadata.ids import Endpoint, Epoch, NodeId
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.log.directory import (
@@ -26,10 +23,9 @@ from quorate.metadata.raft.log.directory import (
     format_directory,
     open_directory,
 )
-from quorate.metadata.raft.log.errors import AlreadyFormatted, StorageRefused
-from quorate.metadata.raft.log.files import File, Mode
+from quorate.metadata.raft.log.errors import AlreadyFormatted
 from quorate.metadata.raft.log.identity import MetaProperties, read_meta
-from quorate.metadata.raft.log.layout import LOCK, META_PROPERTIES
+from quorate.metadata.raft.log.layout import META_PROPERTIES
 from quorate.metadata.raft.log.segments import LogConfig
 from tests.metadata.raft.log.building import point, row, snapshot_batches, voters
 from tests.metadata.raft.log.faulty_files import FaultyFiles, ProcessEnds
@@ -39,42 +35,9 @@ CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
 SOURCE, TARGET = Path("/source"), Path("/target")
 SMALL = LogConfig(preallocate_bytes=4096, reserve_bytes=4096)
 RECOVERY = uuid.UUID(int=900)
-END = point(6, 4)
 
 
-class Disks:
-    """A disk for each directory."""
-
-    def __init__(self) -> None:
-        self.of = {SOURCE: FaultyFiles(), TARGET: FaultyFiles()}
-
-    def open(self, path: Path, mode: Mode) -> File:
-        return self.of[path.parent].open(path, mode)
-
-    def names(self, directory: Path) -> list[str]:
-        return self.of[directory].names(directory)
-
-    def rename(self, source: Path, target: Path) -> None:
-        self.of[source.parent].rename(source, target)
-
-    def remove(self, path: Path) -> None:
-        self.of[path.parent].remove(path)
-
-    def sync_directory(self, directory: Path) -> None:
-        self.of[directory].sync_directory(directory)
-
-    def make_directory(self, directory: Path) -> None:
-        self.of[directory].make_directory(directory)
-
-    def free_bytes(self, directory: Path) -> int:
-        return self.of[directory].free_bytes(directory)
-
-
-def content(files: FaultyFiles) -> dict[str, bytes]:
-    return {name: bytes(inode.now) for name, inode in files.names_now.items() if name != LOCK}
-
-
-def make_node(files: Disks | FaultyFiles, directory: Path, *, snapshot: bool = False) -> None:
+def make_node(files: FaultyFiles, directory: Path, *, snapshot: bool = False) -> None:
     """A controller's directory with six records of epoch 4."""
     plan = FormatPlan(
         directory=directory,
@@ -96,73 +59,6 @@ def make_node(files: Disks | FaultyFiles, directory: Path, *, snapshot: bool = F
             writer.append(one)
         writer.finish()
     opened.close()
-
-
-def plan_to_recover(end: OffsetAndEpoch = END) -> Recovery:
-    meta = MetaProperties(
-        cluster_id=CLUSTER, node_id=NodeId(1), directory_id=uuid.UUID(int=1001), recovery_id=RECOVERY
-    )
-    return Recovery(
-        source=SOURCE,
-        target=TARGET,
-        end=end,
-        meta=meta,
-        voter=voters(1).voters[0],
-        record=recovery(900, epoch=1004),
-        transaction_open=False,
-        append_time_ms=1,
-    )
-
-
-def check_recovered(files: Disks) -> None:
-    opened = open_directory(TARGET, node_id=NodeId(1), is_controller=True, log_config=SMALL, files=files)
-    summary = opened.log.summary()
-    opened.close()
-    assert summary.end == point(10, 1004)
-    assert opened.election.epoch == 1004
-    assert opened.election.leader_id == 1
-    assert opened.meta.recovery_id == RECOVERY
-
-
-@pytest.mark.slow
-def test_power_loss_during_recovery_leaves_the_source_intact_and_no_partial_directory() -> None:
-    stop, finished = 1, 0
-    while not finished:
-        files = Disks()
-        make_node(files, SOURCE)
-        before = content(files.of[SOURCE])
-        target = files.of[TARGET]
-        target.operations, target.stop_at = 0, stop
-        try:
-            recover_directory(plan_to_recover(), files)
-            finished = stop
-        except ProcessEnds:
-            target.crash(random.Random(stop))
-        target.stop_at = None
-        stop += 1
-        assert content(files.of[SOURCE]) == before
-        if META_PROPERTIES in target.names(TARGET):
-            check_recovered(files)
-        else:
-            with pytest.raises(StorageRefused):
-                read_meta(files, TARGET)
-    assert finished > 30
-
-
-def test_a_finished_recovery_survives_power_loss() -> None:
-    files = Disks()
-    make_node(files, SOURCE)
-    recover_directory(plan_to_recover(), files)
-    files.of[TARGET].crash(random.Random(3))
-
-    check_recovered(files)
-
-
-def test_recovery_refuses_a_source_that_changed_after_the_comparison() -> None:
-    files = Disks()
-    make_node(files, SOURCE)
-    with pytest.raises(SourceChanged, match="ends at 6@4 now, and ended at 4@4"):
-        recover_directory(plan_to_recover(point(4, 4)), files)
 
 
 def test_power_loss_while_a_copy_is_discarded_leaves_a_usable_directory() -> None:
@@ -196,7 +92,9 @@ def test_power_loss_during_restore_leaves_no_partial_directory() -> None:
     record = recovery(900, kind="restore", epoch=1004)
     plan = Restoration(
         target=TARGET,
-        meta=plan_to_recover().meta,
+        meta=MetaProperties(
+            cluster_id=CLUSTER, node_id=NodeId(1), directory_id=uuid.UUID(int=1001), recovery_id=RECOVERY
+        ),
         snapshot_id=point(1_000_006, 1004),
         voters=voters(1),
         image=with_recovery(MetadataImage.EMPTY, record),
@@ -209,10 +107,11 @@ def test_power_loss_during_restore_leaves_no_partial_directory() -> None:
             restore_directory(plan, files)
             finished = stop
         except ProcessEnds:
-            files.crash(random.Random(stop))
+            pass
+        files.crash(random.Random(stop))
         files.stop_at = None
         stop += 1
-        if META_PROPERTIES not in files.names(TARGET):
+        if not finished and META_PROPERTIES not in files.names(TARGET):
             continue
         opened = open_directory(TARGET, node_id=NodeId(1), is_controller=True, log_config=SMALL, files=files)
         summary = opened.log.summary()

@@ -16,8 +16,9 @@ from quorate.admin.directories.export import exported
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.directories.verify import verify_directory
 from quorate.admin.entry import main
-from quorate.admin.recovery import recover, restore
-from quorate.admin.recovery.new_quorum import OFFSETS_SKIPPED
+from quorate.admin.recovery import recover, recovered_controller, restore
+from quorate.admin.recovery.beginning import OFFSETS_SKIPPED
+from quorate.admin.recovery.new_quorum import SourceChanged
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.image.writer import digest
 from quorate.metadata.network.addresses import Address
@@ -120,13 +121,37 @@ def test_choose_reports_the_lost_topics_and_a_new_epoch(disks, tmp_path):
     assert the_other.epoch == 3 + EPOCHS_SKIPPED, "no epoch that any log knows is used again"
 
 
-def test_recover_refuses_a_brokers_log_as_its_source(disks, tmp_path):
+def test_a_newer_log_of_a_broker_goes_to_the_surviving_controller(disks, site, tmp_path):
     one, other = disks
-    broker = _broker(other, tmp_path / "broker")
-    with pytest.raises(Refused, match="cannot be chosen"):
-        recover.choose(recover.read_directories([one.path, broker.path]), broker.path, 0)
-    with pytest.raises(Refused, match="no controller's log"):
-        recover.read_directories([broker.path])
+    broker = _broker(one, tmp_path / "broker")
+    done = site.run("storage", "recover", other.path, broker.path, "--yes")
+
+    assert (done["chosen"], done["directory"]) == (str(broker.path), str(other.path))
+    assert "kept" in LogFiles.at(other.path).image().topics.names()
+    assert "gone" in LogFiles.at(pathlib.Path(done["old_directory"])).image().topics.names()
+    assert "No release before" in site.run("storage", "downgrade", other.path, code=1)["what"]
+
+
+def test_without_any_controllers_directory_the_configuration_names_the_new_one(disks, site, tmp_path):
+    words = ["storage", "recover", _broker(disks[0], tmp_path / "broker").path, "--yes"]
+
+    assert "which controller" in site.run(*words, code=2)["what"]
+    assert site.run(*words, "--dry-run")["voter"] is None
+    assert not site.run(*words, "--config", site.controller_config())["holds_kafka_brokers"]
+    assert describe_directory(site.directory).voters.ids == (3000,)
+    assert "kept" in site.image().topics.names()
+
+
+def test_recover_refuses_a_source_that_has_grown_since_the_report(disks):
+    one, _ = disks
+    choice = recover.choose(recover.read_directories([one.path]), None, 0)
+    one.write([NoOpRecord()])
+    with pytest.raises(SourceChanged, match="ends at 9@3 now, and ended at 8@3"):
+        _create(choice)
+
+
+def test_the_source_must_be_among_the_given_directories(disks):
+    one, other = disks
     with pytest.raises(WrongUsage, match="not an argument"):
         recover.choose(recover.read_directories([one.path]), other.path, 0)
 
@@ -157,7 +182,13 @@ def test_recover_refuses_while_a_controller_is_running(disks):
 def _recover(disk, *others, into=None):
     shown = recover.read_directories([disk.path, *(other.path for other in others)])
     choice = recover.choose(shown, disk.path, 0)
-    return choice, recover.recover(choice, into, random.Random(2))
+    return choice, _create(choice, into)
+
+
+def _create(choice, into=None, seed=2):
+    beginning = recovered_controller.beginning_of(choice, None, now_ms=0)
+    voter = recovered_controller.checked_voter(recovered_controller.new_voter(choice, None), beginning, into)
+    return recovered_controller.recover(choice, beginning, voter, into, random.Random(seed))
 
 
 def test_the_recovered_directory_is_a_single_voter_quorum(disks):
@@ -177,11 +208,12 @@ def test_the_recovered_directory_is_a_single_voter_quorum(disks):
         "an old copy must not pass for the new voter"
     )
     assert info.meta.recovery_id == done.record.recovery_id
-    assert (info.election.epoch, info.election.leader_id) == (choice.epoch, 1)
-    assert info.log.end == OffsetAndEpoch(Offset(12), choice.epoch)
+    assert (info.election.epoch, info.election.leader_id) == (choice.epoch, None)
+    assert info.log.end == OffsetAndEpoch(Offset(8 + OFFSETS_SKIPPED), choice.epoch)
+    assert info.log.start == info.log.end.offset, "no broker is served an older state"
     after = LogFiles.at(done.directory).image()
     assert after.recoveries == (done.record,)
-    assert attrs.evolve(after, recoveries=()).same_metadata(image)
+    assert attrs.evolve(after, recoveries=(), recovery_state=None).same_metadata(image)
     assert done.record.digest == digest(image)
     assert len(done.record.shown) == 2
 
@@ -206,7 +238,7 @@ def test_recover_refuses_to_rename_a_mount_point(disks, monkeypatch):
     assert sorted(one.path.parent.iterdir()) == before
 
 
-def test_recover_aborts_an_open_transaction_before_the_audit_record(disks):
+def test_recover_drops_an_open_transaction(disks):
     one, _ = disks
     one.write([BeginTransactionRecord(name="half")])
     one.write([topic("never")])
@@ -221,7 +253,7 @@ def test_a_second_recovery_records_the_id_of_the_first(disks):
     one, _ = disks
     _, first = _recover(one)
     again = recover.choose(recover.read_directories([one.path]), None, 0)
-    second = recover.recover(again, None, random.Random(3))
+    second = _create(again, seed=3)
 
     assert second.record.previous_recovery_id == first.record.recovery_id
     assert second.record.epoch == first.record.epoch + EPOCHS_SKIPPED
@@ -273,15 +305,20 @@ def backup(disks, tmp_path):
     return path, write_backup(path, CLUSTER, LogFiles.at(one.path).image(), None)
 
 
-def _restore(found, directory, node_id=1, **wanted):
+def _restore(found, directory, node_id=1, epoch_above=0, **wanted):
     given = {
         "endpoint": Endpoint("CONTROLLER", "localhost", 9090 + node_id),
         "initial": (),
         "cluster_id": None,
-        "epoch_above": 0,
         "rng": random.Random(node_id),
     }
-    return restore.restore(found, directory=directory, node_id=NodeId(node_id), **(given | wanted))
+    return restore.restore(
+        found,
+        restore.beginning_of(found, epoch_above=epoch_above),
+        directory=directory,
+        node_id=NodeId(node_id),
+        **(given | wanted),
+    )
 
 
 def test_a_backup_has_the_same_metadata_and_is_never_overwritten(backup, disks):
@@ -322,7 +359,7 @@ def test_a_restored_log_starts_far_above_the_backups_offset_and_epoch(backup, tm
     assert info.voters.ids == (1,)
     image = LogFiles.at(done.directory).image()
     assert image.recoveries == (done.record,)
-    assert attrs.evolve(image, recoveries=()).same_metadata(saved.image)
+    assert attrs.evolve(image, recoveries=(), recovery_state=None).same_metadata(saved.image)
 
 
 def test_several_restored_voters_hold_the_same_bytes(backup, tmp_path):

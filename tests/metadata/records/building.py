@@ -8,6 +8,7 @@ from quorate.metadata.ids import NodeId
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.runs import Run
+from quorate.metadata.raft.core.recovery_ids import unelected_epoch
 from quorate.metadata.records import (
     AnyRecord,
     BrokerEndpoint,
@@ -18,7 +19,9 @@ from quorate.metadata.records import (
     QuorumRecoveryRecord,
     RegisterBrokerRecord,
     TopicRecord,
+    VotersRecord,
 )
+from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.cbor_rows import FORMS
 
 HERE = Provenance(offset=10, epoch=2, append_time_ms=1_700_000_000_000)
@@ -110,3 +113,12 @@ def partitions_on(topics, broker_id):
         for page in topics.table.pages
         for slot, _, _ in page.replicas_on(broker_id)
     ]
+
+
+def recovery_batches(end, voter, record, *, append_time_ms):
+    """The batches that `storage recover` appended to a log up to release 0.3.0: the one voter, and the audit record."""
+    control = unelected_epoch(end, record.epoch, VotersRecord(voters=(voter,)), append_time_ms)
+    audit = RecordBatch.seal(
+        [record], base_offset=control.end_offset, epoch=record.epoch, append_time_ms=append_time_ms
+    )
+    return control, audit

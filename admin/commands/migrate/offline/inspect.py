@@ -8,11 +8,10 @@ from typing import Annotated
 
 import typer
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Printer, Table, plural
 from quorate.admin.offline_migration.formats import Inventory, write_inventory
-from quorate.admin.offline_migration.inspection import inspect_broker
+from quorate.admin.offline_migration.inspection import check_outside, check_replaceable, inspect_broker
 from quorate.metadata.clock import wall_ms
 
 
@@ -30,11 +29,11 @@ def inspect(
     may be running, and the inventory lists its stray directories for `verify`. The way back needs an inventory of the
     stopped broker.
     """
-    _check_replaceable(out)
+    check_replaceable(out)
     config = pathlib.Path(os.path.abspath(server_properties))
     found = inspect_broker(config, host=socket.gethostname(), now_ms=wall_ms(), progress=printer.progress)
     inventory = found.inventory
-    _check_outside(out, inventory)
+    check_outside(out, inventory)
     write_inventory(out, inventory)
     printer.warn(found.warnings)
     is_stopped = all(one.fingerprint for one in inventory.directories)
@@ -77,22 +76,3 @@ def _report(inventory: Inventory) -> tuple[str | Table, ...]:
     return f"Broker {inventory.broker_id} is stopped, and has {replicas}.", Table(
         ("DIRECTORY", "REPLICAS", "STOP"), rows
     )
-
-
-def _check_replaceable(out: pathlib.Path) -> None:
-    if os.path.lexists(out):
-        head = b'{"quorate_inventory"'
-        if out.is_file():
-            with out.open("rb") as file:
-                if head.startswith(file.read(len(head))):
-                    return
-        raise Refused("--out exists, and is not an inventory.", where=str(out), remedy="name a new file")
-
-
-def _check_outside(out: pathlib.Path, inventory: Inventory) -> None:
-    for one in inventory.directories:
-        if out.resolve().is_relative_to(os.path.realpath(one.path)):
-            remedy = "name a file outside the log directories"
-            raise Refused(
-                "--out is in a log directory.", where=str(out), why="they are only read", remedy=remedy
-            )

@@ -5,7 +5,6 @@ import uuid
 import attrs
 import pytest
 
-from quorate.admin.recovery.new_quorum import first_batches
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey, quorum_name
 from quorate.metadata.raft.core.effects import Effects, RejectClusterId
@@ -24,7 +23,7 @@ from quorate.metadata.raft.core.replication import is_unelected
 from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire, response_to_wire
 from quorate.metadata.records import VersionRange, Voter
 from quorate.metadata.records.batch import RecordBatch
-from tests.metadata.records.building import recovery
+from tests.metadata.records.building import recovery, recovery_batches
 from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
 
 OURS, THEIRS = uuid.UUID(int=1001), uuid.UUID(int=1002)
@@ -157,7 +156,7 @@ VOTER = Voter(
 
 
 def beginning(by_hand: bool) -> RecordBatch:
-    control, _ = first_batches(
+    control, _ = recovery_batches(
         OffsetAndEpoch(LOG.offset, LOG.epoch), VOTER, recovery(7, epoch=1003), append_time_ms=0
     )
     if by_hand:

@@ -93,10 +93,12 @@ class ServiceRig:
 
 
 @asynccontextmanager
-async def serving(tmp_path: Any, rig: CoreRig | None = None) -> AsyncIterator[ServiceRig]:
+async def serving(tmp_path: Any, rig: CoreRig | None = None, **options: Any) -> AsyncIterator[ServiceRig]:
     node, log = Node(rig or CoreRig()), holding(ID)
     stands: Any = node
-    made = KafkaBrokerService(stands, KafkaSnapshots(log, tmp_path, FreeSpace(log.free_bytes, 0)), CLUSTER)
+    made = KafkaBrokerService(
+        stands, KafkaSnapshots(log, tmp_path, FreeSpace(log.free_bytes, 0)), CLUSTER, **options
+    )
     async with trio.open_nursery() as nursery:
         nursery.start_soon(made.run)
         yield ServiceRig(node, made, log)
@@ -369,6 +371,13 @@ def test_the_conversion_cache_keeps_a_limited_number_of_batches(monkeypatch: pyt
         cache.bytes_of(one)
 
     assert [one in cache for one in batches] == [False, True, True]
+
+
+async def test_a_refused_broker_gets_neither_log_nor_snapshot(tmp_path: Any) -> None:
+    async with serving(tmp_path, refusal=lambda asked: "held back") as served:
+        for request in (asking(), asking_for_snapshot()):
+            assert served.send(request).answer.error_code is ErrorCode.broker_not_available
+        assert served.node.received == []
 
 
 # --- snapshots

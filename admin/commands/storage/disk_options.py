@@ -1,0 +1,71 @@
+"""The options by which `storage recover` and `storage restore` learn of the disks of Kafka's brokers."""
+
+import pathlib
+from collections.abc import Sequence
+from typing import Annotated
+
+import typer
+
+from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.cli.output import Printer
+from quorate.admin.recovery.disks import Disks
+from quorate.admin.recovery.inventories import INSPECT, check_still_true, read_inventories
+from quorate.metadata.ids import is_uuid_text
+
+InventoryOption = Annotated[
+    list[pathlib.Path] | None,
+    typer.Option(
+        "--inventory", metavar="FILE", help="Written by `storage inspect`; one for each Kafka broker."
+    ),
+]
+LostBrokerOption = Annotated[
+    list[int] | None,
+    typer.Option(
+        "--lost-broker", metavar="ID", min=0, help="A broker whose disks are gone for good. Repeatable."
+    ),
+]
+TopicIdOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--topic-id", metavar="NAME=ID", help="The topic to keep if the disks have two of one name."
+    ),
+]
+
+
+def read_disks(
+    printer: Printer,
+    cluster_id: str,
+    paths: Sequence[pathlib.Path] | None,
+    lost_brokers: Sequence[int] | None,
+    topic_ids: Sequence[str] | None,
+) -> Disks | None:
+    """Returns None if no inventory was given."""
+    if not paths:
+        if lost_brokers or topic_ids:
+            raise WrongUsage(
+                "--lost-broker and --topic-id need --inventory.",
+                remedy=f"take an inventory of each broker that has its disks: {INSPECT}",
+            )
+        return None
+    chosen_ids = _chosen_ids(topic_ids or ())
+    inventories = read_inventories(paths, cluster_id)
+    check_still_true(inventories, printer.progress)
+    return Disks(inventories=inventories, lost_brokers=frozenset(lost_brokers or ()), chosen_ids=chosen_ids)
+
+
+def refuse_for_ensemble(**options: object) -> None:
+    """Raises: WrongUsage: one of these options, which only controllers have, was given."""
+    if given := [f"--{name.replace('_', '-')}" for name, value in options.items() if value]:
+        raise WrongUsage(f"{given[0]} does not apply to a ZooKeeper ensemble.", remedy="leave it out")
+
+
+def _chosen_ids(texts: Sequence[str]) -> dict[str, str]:
+    chosen: dict[str, str] = {}
+    for text in texts:
+        name, _, topic_id = text.partition("=")
+        if not is_uuid_text(topic_id) or chosen.setdefault(name, topic_id) != topic_id:
+            raise WrongUsage(
+                f"--topic-id {text} is not valid.",
+                remedy="write NAME=ID once for each topic, with the 22 characters of its id",
+            )
+    return chosen

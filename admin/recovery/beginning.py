@@ -1,0 +1,220 @@
+"""The metadata that a new quorum begins with, from the image of a log or of a backup (pure).
+
+It depends on neither the time nor the machine, so voters that are restored separately get the same bytes.
+"""
+
+import enum
+from collections.abc import Iterable, Iterator
+from typing import Any, Final
+
+import attrs
+
+from quorate.admin.cli.errors import Refused
+from quorate.admin.cli.output import Table
+from quorate.admin.recovery import disks_comparison
+from quorate.admin.recovery.disks import Disks
+from quorate.admin.recovery.remarks import Kind, Remark, remark_lines
+from quorate.controller.handlers import migration_guard, recovery
+from quorate.metadata.ids import Offset, OffsetAndEpoch
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.raft.core.recovery_ids import first_epoch
+from quorate.metadata.records import RecoveryStateRecord
+
+OFFSETS_SKIPPED: Final = 1_000_000
+"""The gap between the highest known offset and the first one of the new log."""
+
+
+class Uncompared(enum.Enum):
+    """What becomes of Kafka's brokers if there are no inventories."""
+
+    HELD = enum.auto()
+    SERVED = enum.auto()
+    NEW = enum.auto()
+    """No broker has known a later state: it is another cluster, or the first start after a migration."""
+
+
+@attrs.frozen(kw_only=True)
+class Beginning:
+    image: MetadataImage
+    """It lacks only the audit record."""
+    snapshot_id: OffsetAndEpoch
+    disks: Disks | None = None
+    remarks: tuple[Remark, ...] = ()
+    is_for_new_brokers: bool = False
+
+    def document(self) -> dict[str, Any]:
+        disks = self.disks
+        return {
+            "holds_kafka_brokers": recovery.holds_kafka_brokers(self.image),
+            "inspected_brokers": [] if disks is None else list(disks.broker_ids),
+            "lost_brokers": [] if disks is None else sorted(disks.lost_brokers),
+            "remarks": [one.document() for one in self.remarks],
+        }
+
+    def lines(self, now_ms: int) -> list[str | Table]:
+        """Returns the report of the comparison with the disks."""
+        if self.disks is None:
+            return []
+        rows = [
+            (
+                one.broker_id,
+                one.host,
+                sum(len(directory.replicas) for directory in one.directories),
+                f"{max(now_ms - one.taken_at_ms, 0) // 60_000:,} min ago",
+            )
+            for one in self.disks.inventories
+        ]
+        return [
+            "",
+            "Compared with the disks of these brokers. The most complete replicas of each partition form its ISR.",
+            Table(("BROKER", "HOST", "REPLICAS", "INSPECTED"), rows),
+            "Check that no broker is missing, such as one that was added lately, and that none has served since.",
+            *remark_lines(self.remarks),
+        ]
+
+    @property
+    def has_kafka_brokers(self) -> bool:
+        registered = self.image.cluster.brokers.values()
+        return bool(self.image.awaited_brokers) or any(not one.is_lightweight for one in registered)
+
+    def check_is_no_broker(self, node_id: int) -> None:
+        """Raises: Refused: a broker has the new controller's id, as after Kafka's combined mode."""
+        if node_id in self.image.awaited_brokers or self.image.cluster.broker(node_id) is not None:
+            raise Refused(
+                f"The new controller has the node id of broker {node_id}.",
+                why="a broker and a controller cannot have the same id",
+                remedy="give the controller another node.id",
+            )
+
+    def warnings(self) -> list[str]:
+        if recovery.holds_kafka_brokers(self.image):
+            return [recovery.HELD]
+        if self.disks is not None or self.is_for_new_brokers or not self.has_kafka_brokers:
+            return []
+        warning = (
+            "the disks of Kafka's brokers were not compared. If this copy lacks later changes of ISRs, replicas or "
+            "topics, the brokers will cut or set aside messages. --inventory prevents that (docs/recovery.md)"
+        )
+        return [warning]
+
+    def next_steps(self, voter_count: int) -> list[str]:
+        """Returns the rest of the runbook, for a new quorum with so many voters."""
+        if self.is_for_new_brokers or recovery.holds_kafka_brokers(self.image):
+            return []
+        state = self.image.recovery_state
+        steps = [
+            "start the new controller" if voter_count == 1 else "restore the other voters, and start them all"
+        ]
+        if state is None or voter_count < state.former_voters:
+            steps += [
+                "on each other controller, move the old directory aside: it must never run again.",
+                "  Format a new one with `quorate storage format --no-initial-controllers`, start the controller,",
+                "  and run `quorate quorum add-controller ID`",
+            ]
+        if self.has_kafka_brokers:
+            steps += [
+                "on each of Kafka's brokers, while it is stopped, move __cluster_metadata-0 out of its log directory,",
+                "  and keep it. Then start the broker",
+            ]
+        steps.append("run `quorate quorum check-recovery` until it passes")
+        return ["", "Next:", *(f"  {one}" for one in steps)]
+
+
+def begin(
+    copy: MetadataImage,
+    end: OffsetAndEpoch,
+    *,
+    disks: Disks | Uncompared,
+    former_voters: int,
+    known_epochs: Iterable[int],
+    now_ms: int,
+) -> Beginning:
+    """`end` is where the copy's log ends. `now_ms` is used only to foresee retention.
+
+    Raises:
+        Refused: the comparison with the disks needs the operator, or a counter is used up.
+    """
+    compared = disks if isinstance(disks, Disks) else None
+    inventories = () if compared is None else compared.inventories
+    last_offset = max([end.offset, *(one.metadata_end or 0 for one in inventories)])
+    epoch = first_epoch([end.epoch, *known_epochs, *(one.metadata_epoch or 0 for one in inventories)])
+    snapshot_id = OffsetAndEpoch(Offset(last_offset + OFFSETS_SKIPPED), epoch)
+    # During a live migration ZooKeeper has the counters too, and they must stay equal.
+    is_migrating = migration_guard.is_migrating(copy) or migration_guard.is_handed_back(copy)
+    if disks is Uncompared.NEW or (compared is None and is_migrating):
+        return Beginning(
+            image=_awaiting_nobody(copy), snapshot_id=snapshot_id, is_for_new_brokers=disks is Uncompared.NEW
+        )
+    state = _state_of(copy, snapshot_id, former_voters)
+    image, remarks = copy, list[Remark]()
+    if compared is None:
+        state = attrs.evolve(state, holds_kafka_brokers=disks is Uncompared.HELD)
+    else:
+        image, remarks = disks_comparison.compare(copy, compared, now_ms)
+        remarks += _newer_logs(compared, end)
+        state = _above_disks(state, compared)
+    _check_room(state)
+    image = attrs.evolve(image, recovery_state=state)
+    return Beginning(image=image, snapshot_id=snapshot_id, disks=compared, remarks=tuple(remarks))
+
+
+def _awaiting_nobody(copy: MetadataImage) -> MetadataImage:
+    """The state of an earlier recovery stays, since the epochs of registered brokers rest on it."""
+    if copy.recovery_state is None:
+        return copy
+    state = attrs.evolve(copy.recovery_state, holds_kafka_brokers=False, awaited_brokers=(), former_voters=0)
+    return attrs.evolve(copy, recovery_state=state)
+
+
+def _state_of(copy: MetadataImage, snapshot_id: OffsetAndEpoch, former_voters: int) -> RecoveryStateRecord:
+    epochs = [max(page.epochs, default=0) for page in copy.topics.table.pages]
+    producer_ids = [copy.producer_ids.next_producer_id]
+    broker_epochs = [recovery.broker_epoch_at(copy, snapshot_id.offset)]
+    broker_epochs += [one.epoch for one in copy.cluster.brokers.values()]
+    if (earlier := copy.recovery_state) is not None:  # that recovery may not have raised the counters yet
+        epochs += [earlier.highest_epoch, earlier.first_epoch]
+        producer_ids.append(earlier.highest_producer_id)
+        broker_epochs.append(earlier.highest_broker_epoch)
+    return RecoveryStateRecord(
+        first_offset=snapshot_id.offset,
+        former_voters=former_voters,
+        known_at_ms=copy.provenance.append_time_ms,
+        highest_epoch=max([0, *epochs]),
+        highest_producer_id=max([0, *producer_ids]),
+        highest_broker_epoch=max(broker_epochs),
+        awaited_brokers=copy.awaited_brokers,
+    )
+
+
+def _above_disks(state: RecoveryStateRecord, disks: Disks) -> RecoveryStateRecord:
+    replicas = [one.replica for stored in disks.by_topic.values() for one in stored]
+    # A client may write with any producer id. The controllers never reach such a high one, so it needs no skip.
+    producer_ids = [one.producer_id for one in replicas if recovery.IDS.has_room_above(2 * one.producer_id)]
+    return attrs.evolve(
+        state,
+        known_at_ms=max(state.known_at_ms, min(one.taken_at_ms for one in disks.inventories)),
+        highest_epoch=max([state.highest_epoch, *(one.leader_epoch for one in replicas)]),
+        highest_producer_id=max([state.highest_producer_id, *producer_ids]),
+        awaited_brokers=disks.broker_ids,
+    )
+
+
+def _check_room(state: RecoveryStateRecord) -> None:
+    for name, counter, highest in (
+        ("epochs of partitions", recovery.EPOCHS, state.highest_epoch),
+        ("producer ids", recovery.IDS, state.highest_producer_id),
+        ("epochs of brokers", recovery.IDS, state.highest_broker_epoch),
+    ):
+        if not counter.has_room_above(highest):
+            raise Refused(
+                f"The {name} cannot be raised.",
+                why=f"the highest known is {highest:,}, and a recovery must stay below {counter.limit:,}",
+                remedy="look for that number in the inventories: a damaged replica belongs outside its log directory",
+            )
+
+
+def _newer_logs(disks: Disks, end: OffsetAndEpoch) -> Iterator[Remark]:
+    for one in disks.inventories:
+        if (one.metadata_epoch or 0, one.metadata_end or 0) > (end.epoch, end.offset):
+            text = f"it ends at {one.metadata_end}@{one.metadata_epoch}, and this copy at {end}"
+            yield Remark(Kind.NEWER_LOG, f"broker {one.broker_id}", text)

@@ -1,0 +1,116 @@
+"""What is still missing after `storage recover` or `storage restore`, for `quorum check-recovery` (pure)."""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+import attrs
+
+from quorate.admin.cli.output import plural
+from quorate.admin.cli.quorum_health import QuorumView
+from quorate.admin.recovery.disks import Disks, StoredReplica
+from quorate.controller.handlers import recovery
+from quorate.controller.wording import listed
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.ids import uuid_to_text
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.patterns import Trait
+
+Partition = tuple[str, int]
+
+
+def unfinished_steps(view: QuorumView, image: MetadataImage, wanted_voters: int | None) -> Iterator[str]:
+    """Yields what `quorum status` tolerates in everyday life, but a finished recovery does not have."""
+    if not image.recoveries:
+        yield "This quorum was never recovered or restored. Check that --bootstrap names the new controllers."
+        return
+    if recovery.is_raising(image):
+        yield "The active controller has not raised all epochs yet. Wait for it."
+    if recovery.holds_kafka_brokers(image) and recovery.HELD not in view.problems():
+        yield recovery.HELD
+    yield from _missing_voters(view, image, wanted_voters)
+    if absent := _absent_brokers(view, image):
+        yield (
+            f"Broker {listed(absent)} does not serve under the new quorum. Start it, or give it up with "
+            "`quorate brokers unregister`."
+        )
+    if leaderless := image.topics.table.count(Trait.LEADERLESS):
+        yield (
+            f"There is no leader for {plural(leaderless, 'partition')}. "
+            "`quorate topics describe --unavailable-partitions` lists them."
+        )
+    if behind := [one for one in image.topics.brokers_with_replicas() if _is_behind(image, one)]:
+        yield f"Broker {listed(behind)} has replicas that are not in sync yet. Wait until it has copied them."
+
+
+def _missing_voters(view: QuorumView, image: MetadataImage, wanted: int | None) -> Iterator[str]:
+    if wanted is None:
+        wanted = 0 if image.recovery_state is None else image.recovery_state.former_voters
+    if len(view.voters) < wanted:
+        yield (
+            f"The quorum has {len(view.voters)} of {wanted} voters. Add the others with `quorate quorum "
+            "add-controller`, or name the intended number with --voters."
+        )
+
+
+def _absent_brokers(view: QuorumView, image: MetadataImage) -> list[int]:
+    """A copied registration says "unfenced" until its session expires, so only a Fetch shows that a broker is there."""
+    fetching = {one.id for one in view.replicas if one.state == "in step"}
+    expected = {*image.cluster.brokers, *image.awaited_brokers}
+    return sorted(one for one in expected if one not in fetching or not image.cluster.is_active(one))
+
+
+def _is_behind(image: MetadataImage, broker_id: int) -> bool:
+    return image.cluster.is_active(broker_id) and image.topics.table.count(Trait.OUT_OF_SYNC, broker_id) > 0
+
+
+@attrs.frozen(kw_only=True)
+class Expected:
+    """How far a partition went on the disks, and who must have that much now."""
+
+    end_offset: int
+    leader: int | None
+    """It is None if the metadata lacks the partition."""
+
+
+def expected_ends(image: MetadataImage, disks: Disks) -> dict[Partition, Expected]:
+    """Covers the partitions that had messages. Of two topics with one name, the one that was not chosen is left out."""
+    expected: dict[Partition, Expected] = {}
+    for name, stored in disks.by_topic.items():
+        topic = image.topics.by_name(name)
+        topic_id = None if topic is None else uuid_to_text(topic.id)
+        own = [one for one in stored if one.replica.topic_id == topic_id]
+        for index, end_offset in _best_ends(own or stored).items():
+            partition = topic.partition(index) if topic is not None and own else None
+            leader = None if partition is None else partition.leader
+            expected[name, index] = Expected(end_offset=end_offset, leader=leader)
+    return expected
+
+
+def _best_ends(stored: Sequence[StoredReplica]) -> dict[int, int]:
+    ends = {
+        one.replica.partition: one.replica.end_offset for one in sorted(stored, key=lambda one: one.position)
+    }
+    return {index: end for index, end in sorted(ends.items()) if end > 0}
+
+
+def missing_messages(
+    expected: Mapping[Partition, Expected], ends: Mapping[Partition, int | ErrorCode]
+) -> Iterator[str]:
+    """`ends` has the answers of the leaders that could be asked."""
+    unknown, short, unanswered = [], [], []
+    for (name, index), one in expected.items():
+        end = ends.get((name, index))
+        if one.leader is None:
+            unknown.append(f"{name}-{index}")
+        elif isinstance(end, ErrorCode):
+            unanswered.append(f"{name}-{index} ({end.name.upper()})")
+        elif end is not None and end < one.end_offset:
+            short.append(f"{name}-{index} ends at offset {end} instead of {one.end_offset}")
+    if unknown:
+        yield (
+            f"The disks had messages of partitions that the cluster lacks: {listed(unknown)}. Unless you have deleted "
+            "them since, look for their -stray directories (docs/recovery.md)."
+        )
+    if short:
+        yield f"Messages are missing: {listed(short)}. Keep the clients stopped, and look for -stray directories."
+    if unanswered:
+        yield f"The leaders did not tell where these partitions end: {listed(unanswered)}."

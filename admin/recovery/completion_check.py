@@ -1,0 +1,101 @@
+"""Asks a recovered cluster for all that `completion` judges (shell). It only reads."""
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from quorate.admin.cli.command import Session
+from quorate.admin.cli.node_client import RequestOptions, call_node
+from quorate.admin.cli.quorum_health import QuorumView
+from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
+from quorate.admin.directories.live_log import LiveLog
+from quorate.admin.offline_migration.observation import offsets_request
+from quorate.admin.recovery.completion import (
+    Expected,
+    Partition,
+    expected_ends,
+    missing_messages,
+    unfinished_steps,
+)
+from quorate.admin.recovery.disks import Disks
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.cluster import BrokerRegistration
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.connection import Failure
+from quorate.metadata.protocol.offsets import LATEST
+
+_PARTITIONS_PER_REQUEST: Final = 5_000
+
+
+async def recovery_problems(
+    session: Session, view: QuorumView, *, voters: int | None, disks: Disks | None, at_brokers: RequestOptions
+) -> list[str]:
+    """Returns nothing if the recovery is finished. For an ensemble, its status says all."""
+    problems = view.problems()
+    if view.leader_id is None or view.is_ensemble or len(view.quorums) > 1:
+        return problems
+    image = await _committed_image(session)
+    problems += unfinished_steps(view, image, voters)
+    if disks is not None:
+        problems += await _compare_ends(image, expected_ends(image, disks), at_brokers)
+    return problems
+
+
+async def _committed_image(session: Session) -> MetadataImage:
+    builder, log = ImageBuilder(), LiveLog(session)
+    while (piece := await log.next(wait=False)) is not None:
+        if isinstance(piece, LoadedSnapshot):
+            builder.load_snapshot(piece.id, piece.batches)
+        else:
+            builder.add(piece)
+    return builder.image()
+
+
+async def _compare_ends(
+    image: MetadataImage, expected: Mapping[Partition, Expected], options: RequestOptions
+) -> list[str]:
+    led: defaultdict[int | None, list[Partition]] = defaultdict(list)
+    for partition, one in expected.items():
+        led[one.leader].append(partition)
+    problems: list[str] = []
+    ends: dict[Partition, int | ErrorCode] = {}
+    for broker_id, broker in sorted(image.cluster.brokers.items()):
+        answer = await _ask_any_listener(broker, led[broker_id], options)
+        if isinstance(answer, str):
+            problems.append(
+                f"Broker {broker_id} could not be asked where its partitions end: {answer}. If it needs another login "
+                "than the controllers, add --broker-command-config."
+            )
+        else:
+            ends |= answer
+    return [*problems, *missing_messages(expected, ends)]
+
+
+async def _ask_any_listener(
+    broker: BrokerRegistration, partitions: Sequence[Partition], options: RequestOptions
+) -> dict[Partition, int | ErrorCode] | str:
+    """Returns the end offsets, or why no listener told them."""
+    reasons = []
+    for listener in broker.listeners:
+        answer = await _ask(Address(listener.host, listener.port), partitions, options)
+        if not isinstance(answer, Failure):
+            return answer
+        reasons.append(answer.text)
+    return "; ".join(reasons) or "it has no listener"
+
+
+async def _ask(
+    address: Address, partitions: Sequence[Partition], options: RequestOptions
+) -> dict[Partition, int | ErrorCode] | Failure:
+    ends: dict[Partition, int | ErrorCode] = dict.fromkeys(partitions, ErrorCode.unknown_topic_or_partition)
+    for first in range(0, len(partitions), _PARTITIONS_PER_REQUEST):
+        request = offsets_request(partitions[first : first + _PARTITIONS_PER_REQUEST], LATEST)
+        response = await call_node(address, request, options)
+        if isinstance(response, Failure):
+            return response
+        for topic in response.topics:
+            for one in topic.partitions:
+                is_known = one.error_code is ErrorCode.none
+                ends[topic.name, one.partition_index] = one.offset if is_known else one.error_code
+    return ends

@@ -1,0 +1,135 @@
+"""What the disks of Kafka's brokers hold, by topic and partition, and what the operator says of the rest (pure)."""
+
+import uuid
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from functools import cached_property
+
+import attrs
+
+from quorate.admin.cli.errors import Refused
+from quorate.admin.offline_migration.formats import Extent, Inventory, Replica
+from quorate.metadata.ids import UNASSIGNED_DIRECTORY, uuid_from_text
+from quorate.metadata.image.image import MetadataImage
+
+
+@attrs.frozen(kw_only=True)
+class StoredReplica:
+    """The directory of one replica."""
+
+    broker_id: int
+    log_dir: str
+    directory_id: uuid.UUID
+    replica: Replica
+    extent: Extent | None
+    """It is None if the replica has no messages."""
+
+    @property
+    def position(self) -> tuple[int, int]:
+        """A leader has every message that was committed before its epoch, so the epoch counts before the length."""
+        return self.replica.leader_epoch, self.replica.end_offset
+
+    @property
+    def place(self) -> str:
+        return f"{self.log_dir}/{self.replica.name} on broker {self.broker_id}"
+
+
+@attrs.frozen(kw_only=True, slots=False)
+class Disks:
+    inventories: tuple[Inventory, ...]
+    """There is at least one. They are ordered by broker id."""
+    lost_brokers: frozenset[int] = frozenset()
+    chosen_ids: Mapping[str, str] = attrs.Factory(dict)
+    """The operator's choice of a topic id, by the topic's name."""
+
+    @cached_property
+    def broker_ids(self) -> tuple[int, ...]:
+        return tuple(one.broker_id for one in self.inventories)
+
+    @cached_property
+    def directory_ids(self) -> frozenset[uuid.UUID]:
+        directories = (one for inventory in self.inventories for one in inventory.directories)
+        return frozenset(uuid_from_text(one.directory_id) for one in directories if one.directory_id)
+
+    @cached_property
+    def by_topic(self) -> Mapping[str, Sequence[StoredReplica]]:
+        """All replicas by their topic's name, ordered by broker id."""
+        found: defaultdict[str, list[StoredReplica]] = defaultdict(list)
+        for inventory in self.inventories:
+            for directory in inventory.directories:
+                named = directory.directory_id
+                directory_id = UNASSIGNED_DIRECTORY if named is None else uuid_from_text(named)
+                for replica in directory.replicas:
+                    stored = StoredReplica(
+                        broker_id=inventory.broker_id,
+                        log_dir=directory.path,
+                        directory_id=directory_id,
+                        replica=replica,
+                        extent=(directory.extents or {}).get(replica.name),
+                    )
+                    found[replica.topic].append(stored)
+        return dict(found)
+
+    def check_complete(self, image: MetadataImage) -> None:
+        """A broker that is left out may have the only complete replica, and would cut it to follow another one.
+
+        Raises:
+            Refused: a broker has no inventory and is not named as lost, or is both.
+        """
+        if both := sorted(self.lost_brokers.intersection(self.broker_ids)):
+            raise Refused(
+                f"Broker {both[0]} is named as lost, and has an inventory.",
+                remedy="leave out either its --lost-broker or its --inventory",
+            )
+        if missing := sorted(kafka_brokers(image) - self.lost_brokers - set(self.broker_ids)):
+            raise Refused(
+                f"There is no inventory of broker {', '.join(map(str, missing))}.",
+                why="its disks may have messages that no other broker has",
+                remedy="run `quorate storage inspect` on its host, and add the file with --inventory.\n"
+                f"If its disks are gone for good, or it has left the cluster, add --lost-broker {missing[0]}",
+            )
+
+    def topic_ids(self) -> dict[str, str]:
+        """Returns the id of each topic for which the disks have one.
+
+        Raises:
+            Refused: the operator has to choose between ids, or has chosen one that no disk has.
+        """
+        ids: dict[str, str] = {}
+        ambiguous: list[str] = []
+        for name in sorted({*self.by_topic, *self.chosen_ids}):
+            stored = self.by_topic.get(name, ())
+            candidates = sorted({one.replica.topic_id for one in stored if one.replica.topic_id is not None})
+            chosen = self.chosen_ids.get(name)
+            if chosen is not None and chosen not in candidates:
+                raise Refused(
+                    f"No disk has the topic {name} with the id {chosen}.",
+                    why=f"the disks have {', '.join(candidates) or 'no such topic'}",
+                    remedy="correct --topic-id",
+                )
+            if chosen is None and len(candidates) > 1:
+                ambiguous += [_describe_candidate(name, topic_id, stored) for topic_id in candidates]
+            elif candidates:
+                ids[name] = chosen or candidates[0]
+        if ambiguous:
+            raise Refused(
+                "The disks have several topics of one name.",
+                why="\n".join(ambiguous),
+                remedy="the topic was deleted and created again while a broker was down, and that broker has the old "
+                "one.\nChoose the new one with --topic-id NAME=ID. The other one is set aside",
+            )
+        return ids
+
+
+def kafka_brokers(image: MetadataImage) -> set[int]:
+    """Returns the brokers that may hold messages: all that the image knows of, except Quorate's own."""
+    registered = image.cluster.brokers
+    lightweight = {one.id for one in registered.values() if one.is_lightweight}
+    return {*registered, *image.topics.brokers_with_replicas(), *image.awaited_brokers} - lightweight
+
+
+def _describe_candidate(name: str, topic_id: str, stored: Sequence[StoredReplica]) -> str:
+    own = [one for one in stored if one.replica.topic_id == topic_id]
+    brokers = ", ".join(map(str, sorted({one.broker_id for one in own})))
+    size = sum(one.extent.size_bytes for one in own if one.extent is not None)
+    return f"{name}={topic_id} is on broker {brokers}, with {size:,} bytes"

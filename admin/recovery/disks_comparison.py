@@ -1,0 +1,241 @@
+"""Corrects a copy of the metadata by the brokers' disks, so that no broker deletes or hides a message (pure).
+
+The disks decide which topics and partitions exist, where their replicas are, and which of them may lead. Afterwards no
+partition has a leader, and none of Kafka's brokers is registered. The first broker of an ISR that returns is elected.
+"""
+
+import uuid
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+
+import attrs
+
+from quorate.admin.cli.errors import Refused
+from quorate.admin.offline_migration.log_dirs import replica_of
+from quorate.admin.recovery.disks import Disks, StoredReplica
+from quorate.admin.recovery.disks_configs import Removals, configured_partitions, guessed_configs
+from quorate.admin.recovery.remarks import Kind, Remark, partitions_text
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.ids import (
+    FIRST_FREE_UUID,
+    LOST_DIRECTORY,
+    UNASSIGNED_DIRECTORY,
+    uuid_from_text,
+    uuid_to_text,
+)
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.image.patterns import Trait
+from quorate.metadata.image.topics import MAX_PARTITIONS_PER_TOPIC, TopicImage, TopicsImage
+from quorate.metadata.records import (
+    NO_LEADER,
+    AnyDataRecord,
+    ConfigRecord,
+    PartitionRecord,
+    TopicRecord,
+    UnregisterBrokerRecord,
+)
+from quorate.metadata.records.features import record_version
+
+_Holders = Mapping[int, StoredReplica]
+"""The stored replicas of one partition, by broker id."""
+
+
+def compare(image: MetadataImage, disks: Disks, now_ms: int) -> tuple[MetadataImage, list[Remark]]:
+    """Returns the corrected image, and what the operator must confirm. Only the remarks depend on the time.
+
+    Raises:
+        Refused: an inventory is missing, or the disks contradict each other.
+    """
+    disks.check_complete(image)
+    comparison = _Comparison(image, disks, now_ms)
+    delta = MetadataDelta(attrs.evolve(image, topics=TopicsImage.EMPTY))
+    delta.replay_all(comparison.records())
+    return delta.apply(image.provenance), comparison.remarks
+
+
+def in_sync(replicas: Sequence[int], holders: _Holders) -> tuple[int, ...]:
+    """Returns the replicas with the highest last leader epoch, and of these the longest."""
+    if not holders:
+        return tuple(replicas)
+    best = max(one.position for one in holders.values())
+    return tuple(one for one in replicas if one in holders and holders[one].position == best)
+
+
+class _Comparison:
+    def __init__(self, image: MetadataImage, disks: Disks, now_ms: int) -> None:
+        self.remarks: list[Remark] = []
+        self._image = image
+        self._disks = disks
+        self._removals = Removals(image, disks, now_ms)
+        self._version = record_version(PartitionRecord, image.features.metadata_version)
+
+    def records(self) -> Iterator[AnyDataRecord]:
+        image = self._image
+        for _, broker in sorted(image.cluster.brokers.items()):
+            if not broker.is_lightweight or broker.id in self._disks.broker_ids:
+                yield UnregisterBrokerRecord(broker_id=broker.id, broker_epoch=broker.epoch)
+        for name, topic_id in sorted(self._topic_ids().items()):
+            yield from self._topic(name, topic_id)
+        self._note_lost_brokers()
+        self._note_strays()
+
+    def _topic_ids(self) -> dict[str, str]:
+        ids = {topic.name: uuid_to_text(topic.id) for topic in self._image.topics} | self._disks.topic_ids()
+        names: dict[str, str] = {}
+        for name, topic_id in ids.items():
+            if names.setdefault(topic_id, name) != name:
+                raise Refused(
+                    f"The topics {names[topic_id]} and {name} have the same id, {topic_id}.",
+                    why="the directory of a partition was copied or renamed",
+                    remedy="move that directory out of the log directory, and inspect its broker again",
+                )
+        for name in sorted(self._disks.by_topic.keys() - ids.keys()):
+            self._note(Kind.SET_ASIDE, name, "it has no messages, and no disk has its id. Create it again")
+        return ids
+
+    def _topic(self, name: str, id_text: str) -> Iterator[AnyDataRecord]:
+        topic_id = uuid_from_text(id_text)
+        known = self._image.topics.by_name(name)
+        if known is not None and known.id != topic_id:
+            self._note(
+                Kind.TAKEN_BACK, name, f"id {id_text} replaces the topic with id {uuid_to_text(known.id)}"
+            )
+            known = None
+        holders = self._holders(name, id_text)
+        count = self._partition_count(name, known, holders)
+        configs = self._configs(name, known, count)
+        yield TopicRecord(name=name, topic_id=topic_id)
+        outdated = dict.fromkeys(self._image.configs.of(ResourceType.TOPIC, name))
+        for key, value in {**outdated, **configs}.items():
+            yield ConfigRecord(
+                resource_type=int(ResourceType.TOPIC), resource_name=name, name=key, value=value
+            )
+        for index in range(count):
+            before = None if known is None else known.partition(index)
+            yield self._partition(name, topic_id, index, before, holders.get(index, {}))
+        if empty := [index for index in range(count) if index not in holders]:
+            self._note(Kind.ON_NO_DISK, name, partitions_text(empty) if holders else "the whole topic")
+        stored = [one for of_partition in holders.values() for one in of_partition.values()]
+        self.remarks += self._removals.of_topic(name, configs, stored)
+
+    def _holders(self, name: str, topic_id: str) -> dict[int, _Holders]:
+        """Returns the replicas of a topic by partition. One without an id is new, and has no messages."""
+        found: defaultdict[int, dict[int, StoredReplica]] = defaultdict(dict)
+        for one in self._disks.by_topic.get(name, ()):
+            if one.replica.topic_id in (topic_id, None):
+                found[one.replica.partition][one.broker_id] = one
+            else:
+                self._note(Kind.SET_ASIDE, one.replica.name, f"{one.place} has the id {one.replica.topic_id}")
+        return dict(found)
+
+    def _partition_count(self, name: str, known: TopicImage | None, holders: Mapping[int, _Holders]) -> int:
+        count = max(holders, default=-1) + 1
+        if known is not None:
+            count = max(count, len(known.rows))
+        elif self._disks.lost_brokers:  # they may have had the last partitions
+            count = max(count, configured_partitions(name, self._disks.inventories[0]))
+        if count > MAX_PARTITIONS_PER_TOPIC:
+            raise Refused(
+                f"The topic {name} would have {count:,} partitions.",
+                why=f"a topic has {MAX_PARTITIONS_PER_TOPIC:,} at most",
+                remedy=f"move the directory {name}-{count - 1} out of its log directory, and inspect that broker again",
+            )
+        return count
+
+    def _configs(self, name: str, known: TopicImage | None, count: int) -> Mapping[str, str]:
+        if known is not None:
+            if added := range(len(known.rows), count):
+                self._note(Kind.TAKEN_BACK, name, partitions_text(added))
+            return self._image.configs.of(ResourceType.TOPIC, name)
+        configs = guessed_configs(name, self._disks.inventories[0])
+        settings = ", ".join(f"{key}={value}" for key, value in sorted(configs.items()))
+        self._note(Kind.TAKEN_BACK, name, f"{partitions_text(range(count))}, with {settings}")
+        return configs
+
+    def _partition(
+        self,
+        name: str,
+        topic_id: uuid.UUID,
+        index: int,
+        before: PartitionRegistration | None,
+        holders: _Holders,
+    ) -> PartitionRecord:
+        """A reassignment ends here: its partition keeps every replica that exists."""
+        replicas = self._replicas(index, before, holders)
+        isr = in_sync(replicas, holders)
+        if before is not None and (before.is_reassigning or replicas != before.replicas):
+            ended = "; its reassignment is dropped" if before.is_reassigning else ""
+            self._note(
+                Kind.MOVED, f"{name}-{index}", f"from {list(before.replicas)} to {list(replicas)}{ended}"
+            )
+        if (leader := holders.get(isr[0])) is not None:
+            self._note_longer_replicas(leader, holders)
+        on_disks = max((one.replica.leader_epoch for one in holders.values()), default=0)
+        return PartitionRecord(
+            version=self._version,
+            topic_id=topic_id,
+            partition_id=index,
+            replicas=replicas,
+            directories=tuple(
+                holders[one].directory_id if one in holders else UNASSIGNED_DIRECTORY for one in replicas
+            ),
+            isr=isr,
+            leader=NO_LEADER,
+            leader_epoch=max(on_disks, 0 if before is None else before.leader_epoch),
+            partition_epoch=0 if before is None else before.partition_epoch,
+        )
+
+    def _replicas(
+        self, index: int, before: PartitionRegistration | None, holders: _Holders
+    ) -> tuple[int, ...]:
+        """Known replicas keep their order, and so the preferred leader."""
+        disks = self._disks
+        assigned = [] if before is None else [one for one in before.replicas if one not in disks.lost_brokers]
+        if not holders:
+            return tuple(assigned) or (disks.broker_ids[index % len(disks.broker_ids)],)
+        arrived = [one for one in holders if one not in assigned]
+        if before is None:
+            first = index % len(arrived)  # otherwise the lowest id would be the preferred leader of all
+            return (*arrived[first:], *arrived[:first])
+        if arrived:
+            return (*(one for one in assigned if one in holders), *arrived)
+        return tuple(one for one in assigned if one in holders or self._has_yet_to_copy(one, before))
+
+    def _has_yet_to_copy(self, broker_id: int, before: PartitionRegistration) -> bool:
+        """Tells a replica that was never made, or whose disk was replaced, from one that was moved away."""
+        if broker_id not in self._disks.broker_ids:
+            return False
+        directory = before.directory(broker_id) or LOST_DIRECTORY
+        is_replaced = directory.int >= FIRST_FREE_UUID and directory not in self._disks.directory_ids
+        return is_replaced or broker_id not in before.isr
+
+    def _note_longer_replicas(self, leader: StoredReplica, holders: _Holders) -> None:
+        end = leader.replica.end_offset
+        for one in holders.values():
+            if one.replica.end_offset > end:
+                text = f"{one.place} ends at offset {one.replica.end_offset}, and broker {leader.broker_id} at {end}"
+                self._note(Kind.TRUNCATED, one.replica.name, text)
+
+    def _note_lost_brokers(self) -> None:
+        for broker_id in sorted(self._disks.lost_brokers):
+            count = self._image.topics.table.count(Trait.REPLICA, broker_id)
+            text = f"its replicas ({count:,}) are removed. Never start it on its old disks"
+            self._note(Kind.LOST_BROKER, f"broker {broker_id}", text)
+
+    def _note_strays(self) -> None:
+        """An earlier restore may have made a stray of the only copy of a partition."""
+        for inventory in self._disks.inventories:
+            served = {replica.name for one in inventory.directories for replica in one.replicas}
+            for directory in inventory.directories:
+                abandoned = [name for name in directory.futures if replica_of(name) not in served]
+                for name in (*directory.strays, *abandoned):
+                    text = (
+                        f"{directory.path}/{name} on broker {inventory.broker_id}. "
+                        f"To have it compared, rename it to {replica_of(name)}, and inspect again"
+                    )
+                    self._note(Kind.SET_ASIDE, replica_of(name), text)
+
+    def _note(self, kind: Kind, subject: str, text: str) -> None:
+        self.remarks.append(Remark(kind, subject, text))

@@ -1,0 +1,138 @@
+"""Disks hold no configs. This module guesses those of a topic, and finds those that would remove messages (pure)."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from quorate.admin.offline_migration.coordinator_logs import OFFSETS, TRANSACTIONS
+from quorate.admin.offline_migration.effective import known
+from quorate.admin.offline_migration.formats import Inventory
+from quorate.admin.recovery.disks import Disks, StoredReplica
+from quorate.admin.recovery.remarks import Kind, Remark, partitions_text
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.configs.effective import NodeConfigs, effective_topic_value
+from quorate.metadata.configs.keys import key_for
+from quorate.metadata.image.image import MetadataImage
+
+KEEP_EVERYTHING: Final = {"cleanup.policy": "delete", "retention.bytes": "-1", "retention.ms": "-1"}
+"""The policy is set too, because the brokers' default may be compaction."""
+
+
+@attrs.frozen(kw_only=True)
+class _InternalTopic:
+    """How one of Kafka's coordinators creates its topic."""
+
+    prefix: str
+    """The broker's keys for this topic begin with it."""
+    fixed: Mapping[str, str]
+    has_min_isr: bool
+
+
+_INTERNAL: Final = {
+    OFFSETS: _InternalTopic(
+        prefix="offsets.topic",
+        fixed={"cleanup.policy": "compact", "compression.type": "producer"},
+        has_min_isr=False,
+    ),
+    TRANSACTIONS: _InternalTopic(
+        prefix="transaction.state.log",
+        fixed={
+            "cleanup.policy": "compact",
+            "compression.type": "uncompressed",
+            "unclean.leader.election.enable": "false",
+        },
+        has_min_isr=True,
+    ),
+    "__share_group_state": _InternalTopic(
+        prefix="share.coordinator.state.topic",
+        fixed={"cleanup.policy": "delete", "compression.type": "producer", "retention.ms": "-1"},
+        has_min_isr=True,
+    ),
+}
+
+
+def guessed_configs(topic: str, broker: Inventory) -> dict[str, str]:
+    """Returns the configs of a topic that only the disks know."""
+    internal = _INTERNAL.get(topic)
+    if internal is None:
+        return dict(KEEP_EVERYTHING)
+    configs = {**internal.fixed, "segment.bytes": str(_setting(broker, f"{internal.prefix}.segment.bytes"))}
+    if internal.has_min_isr:
+        configs["min.insync.replicas"] = str(_setting(broker, f"{internal.prefix}.min.isr"))
+    return configs
+
+
+def configured_partitions(topic: str, broker: Inventory) -> int:
+    """Returns the size of an internal topic, or 0. With fewer partitions, groups would be sought in the wrong one."""
+    internal = _INTERNAL.get(topic)
+    return 0 if internal is None else _setting(broker, f"{internal.prefix}.num.partitions")
+
+
+def _setting(broker: Inventory, name: str) -> int:
+    if (own := _number(broker.file.get(name))) is not None:
+        return own
+    key = key_for(ResourceType.BROKER, name)
+    assert key is not None
+    assert key.default is not None
+    return int(key.default)
+
+
+def _number(text: str | None) -> int | None:
+    try:
+        return int(text or "")
+    except ValueError:
+        return None
+
+
+class Removals:
+    """Foresees the first pass of retention and compaction. Each broker applies its own defaults."""
+
+    def __init__(self, image: MetadataImage, disks: Disks, now_ms: int) -> None:
+        self._now_ms = now_ms
+        self._defaults = {
+            one.broker_id: NodeConfigs(
+                broker_dynamic=image.configs.of(ResourceType.BROKER, str(one.broker_id)),
+                cluster_dynamic=image.configs.of(ResourceType.BROKER, ""),
+                static=known(one.file),
+            )
+            for one in disks.inventories
+        }
+
+    def of_topic(
+        self, name: str, configs: Mapping[str, str], stored: Sequence[StoredReplica]
+    ) -> Iterator[Remark]:
+        affected: dict[tuple[Kind, str], set[int]] = {}
+        in_force = {
+            broker_id: self._in_force(configs, broker_id) for broker_id in {one.broker_id for one in stored}
+        }
+        for one in stored:
+            values = in_force[one.broker_id]
+            for kind, key in self._causes(one, values):
+                affected.setdefault((kind, f"{key}={values[key]}"), set()).add(one.replica.partition)
+        for (kind, cause), indexes in affected.items():
+            yield Remark(kind, name, f"{cause}, in {partitions_text(sorted(indexes))}")
+
+    def _in_force(self, configs: Mapping[str, str], broker_id: int) -> dict[str, str]:
+        return {
+            key: effective_topic_value(key, configs, self._defaults[broker_id]) or ""
+            for key in KEEP_EVERYTHING
+        }
+
+    def _causes(self, stored: StoredReplica, values: Mapping[str, str]) -> Iterator[tuple[Kind, str]]:
+        """Yields the keys that would remove messages of this replica."""
+        extent = stored.extent
+        if extent is None:
+            return
+        policy = values["cleanup.policy"].lower()
+        if "compact" in policy and stored.replica.topic not in _INTERNAL:
+            yield Kind.COMPACTION, "cleanup.policy"
+        if "delete" not in policy:
+            return
+        # Retention removes whole segments, the oldest first. A negative limit is none.
+        max_age_ms = _number(values["retention.ms"])
+        if max_age_ms is not None and 0 <= max_age_ms < self._now_ms - extent.first_segment_time_ms:
+            yield Kind.RETENTION, "retention.ms"
+        max_bytes = _number(values["retention.bytes"])
+        if max_bytes is not None and 0 <= max_bytes <= extent.size_bytes - extent.first_segment_bytes:
+            yield Kind.RETENTION, "retention.bytes"

@@ -1,0 +1,252 @@
+"""The second half of `quorate storage recover`: it makes the chosen log the directory of a quorum's only voter."""
+
+import contextlib
+import getpass
+import pathlib
+import random
+import shlex
+import socket
+import uuid
+from collections.abc import Iterator
+from typing import Final
+
+import attrs
+
+from quorate.admin.cli.errors import Refused, WrongUsage
+from quorate.admin.cli.first_voters import controller_endpoint
+from quorate.admin.directories.new_directory import check_is_empty
+from quorate.admin.directories.salvage import UNKNOWN_NODE, salvage
+from quorate.admin.recovery.beginning import Beginning, Uncompared, begin
+from quorate.admin.recovery.disks import Disks
+from quorate.admin.recovery.new_quorum import (
+    Restoration,
+    SourceChanged,
+    copy_access_of_files,
+    exchange,
+    restore_directory,
+    with_recovery,
+)
+from quorate.admin.recovery.recover import Choice, GivenDirectory
+from quorate.controller.config import ControllerConfig
+from quorate.controller.handlers.recovery import holds_kafka_brokers
+from quorate.metadata.clock import wall_ms
+from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, random_uuid, uuid_to_text
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.raft.core.recovery_ids import EPOCHS_SKIPPED
+from quorate.metadata.raft.log.files import RealFiles, failing_storage
+from quorate.metadata.raft.log.identity import DirectoryLock, MetaProperties
+from quorate.metadata.raft.log.ownership import copy_access
+from quorate.metadata.records import QuorumRecoveryRecord, Voter, VotersRecord
+from quorate.metadata.records.control import KRAFT_VERSIONS
+
+RECOVER: Final = "recover"
+
+
+@attrs.frozen(kw_only=True)
+class NewVoter:
+    """The controller that gets the chosen log."""
+
+    node_id: NodeId
+    endpoints: tuple[Endpoint, ...]
+    directory: pathlib.Path
+    has_old_directory: bool
+    """The directory is among the given ones, so the new one is made beside it and then takes its name."""
+
+
+@attrs.frozen(kw_only=True)
+class Recovered:
+    directory: pathlib.Path
+    aside: pathlib.Path | None
+    """The new name of the voter's old directory, if one was renamed."""
+    record: QuorumRecoveryRecord
+
+
+def beginning_of(choice: Choice, disks: Disks | None, now_ms: int) -> Beginning:
+    """A recovery holds nobody back, but only inventories lift the hold of an earlier restore."""
+    image = choice.image
+    is_held = holds_kafka_brokers(image)
+    former_voters = len(choice.info.voters)
+    if is_held and image.recovery_state is not None:
+        former_voters = max(former_voters, image.recovery_state.former_voters)
+    return begin(
+        image,
+        choice.info.log.end,
+        disks=disks or (Uncompared.HELD if is_held else Uncompared.SERVED),
+        former_voters=former_voters,
+        known_epochs=[choice.epoch - EPOCHS_SKIPPED],
+        now_ms=now_ms,
+    )
+
+
+def new_voter(choice: Choice, config: ControllerConfig | None) -> NewVoter | None:
+    """Returns the configured controller, or else the given one with the newest log. None: there is neither."""
+    controllers = [one for one in choice.shown if one.is_controller and not one.is_kafka]
+    if config is not None:
+        endpoint, directory = controller_endpoint(config), config.metadata_log_dir.absolute()
+        return NewVoter(
+            node_id=config.node_id,
+            endpoints=() if endpoint is None else (endpoint,),
+            directory=directory,
+            has_old_directory=any(one.directory.resolve() == directory.resolve() for one in controllers),
+        )
+    for one in sorted(controllers, key=lambda one: (one is choice.chosen, one.rank), reverse=True):
+        if one.info is not None and one.info.meta.node_id != UNKNOWN_NODE:
+            node_id = one.info.meta.node_id
+            endpoints = _logged_endpoints(choice, node_id)
+            return NewVoter(
+                node_id=node_id, endpoints=endpoints, directory=one.directory, has_old_directory=True
+            )
+    return None
+
+
+def _logged_endpoints(choice: Choice, node_id: NodeId) -> tuple[Endpoint, ...]:
+    if (voter := choice.info.voters.voters.get(node_id)) is not None:
+        return voter.endpoints
+    registered = choice.image.cluster.controllers.get(node_id)
+    listeners = () if registered is None else registered.listeners
+    return tuple(Endpoint(one.name, one.host, one.port) for one in listeners)
+
+
+def checked_voter(voter: NewVoter | None, beginning: Beginning, into: pathlib.Path | None) -> NewVoter:
+    """Refuses what would fail later, before the operator is asked to confirm."""
+    if voter is None or not voter.endpoints:
+        raise WrongUsage(
+            "It is unknown which controller shall continue with this log.",
+            why="nothing that was given has the id and the address of one of Quorate's controllers",
+            remedy="name its configuration with --config. The command creates the metadata.log.dir of that file",
+        )
+    if not voter.has_old_directory:
+        beginning.check_is_no_broker(voter.node_id)
+    if into is None and voter.has_old_directory:
+        if voter.directory.resolve().is_mount():
+            raise Refused(
+                "The controller's directory cannot be renamed.",
+                where=str(voter.directory),
+                why="it is a mount point",
+                remedy="name a new directory with --into, and set metadata.log.dir to it",
+            )
+    elif (target := into or voter.directory).is_dir():
+        check_is_empty(RealFiles(), target)
+    return voter
+
+
+def recover(
+    choice: Choice, beginning: Beginning, voter: NewVoter, into: pathlib.Path | None, rng: random.Random
+) -> Recovered:
+    """Creates the directory.
+
+    Raises:
+        StorageRefused, StorageFailed: see `new_quorum`; an old directory has its old or its new name.
+    """
+    record = _record(choice, beginning, random_uuid(rng))
+    name = uuid_to_text(record.recovery_id)
+    # Renaming a link would move the log to the link's file system.
+    home = voter.directory.resolve() if voter.directory.is_symlink() else voter.directory
+    replaces = voter.has_old_directory and into is None
+    target = home.with_name(f"{home.name}.recovered-{name}") if replaces else (into or home).absolute()
+    is_prepared_for_a_user = target.is_dir() and target.stat().st_uid != 0
+    copies_access = voter.has_old_directory and not is_prepared_for_a_user
+    with _unchanged(choice.chosen):
+        if copies_access:  # before the credentials are written there
+            with failing_storage("Creating the directory", target):
+                RealFiles().make_directory(target)
+            copy_access(home, target)
+        restore_directory(_restoration(choice, beginning, voter, record, target, random_uuid(rng)))
+        if copies_access:
+            copy_access_of_files(home, target)
+    if not replaces:
+        return Recovered(directory=target, aside=None, record=record)
+    aside = home.with_name(f"{home.name}.before-{name}")
+    with _locked(home):
+        exchange(home, target, aside)
+    return Recovered(directory=home, aside=aside, record=record)
+
+
+@contextlib.contextmanager
+def _locked(directory: pathlib.Path) -> Iterator[None]:
+    lock = DirectoryLock.take(RealFiles(), directory)
+    try:
+        yield
+    finally:
+        lock.release()
+
+
+@contextlib.contextmanager
+def _unchanged(source: GivenDirectory) -> Iterator[None]:
+    """A log that has grown while the operator read the report shows that the old quorum has run again."""
+    is_our_controller = source.is_controller and not source.is_kafka
+    with _locked(source.directory) if is_our_controller else contextlib.nullcontext():
+        end = salvage(source.directory).info.log.end
+        if source.info is not None and end != source.info.log.end:
+            raise SourceChanged.of(source.directory, end, source.info.log.end)
+        yield
+
+
+def _restoration(
+    choice: Choice,
+    beginning: Beginning,
+    voter: NewVoter,
+    record: QuorumRecoveryRecord,
+    target: pathlib.Path,
+    directory_id: uuid.UUID,
+) -> Restoration:
+    """The directory id is new, so that no old copy passes for this voter."""
+    only = Voter(
+        voter_id=voter.node_id,
+        voter_directory_id=directory_id,
+        endpoints=voter.endpoints,
+        kraft_version_feature=KRAFT_VERSIONS,
+    )
+    return Restoration(
+        target=target,
+        meta=MetaProperties(
+            cluster_id=choice.info.meta.cluster_id,
+            node_id=voter.node_id,
+            directory_id=directory_id,
+            recovery_id=record.recovery_id,
+        ),
+        snapshot_id=beginning.snapshot_id,
+        voters=VotersRecord(voters=(only,)),
+        image=with_recovery(beginning.image, record),
+    )
+
+
+def owner_warnings(voter: NewVoter, done: Recovered) -> list[str]:
+    """Warns if the new directory has another owner than the old one, since only root can give files away."""
+    if not voter.has_old_directory:
+        return []
+    before, now = (done.aside or voter.directory).stat().st_uid, done.directory.stat().st_uid
+    if now == before:
+        return []
+    chown = shlex.join(["chown", "-R", str(before), str(done.directory)])
+    return [f"the new directory belongs to user {now}. If the node runs as user {before}, run: {chown}"]
+
+
+def _record(choice: Choice, beginning: Beginning, recovery_id: uuid.UUID) -> QuorumRecoveryRecord:
+    info = choice.info
+    return QuorumRecoveryRecord(
+        recovery_id=recovery_id,
+        previous_recovery_id=info.meta.recovery_id or _last_recovery_id(choice.image),
+        kind=RECOVER,
+        time_ms=wall_ms(),
+        operator=f"{_user()}@{socket.gethostname()}",
+        source=str(choice.chosen.directory),
+        source_directory_id=info.meta.directory_id,
+        source_end_offset=info.log.end.offset,
+        source_epoch=info.log.end.epoch,
+        epoch=beginning.snapshot_id.epoch,
+        digest=choice.digest,
+        shown=tuple(one.text() for one in choice.shown),
+    )
+
+
+def _last_recovery_id(image: MetadataImage) -> uuid.UUID:
+    """For a directory whose meta.properties is lost, or is Kafka's."""
+    return image.recoveries[-1].recovery_id if image.recoveries else ZERO_UUID
+
+
+def _user() -> str:
+    try:
+        return getpass.getuser()
+    except (OSError, KeyError):  # a user id without a name, as in containers
+        return "unknown"

@@ -1,0 +1,59 @@
+"""What the operator must read before outdated metadata meets the brokers' disks (pure)."""
+
+import enum
+from collections.abc import Sequence
+
+import attrs
+
+
+class Kind(enum.Enum):
+    """A section of the report. The value is its heading, and the most harmful ones come first."""
+
+    NEWER_LOG = "These brokers have a newer metadata log. `quorate storage recover` from it would lose less:"
+    RETENTION = (
+        "Retention will DELETE messages soon after the brokers start. If it was raised after this copy was made, "
+        "raise it again with `quorate configs alter` before you start them:"
+    )
+    COMPACTION = (
+        "Compaction will REMOVE older values of keys. If cleanup.policy was changed after this copy was made, "
+        "change it again before you start the brokers:"
+    )
+    ON_NO_DISK = "These are on no disk, and start EMPTY. Delete the topics that had been deleted:"
+    SET_ASIDE = "These directories are not served. Kafka keeps a stray's files:"
+    TRUNCATED = (
+        "These replicas are longer than their leader, in an older epoch, and will be CUT. Keep a copy:"
+    )
+    LOST_BROKER = "Lost brokers leave their partitions. Messages that only they had are lost:"
+    TAKEN_BACK = "These exist only on the disks, and are taken back. Configs of whole topics are GUESSED:"
+    MOVED = "These partitions are assigned to the brokers that hold them:"
+
+
+@attrs.frozen
+class Remark:
+    kind: Kind
+    subject: str
+    """It names a topic, a partition or a broker."""
+    text: str
+
+    def document(self) -> dict[str, str]:
+        return {"kind": self.kind.name.lower(), "subject": self.subject, "text": self.text}
+
+
+def remark_lines(remarks: Sequence[Remark]) -> list[str]:
+    """Lists every remark, because the operator confirms them all."""
+    lines: list[str] = []
+    for kind in Kind:
+        if own := [f"  {one.subject}: {one.text}" for one in remarks if one.kind is kind]:
+            lines += ["", kind.value, *own]
+    return lines
+
+
+def partitions_text(indexes: Sequence[int]) -> str:
+    """Names ascending numbers in ranges, such as "partitions 0-2, 5"."""
+    known = set(indexes)
+    firsts = [one for one in indexes if one - 1 not in known]
+    lasts = [one for one in indexes if one + 1 not in known]
+    ranges = [
+        str(first) if first == last else f"{first}-{last}" for first, last in zip(firsts, lasts, strict=True)
+    ]
+    return f"{'partition' if len(indexes) == 1 else 'partitions'} {', '.join(ranges)}"

@@ -1,0 +1,169 @@
+"""What the controllers do after `storage recover` or `storage restore`: they raise counters, and await brokers.
+
+A recovery continues from a copy that may lack the last changes. Brokers and clients still remember these counters of
+the lost history, so none of them may be issued twice, or go back:
+
+    counter             who remembers it                      what a repeated or lower value does
+    producer id         partitions' logs, producers           new messages are dropped as duplicates
+    leader epoch        partitions' logs, groups' offsets     consumers stall, and followers truncate wrongly
+    coordinator epoch   markers of transactions               (it is a leader epoch of __transaction_state)
+    partition epoch     running brokers                       changes of the ISR are ignored, or stale ones accepted
+    broker epoch        brokers, their clean-shutdown files   an earlier process passes for the present one
+
+The command itself raises the offset and the epoch of the metadata log, and with the offset the epoch of the feature
+levels. Ids of topics, directories, ACLs and tokens are random. The epochs of producers and of groups are in the
+brokers' own logs.
+
+Every voter must restore the same bytes, so the command only records the highest values that it knows. The first active
+controller chooses the new ones by its clock. That also tells two restores of one backup apart.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+import attrs
+
+from quorate.controller.handlers.context import Context
+from quorate.controller.handlers.result import ControllerResult
+from quorate.metadata.ids import NodeId, uuid_from_bytes
+from quorate.metadata.image.cluster import BrokerRegistration
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.partition import partition_record
+from quorate.metadata.image.table import PAGE_ROWS
+from quorate.metadata.records import AnyDataRecord, PartitionRecord, ProducerIdsRecord, RecoveryStateRecord
+
+CLOCK_START_MS: Final = 1_767_225_600_000
+"""The beginning of 2026, in UTC."""
+
+HELD: Final = (
+    "Apache Kafka's brokers are held back, because the backup was not compared with their disks: outdated metadata "
+    "would make them delete messages. Stop the restored controllers, move their directories aside, and repeat "
+    "`quorate storage restore` with --inventory for each broker, or with --accept-message-loss (docs/recovery.md)."
+)
+
+
+@attrs.frozen(kw_only=True)
+class Counter:
+    """How far a recovery raises a counter."""
+
+    margin: int
+    per_second: int
+    """The lost history is assumed to have counted no faster than this, on average."""
+    limit: int
+    """No recovery goes beyond this value, which leaves room for the counting that follows."""
+
+    def has_room_above(self, highest: int) -> bool:
+        return highest + self.margin <= self.limit
+
+    def first_unused(self, highest: int, known_at_ms: int, wall_ms: int) -> int:
+        """Returns a value that no lost history has reached, if the counter stood at `highest` at `known_at_ms`."""
+        above_known = highest + self.margin
+        counted_since = max(self._by_clock(wall_ms) - self._by_clock(known_at_ms), 0)
+        # The clock's own value covers an earlier recovery that the copy does not know of.
+        wanted = max(above_known + counted_since, self._by_clock(wall_ms))
+        if wanted > self.limit:  # a clock that is decades ahead must not use up the counter
+            return above_known
+        return wanted
+
+    def _by_clock(self, wall_ms: int) -> int:
+        return max(wall_ms - CLOCK_START_MS, 0) * self.per_second // 1000
+
+
+EPOCHS: Final = Counter(margin=10_000, per_second=1, limit=2_000_000_000)
+"""Leader epochs and partition epochs have 32 bits. The clock reaches this limit in 2089."""
+IDS: Final = Counter(margin=1_000_000, per_second=1_000_000, limit=2**62)
+"""Producer ids and broker epochs have 64 bits. They stay below 2**53, and so exact in JSON, for 285 years."""
+
+
+# --- raising the counters
+
+
+def is_raising(image: MetadataImage) -> bool:
+    """Tells whether counters are still to be raised. Until then the controller changes nothing else."""
+    return image.recovery_state is not None and not image.recovery_state.is_raised
+
+
+class CounterRaise:
+    """Raises the counters in steps. The log shows the progress, so the next active controller can continue."""
+
+    def __init__(self) -> None:
+        self._checked_rows = 0
+
+    def step(self, context: Context) -> ControllerResult[None]:
+        state = context.image.recovery_state
+        assert state is not None
+        if not state.is_decided:
+            return ControllerResult(_decide(state, context.wall_ms), None)
+        row_count = len(context.image.topics.table.pages) * PAGE_ROWS
+        if self._checked_rows >= row_count:
+            return ControllerResult([attrs.evolve(state, is_raised=True)], None)
+        rows = range(self._checked_rows, min(self._checked_rows + context.partitions_per_slice, row_count))
+        records = list(raised_partitions(context, rows, state.first_epoch))
+        if not records:
+            # Only the image proves that a slice was written, so a step that has failed is repeated.
+            self._checked_rows = rows.stop
+        return ControllerResult(records, None, atomic=False)
+
+
+def _decide(state: RecoveryStateRecord, wall_ms: int) -> list[AnyDataRecord]:
+    decided = attrs.evolve(
+        state,
+        first_epoch=EPOCHS.first_unused(state.highest_epoch, state.known_at_ms, wall_ms),
+        broker_epoch_base=IDS.first_unused(state.highest_broker_epoch, state.known_at_ms, wall_ms),
+    )
+    return [decided, *skipped_producer_ids(state, wall_ms)]
+
+
+def skipped_producer_ids(state: RecoveryStateRecord, wall_ms: int) -> list[ProducerIdsRecord]:
+    first = IDS.first_unused(state.highest_producer_id, state.known_at_ms, wall_ms)
+    return [ProducerIdsRecord(broker_id=NodeId(-1), broker_epoch=-1, next_producer_id=first)]
+
+
+def raised_partitions(context: Context, rows: range, epoch: int) -> Iterator[PartitionRecord]:
+    """A PartitionChange record can add only one to an epoch, so each partition is written anew."""
+    table = context.image.topics.table
+    version = context.version_of(PartitionRecord)
+    for row in rows:
+        partition = table.partition(row)
+        if partition is None or partition.leader_epoch >= epoch:
+            continue
+        page, slot = table.pages[row // PAGE_ROWS], row % PAGE_ROWS
+        raised = attrs.evolve(partition, leader_epoch=epoch, partition_epoch=epoch)
+        yield partition_record(uuid_from_bytes(page.topic_ids[slot]), page.indexes[slot], raised, version)
+
+
+# --- broker epochs
+
+
+def broker_epoch_at(image: MetadataImage, offset: int) -> int:
+    """Returns the epoch of a registration at this offset. Two restores of one backup use the same offsets."""
+    state = image.recovery_state
+    return offset if state is None else state.broker_epoch_base + offset
+
+
+def registration_offset(context: Context, broker: BrokerRegistration) -> int:
+    """Returns the offset that a broker must have loaded to know its registration."""
+    state = context.image.recovery_state
+    if state is None:
+        # A log that has been through Kafka's controllers has raised epochs, but no longer their base.
+        is_offset = broker.epoch < context.next_offset + IDS.margin
+        return broker.epoch if is_offset else 0
+    if broker.epoch <= state.highest_broker_epoch:  # it registered with the old quorum
+        return state.first_offset
+    return broker.epoch - state.broker_epoch_base
+
+
+# --- brokers whose disks were compared
+
+
+def holds_kafka_brokers(image: MetadataImage) -> bool:
+    return image.recovery_state is not None and image.recovery_state.holds_kafka_brokers
+
+
+def stop_awaiting(image: MetadataImage, broker_id: int) -> list[RecoveryStateRecord]:
+    """Returns the record for an awaited broker that serves again, or that the operator has given up."""
+    state = image.recovery_state
+    if state is None or broker_id not in state.awaited_brokers:
+        return []
+    others = tuple(one for one in state.awaited_brokers if one != broker_id)
+    return [attrs.evolve(state, awaited_brokers=others)]
