@@ -130,6 +130,7 @@ async def running_member(config: MemberConfig, *, files: Files | None = None) ->
     ports = ClientPorts(config, warnings, reserved=0 if config.is_standalone else security.connections)
     async with contextlib.AsyncExitStack() as outer:
         stack = await outer.enter_async_context(contextlib.AsyncExitStack())  # closed after the tasks
+        outer.enter_context(in_members_words())  # for the failures of its tasks
         outer.enter_context(explaining_set_back(config.directory, _REJOIN))
         nursery = await outer.enter_async_context(background_tasks())
         with in_members_words():

@@ -10,8 +10,9 @@ has printed and --output is json, the document on stdout is the error.
 """
 
 import inspect
+import pathlib
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Concatenate, Final, ParamSpec
 
 import typer
@@ -57,11 +58,13 @@ def make_command(
     ]
 
     def command(**values: Any) -> None:
+        typed = list(values.values())
         given = {name: values.pop(name) for name, _, _ in common}
         for name, group in groups.items():
             values[name] = group(**{field: values.pop(field) for field in fields[name]})
         printer = Printer(given["output"])
         try:
+            refuse_dash(typed)
             run(printer, given, values)
         except BaseException as error:
             if printer.form is Form.JSON and not printer.printed:
@@ -77,6 +80,15 @@ def make_command(
     command.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
     command.__annotations__ = {one.name: one.annotation for one in parameters}
     return command
+
+
+def refuse_dash(values: Iterable[object]) -> None:
+    """Many programs take `-` for stdout. Here `save - > FILE` would succeed, and leave only the summary in FILE."""
+    if pathlib.Path("-") in values:
+        raise WrongUsage(
+            "The path - does not stand for stdin or stdout.",
+            remedy="name a file, and copy it with cat. For a file that is named -, give its absolute path",
+        )
 
 
 def confirm(report: Sequence[str | Table], question: str) -> None:

@@ -8,22 +8,18 @@ import trio
 import typer
 
 from quorate.admin.cli.command import CLUSTER_OPTIONS, open_session
-from quorate.admin.cli.errors import Refused
+from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.first_voters import LostClusterIdOption, check_cluster_id
 from quorate.admin.cli.make_command import make_command, offline_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.output import Printer
-from quorate.admin.directories.backup import Backup, replay_backup, write_backup
+from quorate.admin.cli.output import Printer, plural
+from quorate.admin.directories.backup import Backup, replay_backup
 from quorate.admin.directories.backup_file import check_is_new, read_backup_file
-from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
-from quorate.admin.directories.live_log import LiveLog
-from quorate.admin.directories.member_log import TreeBuilder, salvaged_tree
-from quorate.admin.directories.offline_log import read_consistently
-from quorate.admin.directories.salvage import Salvage, cluster_unknown, salvage
-from quorate.admin.recovery.member_backup import TreeBackup, replay_tree_backup, write_tree_backup
+from quorate.admin.recovery.member_backup import TreeBackup, replay_tree_backup
+from quorate.admin.recovery.rotation import Rotation
+from quorate.admin.recovery.saving import ReadState, read_directory, read_from_leader
+from quorate.metadata.clock import wall_ms
 from quorate.metadata.network.cluster_client import NoResponse
-from quorate.metadata.raft.core.voters import VoterHistory
-from quorate.metadata.raft.log.history import quorum_records
 
 app = command_group("Back up cluster metadata and verify backups.")
 
@@ -63,75 +59,106 @@ def save(
     """
     printer, common = given
     check_is_new(path)
-    written: Backup | TreeBackup
-    with printer.progress("Reading the log"):
-        if directory is None:
-            try:
-                written = trio.run(_save_from_leader, printer, common, path)
-            except NoResponse:
-                printer.warn(
-                    ["for a ZooKeeper ensemble, --bootstrap needs a peers' port, not the client port"]
-                )
-                raise
-        else:
-            written = _save_from_directory(printer, directory, cluster_id, path)
-    printer.show({"file": str(path), **written.document()}, f"Saved         {path}", *written.lines())
-
-
-def _save_from_directory(
-    printer: Printer, directory: pathlib.Path, cluster_id: str | None, path: pathlib.Path
-) -> Backup | TreeBackup:
-    def read() -> tuple[Salvage, ImageBuilder | TreeBuilder]:
-        found = salvage(directory)
-        found.check_complete()
-        return found, salvaged_tree(found) if found.is_member else found.built()
-
     if cluster_id is not None:
+        if directory is None:
+            raise WrongUsage("--cluster-id needs --directory.", why="a running cluster tells its own id")
         check_cluster_id(cluster_id)
-    found, builder = read_consistently(directory, read)
-    found.check_cluster(cluster_id)
-    if not found.info.log.end.offset:
-        raise Refused(
-            "This node's log is empty.",
-            where=str(directory),
-            why="it has fetched nothing, so the backup would have none of the data",
-            remedy="name the directory of another node, or the running quorum with --bootstrap",
+    with printer.progress("Reading the log"):
+        state = _read_cluster(printer, common) if directory is None else read_directory(directory, cluster_id)
+        written = state.write(path)
+    printer.warn(_warnings(state))
+    printer.show(_document(path, written), f"Saved         {path}", *written.lines())
+
+
+@app.command("rotate")
+@_with_cluster_options
+def rotate(
+    given: tuple[Printer, dict[str, Any]],
+    folder: Annotated[pathlib.Path, typer.Argument(metavar="FOLDER", help="The folder of the backups.")],
+    keep: Annotated[int, typer.Option("--keep", metavar="N", min=1, help="How many backups to keep.")],
+    name: Annotated[
+        str,
+        typer.Option(
+            "--name", metavar="NAME", help="Begins the file names. Use the cluster's job in Prometheus."
+        ),
+    ] = "quorate",
+    directory: Annotated[
+        pathlib.Path | None,
+        typer.Option(
+            "--fallback-directory",
+            metavar="DIRECTORY",
+            help="A node's directory, to read if no leader responds or there is no --bootstrap.",
+        ),
+    ] = None,
+) -> None:
+    """Adds a backup to a folder, and removes old ones.
+
+    For a timer. Saves NAME-TIME.backup as `save` does, and writes its time to NAME.prom for Prometheus. It removes only
+    backups that the new one supersedes, and nothing if it fails. See docs/deploy.md.
+    """
+    printer, common = given
+    rotation = Rotation(folder, name, wall_ms())
+    with printer.progress("Reading the log"), rotation.storing() as path:
+        state = _read_with_fallback(printer, common, directory)
+        written = state.write(path)
+    printer.warn(_warnings(state))
+    rotation.write_metrics(written)
+    done = rotation.remove_old(written, keep)
+    if done.spared:
+        spared = (
+            f"kept {plural(len(done.spared), 'more file')} that the new backup does not supersede, up to "
+            f"{done.spared[0]}: of another cluster id, with a longer log, confirmed unlike it, or unreadable"
         )
-    printer.warn(found.damage)
-    cluster_id = cluster_id or found.info.meta.cluster_id
-    if isinstance(builder, TreeBuilder):
-        return write_tree_backup(path, cluster_id, builder)
-    if not cluster_id:
-        raise cluster_unknown(directory)
-    voters = found.info.voters.record() if found.info.kraft_version else None
-    return write_backup(path, cluster_id, builder.image(), voters)
-
-
-async def _save_from_leader(
-    printer: Printer, common: dict[str, Any], path: pathlib.Path
-) -> Backup | TreeBackup:
-    builder: ImageBuilder | TreeBuilder = ImageBuilder()
-    history = VoterHistory()
-    async with open_session(printer, common) as session:
-        cluster_id, log = await session.cluster_id() or "", LiveLog(session)
-        while (piece := await log.next(wait=False)) is not None:
-            if log.is_ensemble and isinstance(builder, ImageBuilder):
-                builder = TreeBuilder()
-            if isinstance(piece, LoadedSnapshot):
-                builder.load_snapshot(piece.id, piece.batches)
-                control = [
-                    one for batch in piece.batches if batch.is_control for one in quorum_records(batch)
-                ]
-                history = VoterHistory.of(control)
-            else:
-                builder.add(piece)
-                for offset, record in quorum_records(piece) if piece.is_control else ():
-                    history = history.with_record(offset, record)
-    if isinstance(builder, TreeBuilder):
-        return write_tree_backup(path, cluster_id, builder)
-    return write_backup(
-        path, cluster_id, builder.image(), history.last.record() if len(history.last) else None
+        printer.warn([spared])
+    printer.show(
+        {
+            **_document(rotation.path, written),
+            "removed": [str(path) for path in done.removed],
+            "spared": [str(path) for path in done.spared],
+        },
+        f"Saved         {rotation.path}",
+        *written.lines(),
+        *(f"Removed       {path}" for path in done.removed),
     )
+
+
+def _read_cluster(printer: Printer, common: dict[str, Any]) -> ReadState:
+    async def read() -> ReadState:
+        async with open_session(printer, common) as session:
+            return await read_from_leader(session)
+
+    try:
+        return trio.run(read)
+    except NoResponse:
+        printer.warn(
+            [
+                "for a ZooKeeper ensemble, --bootstrap needs a peers' port, not the client port",
+                "without a leader, `quorate snapshot save --directory` still backs up a node's files",
+            ]
+        )
+        raise
+
+
+def _read_with_fallback(
+    printer: Printer, common: dict[str, Any], directory: pathlib.Path | None
+) -> ReadState:
+    if directory is None:
+        return _read_cluster(printer, common)
+    if common["bootstrap"]:
+        try:
+            return _read_cluster(printer, common)
+        except NoResponse as error:
+            printer.warn([f"reads {directory}, because no leader responds: {error}"])
+    return read_directory(directory, None)
+
+
+def _warnings(state: ReadState) -> list[str]:
+    unconfirmed = "no majority of the voters has confirmed this backup, so it may lack acknowledged writes"
+    return [*state.damage, *([] if state.leader_confirmed else [unconfirmed])]
+
+
+def _document(path: pathlib.Path, backup: Backup | TreeBackup) -> dict[str, Any]:
+    return {"file": str(path), **backup.document(), "leader_confirmed": backup.leader_confirmed}
 
 
 @app.command("verify")
@@ -141,5 +168,4 @@ def verify(printer: Printer, path: FileArgument) -> None:
     with printer.progress("Reading"):
         file = read_backup_file(path)
         found = replay_tree_backup(path, file)[0] if file.is_of_ensemble else replay_backup(path, file)
-    document = {"file": str(path), **found.document()}
-    printer.show(document, f"Verified      {path}", *found.lines())
+    printer.show(_document(path, found), f"Verified      {path}", *found.lines())

@@ -16,6 +16,7 @@ import trio
 import typer
 
 from quorate.admin.cli.errors import Refused
+from quorate.admin.cli.make_command import refuse_dash
 from quorate.admin.cli.output import plural
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.ensemble import MAX_MEMBERS
@@ -60,6 +61,7 @@ def demo(page: PageOption = _PAGE, members: MembersOption = 1, kafka: KafkaOptio
     Needs no setup, and takes a minute or two. All processes and data are removed at the end, also after Ctrl-C. The
     report stays.
     """
+    refuse_dash([page])
     if kafka is None:
         trio.run(run_until_stopped, _Demo(page, members).run, _TIMEOUT_S)
     elif (page, members) != (_PAGE, 1):

@@ -60,25 +60,38 @@ class Backup(BackupFile):
             f"Topics        {topics.topic_count:,}, with {plural(topics.partition_count, 'partition')}",
             f"SHA-256       {self.sha256}",
             f"Image digest  {self.image_digest}",
+            *self.confirmation_lines(),
         ]
 
 
 def write_backup(
-    path: pathlib.Path, cluster_id: str, image: MetadataImage, voters: VotersRecord | None
+    path: pathlib.Path,
+    cluster_id: str,
+    image: MetadataImage,
+    voters: VotersRecord | None,
+    leader_confirmed: bool | None = None,
 ) -> Backup:
     """Writes the backup of an image, reads it again, and compares.
 
     Raises:
         Refused: the file exists, or the written file differs from the image.
     """
-    write_backup_file(path, backup_bytes(cluster_id, image, voters))
+    write_backup_file(path, backup_bytes(cluster_id, image, voters, leader_confirmed))
     return read_backup(path)
 
 
-def backup_bytes(cluster_id: str, image: MetadataImage, voters: VotersRecord | None) -> bytes:
+def backup_bytes(
+    cluster_id: str, image: MetadataImage, voters: VotersRecord | None, leader_confirmed: bool | None = None
+) -> bytes:
     """The content of a backup file."""
     snapshot_id = OffsetAndEpoch(Offset(image.offset + 1), Epoch(image.provenance.epoch))
-    return backup_content(cluster_id, snapshot_id, sealed(snapshot_id, image, voters), digest(image).hex())
+    return backup_content(
+        cluster_id,
+        snapshot_id,
+        sealed(snapshot_id, image, voters),
+        digest(image).hex(),
+        leader_confirmed=leader_confirmed,
+    )
 
 
 def read_backup(path: pathlib.Path) -> Backup:

@@ -6,6 +6,7 @@ A backup is a line of JSON that describes it, followed by a snapshot in format 1
 
 That of an ensemble also has `"state": "zookeeper"`. The SHA-256 is that of the snapshot's bytes. The snapshot's footer
 has another checksum, and the digest is that of the replayed records. A backup is valid if all three match.
+`"leader_confirmed"` is optional, and releases before 0.4.0 ignore it.
 """
 
 import contextlib
@@ -28,19 +29,35 @@ from quorate.metadata.records.batch import CorruptBatch, RecordBatch, decode_bat
 _FORMAT: Final = 1
 _HEAD: Final = "quorate_backup"
 _STATE: Final = "state"
+_CONFIRMED: Final = "leader_confirmed"
 _OF_ENSEMBLE: Final = "zookeeper"
 _MAX_HEAD_BYTES: Final = 64 * 1024
 
 
 @attrs.frozen(kw_only=True)
-class BackupFile:
-    """Its checksums match. Its records are not replayed yet."""
+class BackupHeader:
+    """What the first line says."""
 
     cluster_id: str
     snapshot_id: OffsetAndEpoch
     sha256: str
     image_digest: str
     is_of_ensemble: bool
+    leader_confirmed: bool | None = None
+    """Whether it has every write that was acknowledged before it began. None: the file does not say."""
+
+    def confirmation_lines(self) -> list[str]:
+        if self.leader_confirmed is None:
+            return []
+        if self.leader_confirmed:
+            return ["Leader        confirmed by a majority"]
+        return ["Leader        NOT CONFIRMED: acknowledged writes may be missing"]
+
+
+@attrs.frozen(kw_only=True)
+class BackupFile(BackupHeader):
+    """Its checksums match. Its records are not replayed yet."""
+
     size: int
     """Of the snapshot, in bytes."""
     batches: tuple[RecordBatch, ...] = attrs.field(repr=False)
@@ -53,6 +70,7 @@ def backup_content(
     digest: str,
     *,
     is_of_ensemble: bool = False,
+    leader_confirmed: bool | None = None,
 ) -> bytes:
     pieces, sha256 = [batch.data for batch in batches], hashlib.sha256()
     for piece in pieces:
@@ -64,6 +82,7 @@ def backup_content(
         "sha256": sha256.hexdigest(),
         "image_digest": digest,
         **({_STATE: _OF_ENSEMBLE} if is_of_ensemble else {}),
+        **({} if leader_confirmed is None else {_CONFIRMED: leader_confirmed}),
     }
     return b"".join([json.dumps(head).encode(), b"\n", *pieces])
 
@@ -103,37 +122,46 @@ def read_backup_file(path: pathlib.Path) -> BackupFile:
             "and `quorate snapshot save` writes a backup",
         )
     with path.open("rb") as file:
-        first = file.readline(_MAX_HEAD_BYTES)
-        try:
-            head = json.loads(first)
-            if head[_HEAD] != _FORMAT:
-                raise _bad(path, f"it has format {head[_HEAD]}, this release reads {_FORMAT}")
-            point = head["snapshot_id"]
-            snapshot_id = OffsetAndEpoch(Offset(point["end_offset"]), Epoch(point["epoch"]))
-            cluster_id, expected, digest = head["cluster_id"], head["sha256"], head["image_digest"]
-        except (ValueError, KeyError, TypeError, RecursionError) as error:
-            raise _bad(path, "it does not begin with a backup's header line") from error
+        header = _parse_header(path, file.readline(_MAX_HEAD_BYTES))
         content = file.read()
-    if not (type(cluster_id) is str and cluster_id.isprintable()):
-        raise _bad(path, "its header line has no valid cluster_id")
-    if {type(snapshot_id.offset), type(snapshot_id.epoch)} != {int}:
-        raise _bad(path, "its header line has no valid snapshot_id")
-    if (sha256 := hashlib.sha256(content).hexdigest()) != expected:
-        raise _bad(path, f"its SHA-256 is {sha256}, its header line has {expected}")
-    checker = SnapshotChecker(snapshot_id)
+    if (sha256 := hashlib.sha256(content).hexdigest()) != header.sha256:
+        raise _bad(path, f"its SHA-256 is {sha256}, its header line has {header.sha256}")
+    checker = SnapshotChecker(header.snapshot_id)
     with replaying(path):
         batches = tuple(decode_batches(content))
         for batch in batches:
             checker.add(batch)
         checker.finish()
-    return BackupFile(
+    return BackupFile(**attrs.asdict(header, recurse=False), size=len(content), batches=batches)
+
+
+def read_backup_header(path: pathlib.Path) -> BackupHeader:
+    """Raises: Refused: the file does not begin like a backup."""
+    with path.open("rb") as file:
+        return _parse_header(path, file.readline(_MAX_HEAD_BYTES))
+
+
+def _parse_header(path: pathlib.Path, line: bytes) -> BackupHeader:
+    try:
+        head = json.loads(line)
+        if head[_HEAD] != _FORMAT:
+            raise _bad(path, f"it has format {head[_HEAD]}, this release reads {_FORMAT}")
+        point = head["snapshot_id"]
+        snapshot_id = OffsetAndEpoch(Offset(point["end_offset"]), Epoch(point["epoch"]))
+        cluster_id, sha256, digest = head["cluster_id"], head["sha256"], head["image_digest"]
+    except (ValueError, KeyError, TypeError, RecursionError) as error:
+        raise _bad(path, "it does not begin with a backup's header line") from error
+    if not (type(cluster_id) is str and cluster_id.isprintable()):
+        raise _bad(path, "its header line has no valid cluster_id")
+    if {type(snapshot_id.offset), type(snapshot_id.epoch)} != {int}:
+        raise _bad(path, "its header line has no valid snapshot_id")
+    return BackupHeader(
         cluster_id=cluster_id,
         snapshot_id=snapshot_id,
         sha256=sha256,
         image_digest=digest,
         is_of_ensemble=head.get(_STATE) == _OF_ENSEMBLE,
-        size=len(content),
-        batches=batches,
+        leader_confirmed=head[_CONFIRMED] is True if _CONFIRMED in head else None,
     )
 
 

@@ -37,6 +37,15 @@ class LiveLog:
         self.high_watermark: Offset | None = None
         self.is_kafka = self.is_ensemble = False
 
+    @property
+    def position(self) -> OffsetAndEpoch:
+        """The end of what was fetched."""
+        return self._at
+
+    def follow(self, leader: Leader) -> None:
+        """Reads on from this leader. The former one may still respond, although it is deposed."""
+        self._leader = leader
+
     async def next(self, *, wait: bool) -> LoadedSnapshot | RecordBatch | None:
         """The next piece: a batch, or a snapshot that replaces the log before it.
 

@@ -14,10 +14,11 @@ from quorate.admin.cli.node_client import API_VERSIONS, is_kafka_controller
 from quorate.admin.cli.quorum_view import NO_REPLICA, describe_quorum
 from quorate.admin.directories.image import LoadedSnapshot
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
-from quorate.metadata.ids import METADATA_TOPIC, METADATA_TOPIC_ID, Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.ids import LOG_START, METADATA_TOPIC, METADATA_TOPIC_ID, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.packed import PACKED_FORMAT, RECORDS_FORMAT
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NoResponse
+from quorate.metadata.network.failures import CallFailed
 from quorate.metadata.protocol import raft as wire
 from quorate.metadata.protocol.ensemble import ForwardRequest
 from quorate.metadata.raft.core import messages as raft
@@ -26,6 +27,7 @@ from quorate.metadata.raft.messages_codec import request_to_wire, response_from_
 from quorate.metadata.records import kafka_format
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, decode_batches
 
+_VOTER_TIMEOUT_S: Final = 5.0
 _MOVED: Final = frozenset({
     ErrorCode.not_leader_or_follower,
     ErrorCode.fenced_leader_epoch,
@@ -48,9 +50,44 @@ class Leader:
     is_kafka: bool
     is_member: bool = False
     """Of a ZooKeeper ensemble."""
+    high_watermark: int
+    """As the leader reported it when it was found."""
+    voters: tuple[Address | None, ...]
+    """None stands for a voter whose address is unknown."""
+
+    async def has_majority(self) -> bool:
+        """Whether most voters are still in this epoch. If so, no later leader was elected before this call."""
+        majority = len(self.voters) // 2 + 1
+        agreed: set[Address] = set()
+
+        async def ask(address: Address) -> None:
+            if await self._is_in_epoch(address):
+                agreed.add(address)
+            if len(agreed) >= majority:
+                nursery.cancel_scope.cancel()
+
+        async with trio.open_nursery() as nursery:
+            nursery.cancel_scope.deadline = trio.current_time() + _VOTER_TIMEOUT_S
+            for address in filter(None, self.voters):
+                nursery.start_soon(ask, address)
+        return len(agreed) >= majority
+
+    async def _is_in_epoch(self, voter: Address) -> bool:
+        """Every replica, Kafka's too, checks the epoch of a Fetch before it checks whether it leads."""
+        try:
+            response = await attrs.evolve(self, address=voter)._fetch(LOG_START, max_bytes=1)
+        except (NoResponse, CallFailed, RequestRejected, Refused, RemoteProtocolError):
+            return False
+        is_accepted = response.error in (ErrorCode.none, ErrorCode.not_leader_or_follower)
+        return is_accepted and response.leader.epoch == self.epoch
 
     async def fetch(self, start: OffsetAndEpoch, max_bytes: int = MAX_BATCH_BYTES) -> raft.FetchResponse:
         """The response to a replica whose log ends at `start`, with committed batches only."""
+        result = await self._fetch(start, max_bytes)
+        self._check(result.error)
+        return result
+
+    async def _fetch(self, start: OffsetAndEpoch, max_bytes: int) -> raft.FetchResponse:
         request = raft.FetchRequest(
             replica=NO_REPLICA,
             epoch=self.epoch,
@@ -61,13 +98,11 @@ class Leader:
             high_watermark=Offset(wire.NOT_TRACKED),
         )
         response = await self._send(request, kafka_topic={"topic_id": METADATA_TOPIC_ID})
-        result = (
+        return (
             _from_kafka(response)
             if self.is_kafka
             else cast(raft.FetchResponse, response_from_wire(response, ""))
         )
-        self._check(result.error)
-        return result
 
     async def snapshot(self, id: OffsetAndEpoch) -> LoadedSnapshot:
         data, size = bytearray(), 1
@@ -127,17 +162,13 @@ async def find_leader(session: Session) -> Leader:
         if error.code is ErrorCode.cluster_authorization_failed:
             raise _not_authorized(", ".join(map(str, session.servers))) from None
         raise
-    listeners = [
-        one for node in response.nodes if node.node_id == partition.leader_id for one in node.listeners
-    ]
-    if not listeners:
+    address = _address_of(session, response, partition.leader_id)
+    if address is None:
         raise Refused(
             "The leader is unreachable.",
             why=f"controller {partition.leader_id} is the leader, and its address is unknown",
             remedy="Kafka reports it since release 3.9; with older releases, read a node's files with --directory",
         )
-    addresses = [Address(one.host, one.port) for one in listeners]
-    address = next((one for one in addresses if one in session.servers), addresses[0])
     versions = await _call(session, address, API_VERSIONS)
     return Leader(
         session=session,
@@ -146,7 +177,20 @@ async def find_leader(session: Session) -> Leader:
         cluster_id=await session.cluster_id() or "",
         is_kafka=is_kafka_controller(versions),
         is_member=any(api.api_key == ForwardRequest.api_key for api in versions.api_keys),
+        high_watermark=partition.high_watermark,
+        voters=tuple(_address_of(session, response, one.replica_id) for one in partition.current_voters),
     )
+
+
+def _address_of(session: Session, quorum: wire.DescribeQuorumResponse, node_id: int) -> Address | None:
+    """Prefers the listener that --bootstrap names for any node, because the client's settings fit that one."""
+    known = [one for node in quorum.nodes for one in node.listeners]
+    named = {one.name for one in known if Address(one.host, one.port) in session.servers}
+    own = [one for node in quorum.nodes if node.node_id == node_id for one in node.listeners]
+    if not own:
+        return None
+    chosen = next((one for one in own if one.name in named), own[0])
+    return Address(chosen.host, chosen.port)
 
 
 async def _call(session: Session, address: Address, request: Any) -> Any:

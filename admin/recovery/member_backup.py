@@ -88,10 +88,13 @@ class TreeBackup(BackupFile):
             f"Tree          {self.tree.text()}",
             f"SHA-256       {self.sha256}",
             f"Tree digest   {self.image_digest}",
+            *self.confirmation_lines(),
         ]
 
 
-def write_tree_backup(path: pathlib.Path, cluster_id: str, tree: TreeBuilder) -> TreeBackup:
+def write_tree_backup(
+    path: pathlib.Path, cluster_id: str, tree: TreeBuilder, leader_confirmed: bool | None = None
+) -> TreeBackup:
     """Writes the backup, reads it again, and compares. It empties `tree`, so that only one is in memory.
 
     Raises:
@@ -100,7 +103,17 @@ def write_tree_backup(path: pathlib.Path, cluster_id: str, tree: TreeBuilder) ->
     for session in tree.state.sessions.values():
         session.password = b""  # it would resume a session of the running ensemble
     batches = snapshot_batches(tree.state, tree.end, None)
-    write_backup_file(path, backup_content(cluster_id, tree.end, batches, tree.digest(), is_of_ensemble=True))
+    write_backup_file(
+        path,
+        backup_content(
+            cluster_id,
+            tree.end,
+            batches,
+            tree.digest(),
+            is_of_ensemble=True,
+            leader_confirmed=leader_confirmed,
+        ),
+    )
     tree.state = ServerState()
     return replay_tree_backup(path, read_backup_file(path))[0]
 

@@ -14,6 +14,10 @@ data:
     quorumListenOnAllIPs=true
     4lw.commands.whitelist=conf, mntr, ruok, srvr
     metricsProvider.httpPort=9464
+    # Clients must meet these limits before the pod meets its limit of memory. Raise them together.
+    quorate.tree.max.bytes=536870912
+    quorate.watches.max.bytes=268435456
+    quorate.watches.connection.max.bytes=134217728
   myid.sh: |
     set -eu
     # Nothing is formatted: a pod with an empty volume fetches the log, and then replaces its old vote.
@@ -46,7 +50,7 @@ spec:
   ports:
     - {name: client, port: 2181}
 ---
-# Whoever reaches the peers' port is trusted, so only members may. Clients must be in this namespace.
+# Whoever reaches the peers' port is trusted, so only members and the backup may. Clients must be in this namespace.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -58,7 +62,9 @@ spec:
   ingress:
     - from: [{podSelector: {}}]
       ports: [{port: client}]
-    - from: [{podSelector: {matchLabels: {app.kubernetes.io/name: quorate-ensemble}}}]
+    - from:
+        - podSelector: {matchLabels: {app.kubernetes.io/name: quorate-ensemble}}
+        - podSelector: {matchLabels: {app.kubernetes.io/name: quorate-ensemble-backup}}
       ports: [{port: peers}]
     - ports: [{port: metrics}]
 ---
@@ -125,7 +131,7 @@ spec:
           env: &env
             - name: POD_INDEX
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
-          # The whole tree is in memory.
+          # Twice the tree, for snapshots; the watches; 256 MiB of buffers; and 512 MiB for all else.
           resources: &resources
             requests: {cpu: 500m, memory: 2Gi}
             limits: {memory: 2Gi}

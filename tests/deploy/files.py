@@ -25,6 +25,9 @@ class Deployment:
         self.stateful_set: Final = self.manifests["StatefulSet", name]["spec"]
         self.pod: Final = self.stateful_set["template"]["spec"]
         self.config: Final = self.manifests["ConfigMap", name]["data"]
+        self.backup_file: Final = self.file.with_stem(f"{self.file.stem}-backup")
+        self.backup_claim, self.cron_job = yaml.safe_load_all(self.backup_file.read_text())
+        self.backup_pod: Final = self.cron_job["spec"]["jobTemplate"]["spec"]["template"]
         self.dashboard: Final = json.loads((DEPLOY / dashboard).read_text())
         self.panels: Final = {
             panel["title"]: [target["expr"] for target in panel["targets"]]

@@ -2,14 +2,19 @@
 
 import json
 import pathlib
+import re
+import shutil
+import string
 import subprocess
 import sys
 
 import pytest
 
 import quorate
+from quorate.admin.entry import main
 from quorate.controller.config import ControllerConfig
 from quorate.ensemble.zoo_cfg import read_zoo_cfg
+from tests.admin.disks import Disk
 from tests.deploy.files import (
     BOTH,
     CONTROLLERS,
@@ -49,9 +54,9 @@ def test_the_systemd_unit_is_valid_and_hardened(role: str, tmp_path: pathlib.Pat
 
 @pytest.mark.parametrize("of", BOTH)
 def test_the_kubernetes_manifests_match_their_schemas(of: Deployment) -> None:
-    said = output(f"{sys.prefix}/bin/kubernetes-validate", "--strict", "-k", "1.31", of.file)
+    said = output(f"{sys.prefix}/bin/kubernetes-validate", "--strict", "-k", "1.31", of.file, of.backup_file)
 
-    assert said.count("passed for resource") == len(of.manifests), said
+    assert said.count("passed for resource") == len([*of.manifests, of.backup_claim, of.cron_job]), said
 
 
 @pytest.mark.parametrize("of", BOTH)
@@ -127,13 +132,13 @@ def test_a_members_configuration_is_valid_with_its_real_addresses(tmp_path: path
     assert MEMBER_DROP_IN.read_text().endswith(" ".join(container["args"][:3]) + "\n")
 
 
-def test_only_members_reach_the_peers_port() -> None:
+def test_only_members_and_the_backup_reach_the_peers_port() -> None:
     policy = MEMBERS.manifests["NetworkPolicy", MEMBERS.name]["spec"]
     members = {"matchLabels": MEMBERS.stateful_set["template"]["metadata"]["labels"]}
 
     assert policy["podSelector"] == members
     assert [rule.get("from") for rule in policy["ingress"] if {"port": "peers"} in rule["ports"]] == [
-        [{"podSelector": members}]
+        [{"podSelector": members}, {"podSelector": {"matchLabels": MEMBERS.backup_pod["metadata"]["labels"]}}]
     ]
 
 
@@ -164,3 +169,63 @@ def test_promtool_accepts_the_configuration_and_every_alert_has_a_test() -> None
     assert "SUCCESS" in output("promtool", "test", "rules", "prometheus/alerts.test.yml")
     cases = [case for test in prometheus_file("alerts.test.yml")["tests"] for case in test["alert_rule_test"]]
     assert {case["alertname"] for case in cases if case["exp_alerts"]} == alerts().keys()
+
+
+def test_a_members_limits_fit_the_memory_of_its_pod(tmp_path: pathlib.Path) -> None:
+    (tmp_path / "zoo.cfg").write_text(MEMBERS.config["zoo.cfg"])
+    (tmp_path / "myid").write_text("0")
+    limits = read_zoo_cfg(tmp_path / "zoo.cfg", {"dataDir": str(tmp_path)})[0].settings.limits
+    buffers_and_the_rest = 768 * 2**20
+
+    assert 2 * limits.tree_bytes + limits.watch_bytes + buffers_and_the_rest <= memory_limit(MEMBERS.pod)
+
+
+def memory_limit(pod: dict) -> int:
+    return int(pod["containers"][0]["resources"]["limits"]["memory"].removesuffix("Gi")) * 2**30
+
+
+@pytest.mark.parametrize("of", BOTH)
+def test_the_backup_job_fits_its_cluster(of: Deployment) -> None:
+    pod = of.backup_pod["spec"]
+    (job,), (node,) = pod["containers"], of.pod["containers"]
+
+    assert of.cron_job["metadata"]["name"] == f"{of.name}-backup", "the alert finds it by this name"
+    assert of.backup_pod["metadata"]["labels"] != of.stateful_set["selector"]["matchLabels"]
+    assert (job["image"], job["securityContext"]) == (node["image"], node["securityContext"])
+    assert pod["securityContext"] == of.pod["securityContext"]
+    assert memory_limit(pod) >= 2 * memory_limit(of.pod)
+    assert job["volumeMounts"][0]["mountPath"] in job["args"]
+    assert pod["volumes"][0]["persistentVolumeClaim"]["claimName"] == of.backup_claim["metadata"]["name"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("role", ["controller", "zookeeper"])
+def test_the_backup_timer_is_valid_and_hardened(role: str, tmp_path: pathlib.Path) -> None:
+    shutil.copytree(DEPLOY / "systemd", tmp_path, dirs_exist_ok=True)
+    service, timer = (tmp_path / f"quorate-backup@{role}.{kind}" for kind in ("service", "timer"))
+    for unit in (service, timer):
+        unit.write_text(unit.with_stem("quorate-backup@").read_text().replace("/opt/quorate", sys.prefix))
+
+    assert "quorate-backup@" not in output("systemd-analyze", "verify", service, timer)
+    assert "exposure level" in output(
+        "systemd-analyze", "security", "--offline=true", "--threshold=15", service
+    )
+
+
+def test_the_backup_units_command_writes_the_metrics_that_the_alerts_read(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("QUORATE_BOOTSTRAP", raising=False)
+    unit = (DEPLOY / "systemd" / "quorate-backup@.service").read_text().replace("%i", "controller")
+    keys = dict(re.findall(r"^(\w+)=(.*)", unit.replace("/var/lib", str(tmp_path)), re.MULTILINE))
+    variables = dict(one.split("=") for one in keys["Environment"].split())
+    folder = tmp_path / keys["StateDirectory"]
+    folder.mkdir(parents=True)
+    Disk(tmp_path / "quorate" / "controller")
+
+    assert main(string.Template(keys["ExecStart"]).substitute(variables, OPTIONS="").split()[1:]) == 0
+
+    written = re.findall(
+        r'^(\w+)\{backup="quorate"\} \d+$', (folder / "quorate.prom").read_text(), re.MULTILINE
+    )
+    assert set(written) == set(re.findall(r"quorate_backup_\w+", " ".join(alerts().values())))

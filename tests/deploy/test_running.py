@@ -9,6 +9,7 @@ from collections.abc import Iterator
 import pytest
 from kazoo.client import KazooClient
 
+from quorate.admin.directories.backup_file import read_backup_file
 from tests.deploy.files import CONTROLLERS, MEMBERS, alerts
 from tests.deploy.site import PODS, WITHIN_S, Site, until
 from tests.e2e.conftest import full, needs
@@ -52,11 +53,23 @@ def check_every_query_has_data(site: Site) -> None:
     variable = site.of.dashboard["templating"]["list"][1]["query"]
     selectors = re.findall(r"quorate_\w+(?:\{.*?\})?", " ".join([variable, *alerts().values()]))
     # This site has no TLS; tests/metadata/server/test_node_certificates.py scrapes a node that has.
+    # The metrics of backups are in a file, which test_files.py reads.
     selectors = [
-        one for one in selectors if not one.startswith(("quorate_certificate_", *OF_THE_OTHER_KIND[site.of]))
+        one
+        for one in selectors
+        if not one.startswith(("quorate_certificate_", "quorate_backup_", *OF_THE_OTHER_KIND[site.of]))
     ]
     for query in [*(query for queries in site.of.panels.values() for query in queries), *selectors]:
         until(lambda query=query: any(series["value"][1] != "NaN" for series in site.query(query)))
+
+
+def check_the_cron_job_saves_a_confirmed_backup(site: Site) -> None:
+    pod = len(PODS)
+    site.volume(pod).mkdir()
+    assert site.execute(pod, "quorate", *site.of.backup_pod["spec"]["containers"][0]["args"]) == 0
+    (backup,) = site.volume(pod).glob("*.backup")
+    assert read_backup_file(backup).leader_confirmed
+    until(lambda: "BackupTooOld" in raised(site))  # no kube-state-metrics reports that job
 
 
 def check_a_new_volume_joins_as_a_new_voter(site: Site, pod: int) -> None:
@@ -80,6 +93,7 @@ def test_a_quorum_loses_its_majority_and_a_volume_and_recovers(site: Site) -> No
     site.kill(0)
     until(lambda: shown(site, "Nodes down") == ["1"] and shown(site, "Leader") in (["1"], ["2"]))
     check_every_query_has_data(site)
+    check_the_cron_job_saves_a_confirmed_backup(site)
     if full():
         until(lambda: "VoterMissing" in raised(site))
 
@@ -148,11 +162,18 @@ def test_an_ensemble_keeps_its_tree_while_each_pod_loses_its_volume_in_turn(ense
     until(lambda: {"EnsembleNoLeader", "EnsembleMemberNotServing"} <= raised(site))
     start_ready(site, 1, 2)
     until(lambda: shown(site, "Members that serve") == ["3"] and shown(site, "Leaders") == ["1"])
-    until(lambda: not {name for name in raised(site) if not name.startswith(("Disk", "FrequentElections"))})
+    until(
+        lambda: (
+            not {
+                name for name in raised(site) if not name.startswith(("Backup", "Disk", "FrequentElections"))
+            }
+        )
+    )
     with client_of(site, 0) as client:
         for path in paths:
             client.create(path, data)
     check_every_query_has_data(site)
+    check_the_cron_job_saves_a_confirmed_backup(site)
 
     for pod in PODS[: size(2, full=3)]:
         site.kill(pod)

@@ -1,5 +1,5 @@
 # promtool test rules alerts.test.yml
-# Each alert is silent at minute 9 and fires at minute 18.
+# Except for those on backups, each alert is silent at minute 9 and fires at minute 18.
 rule_files: [alerts.yml]
 tests:
   - interval: 1m
@@ -391,3 +391,41 @@ tests:
           - exp_labels: {job: quorate-ensemble, severity: warning}
             exp_annotations:
               summary: A voter does not fetch from the leader. Run `quorate quorum status`.
+
+  # A timer and a CronJob succeed only at minute 0, another timer keeps succeeding, and one cluster has no backups.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="quorate", instance="a"}', values: 1x200}
+      - {series: 'up{job="quorate-ensemble", instance="b"}', values: 1x200}
+      - {series: 'up{job="quorate-good", instance="c"}', values: 1x200}
+      - {series: 'up{job="quorate-never", instance="d"}', values: 1x200}
+      - {series: 'quorate_backup_last_success_timestamp_seconds{job="node", backup="quorate"}', values: 0x200}
+      - {series: 'quorate_backup_last_success_timestamp_seconds{job="node", backup="quorate-good"}', values: 0+60x200}
+      - {series: 'kube_cronjob_status_last_successful_time{cronjob="quorate-ensemble-backup"}', values: 0x200}
+    alert_rule_test:
+      - alertname: QuorateBackupTooOld
+        eval_time: 179m
+        exp_alerts:
+          - &never
+            exp_labels: {job: quorate-never, severity: warning}
+            exp_annotations: &too-old
+              summary: The cluster has no backup from the last three hours. Check the timer or the CronJob, and its log.
+      - alertname: QuorateBackupTooOld
+        eval_time: 190m
+        exp_alerts:
+          - *never
+          - {exp_labels: {job: quorate, severity: warning}, exp_annotations: *too-old}
+          - {exp_labels: {job: quorate-ensemble, severity: warning}, exp_annotations: *too-old}
+
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_backup_last_success_timestamp_seconds{backup="quorate"}', values: 0+60x200}
+      - {series: 'quorate_backup_leader_confirmed{backup="quorate"}', values: 1x9 0x190}
+    alert_rule_test:
+      - {alertname: QuorateBackupNotConfirmed, eval_time: 185m, exp_alerts: []}
+      - alertname: QuorateBackupNotConfirmed
+        eval_time: 195m
+        exp_alerts:
+          - exp_labels: {backup: quorate, severity: warning}
+            exp_annotations:
+              summary: Recent backups may lack acknowledged writes. Check that the backup reaches the leader and most voters.

@@ -184,3 +184,29 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: At its limit the tree may only shrink. Delete znodes, or raise the limit.
+
+      # Every cluster needs a recent backup, so this also fires if there never was one, or if nothing reports it.
+      # The times come from the node exporter's textfile collector, or from kube-state-metrics. See docs/deploy.md.
+      - alert: QuorateBackupTooOld
+        expr: |
+          count by (job) (up{job=~"quorate.*"})
+          unless on (job) label_replace(
+            time() - max by (backup) (quorate_backup_last_success_timestamp_seconds) < 3 * 3600,
+            "job", "$1", "backup", "(.+)")
+          unless on (job) label_replace(
+            time() - max by (cronjob) (kube_cronjob_status_last_successful_time) < 3 * 3600,
+            "job", "$1", "cronjob", "(.+)-backup")
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster has no backup from the last three hours. Check the timer or the CronJob, and its log.
+
+      - alert: QuorateBackupNotConfirmed
+        expr: |
+          max by (backup) (
+            quorate_backup_leader_confirmed and time() - quorate_backup_last_success_timestamp_seconds < 3 * 3600
+          ) == 0
+        for: 3h
+        labels: {severity: warning}
+        annotations:
+          summary: Recent backups may lack acknowledged writes. Check that the backup reaches the leader and most voters.

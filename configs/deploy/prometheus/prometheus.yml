@@ -19,3 +19,8 @@ scrape_configs:
   #   static_configs:
   #     - targets: ["zk1:7000", "zk2:7000", "zk3:7000"]
   # On Kubernetes the name is _metrics._tcp.quorate-ensemble-peers.NAMESPACE.svc.cluster.local.
+
+  # The alerts on backups need the node exporters of the hosts with a timer, or kube-state-metrics on Kubernetes.
+  # - job_name: node
+  #   static_configs:
+  #     - targets: ["controller-1:9100"]

@@ -9,17 +9,20 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from quorate.metadata.ids import Offset
+from quorate.metadata.raft.core.log_interface import StorageFailed
 
 REPLACE: str = (
     "this replica may have lost acknowledged data, so it must rejoin as a new one:\n"
     "move this directory away (keep it until the cluster is healthy), run `quorate storage format`\n"
     "on an empty one, start the node, and if it was a voter run `quorate quorum replace-controller`;\n"
-    "everything is then fetched from the quorum. If no majority of the voters is left, see docs/recovery.md"
+    "everything is then fetched from the quorum. If no majority of the voters is left, keep the directory:\n"
+    "`quorate storage recover` reads what is intact in it (docs/recovery.md)"
 )
 """The remedy after data loss."""
 _REPLACE_MEMBER: str = (
     "move the member's files away, except myid, and start it: it fetches everything from the other members, and\n"
-    "then votes again. That needs a majority without it. Otherwise, and for a standalone server, see docs/recovery.md"
+    "then votes again. That needs a majority without it. Otherwise, and for a standalone server, keep the files:\n"
+    "`quorate storage recover` reads what is intact in it (docs/recovery.md)"
 )
 
 
@@ -36,7 +39,7 @@ class StorageRefused(Exception):
 
 def error_text(what: str, *, where: str, why: str, remedy: str) -> str:
     def part(title: str, text: str) -> str:
-        return f"  {title}: " + text.replace("\n", "\n    ")
+        return f"  {title}: " + _indented(text)
 
     return "\n".join([what, part("where", where), part("why", why), part("what to do", remedy)])
 
@@ -50,6 +53,22 @@ def in_members_words() -> Iterator[None]:
         error.remedy = error.remedy.replace(REPLACE, _REPLACE_MEMBER).replace("metadata.log.dir", "dataDir")
         error.args = (error_text(error.what, where=str(error.where), why=error.why, remedy=error.remedy),)
         raise
+    except (StorageFailed, ExceptionGroup) as error:
+        _reword_failures(error)
+        raise
+
+
+def _reword_failures(error: BaseException) -> None:
+    """A running member's storage fails in one of its tasks, and such an error has only its finished text."""
+    if isinstance(error, ExceptionGroup):
+        for one in error.exceptions:
+            _reword_failures(one)
+    elif isinstance(error, StorageFailed):
+        error.args = (str(error).replace(_indented(REPLACE), _indented(_REPLACE_MEMBER)),)
+
+
+def _indented(text: str) -> str:
+    return text.replace("\n", "\n    ")
 
 
 class NotFormatted(StorageRefused):

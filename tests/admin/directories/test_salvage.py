@@ -1,5 +1,6 @@
 """The last resort needs only the newest intact snapshot and the log after it, in every kind of directory."""
 
+import contextlib
 import json
 import shutil
 
@@ -15,8 +16,10 @@ from quorate.admin.entry import main
 from quorate.admin.recovery import recover
 from quorate.admin.recovery.recovery_text import loss_warnings
 from quorate.metadata.image.writer import digest
+from quorate.metadata.raft.log.directory import open_directory
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.raft.log.layout import snapshot_name
+from quorate.metadata.raft.log.segments import LogConfig
 from quorate.metadata.records import KRaftVersionRecord
 from tests import ROOT, unpack
 from tests.admin.disks import BATCHES, CLUSTER, Disk, topic
@@ -287,3 +290,22 @@ def test_recover_reports_a_snapshot_that_differs_from_the_log(tmp_path):
     choice = recover.choose(recover.read_directories([disk.path]), None, 0)
 
     assert "differs from the log" in choice.shown[0].findings()[0]
+
+
+@pytest.mark.parametrize("harm", ["removed", "emptied", "overwritten"])
+@pytest.mark.parametrize(("base", "end"), [(0, 6), (2, 6), (4, 4), (5, 5)])
+def test_a_lost_segment_costs_records_only_after_the_snapshot(tmp_path, base, end, harm):
+    disk = Disk(tmp_path / "node", batches=())
+    opened = open_directory(disk.path, node_id=1, is_controller=True, log_config=LogConfig(segment_bytes=1))
+    with contextlib.closing(opened):
+        for records in BATCHES:
+            disk.append(opened.log, records)
+        disk.snapshot(opened.log, 4, [*BATCHES[0], *BATCHES[1]])
+    segment = disk.path / f"{base:020}.log"
+    segment.unlink()
+    if harm != "removed":
+        segment.write_bytes(b"" if harm == "emptied" else b"x" * 200)
+
+    found = salvage(disk.path)
+
+    assert (found.built().image().offset + 1, found.cut_short is None) == (end, end == 6)

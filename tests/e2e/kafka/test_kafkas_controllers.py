@@ -91,7 +91,7 @@ LIVE: Final = (
     Row("image ls /topics/byName", "{name}/"),
     Row("image cat /configs", '"retention.ms": "1234567"'),
     Row("image tree /cluster --depth 2", "102"),
-    Row("snapshot save {dir}/{name}.backup", "Cluster +{cluster}"),
+    Row("snapshot save {dir}/{name}.backup", "Cluster +{cluster}(?s:.*)confirmed by a majority"),
     Row("topics delete --topic {name}", "Deleted topic {name}"),
 )
 ON_DISK: Final = (

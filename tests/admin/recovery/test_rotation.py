@@ -1,0 +1,113 @@
+"""`snapshot rotate` removes only backups that the new one supersedes."""
+
+import itertools
+import json
+import random
+import shutil
+
+import pytest
+
+from quorate.admin.commands import snapshot
+from quorate.admin.directories import backup
+from quorate.admin.entry import main
+from quorate.metadata.raft.log.files import RealFiles
+from quorate.metadata.raft.log.identity import DirectoryLock
+from tests.admin.commands.test_documented_shapes import check_documented
+from tests.admin.disks import BATCHES, WALL_MS, Disk
+from tests.ports import PORTS
+
+HOUR_MS = 3_600_000
+
+
+@pytest.fixture
+def folder(tmp_path):
+    (tmp_path / "backups").mkdir()
+    return tmp_path / "backups"
+
+
+@pytest.fixture
+def disk(tmp_path):
+    return Disk(tmp_path / "node")
+
+
+@pytest.fixture
+def rotate(folder, monkeypatch, capsys):
+    """Each run is an hour later."""
+    monkeypatch.setattr(snapshot, "wall_ms", itertools.count(WALL_MS, HOUR_MS).__next__)
+    monkeypatch.delenv("QUORATE_BOOTSTRAP", raising=False)
+
+    def run(disk, *more, keep=1, code=0):
+        words = [str(folder), f"--keep={keep}", f"--fallback-directory={disk.path}", *more]
+        assert main(["snapshot", "rotate", *words, "-o", "json"]) == code
+        return json.loads(capsys.readouterr().out)
+
+    return run
+
+
+def stored(folder):
+    return sorted(map(str, folder.glob("*.backup")))
+
+
+def test_rotation_keeps_the_newest_backups_and_records_the_last_time(rotate, disk, folder):
+    runs = [rotate(disk, keep=3) for _ in range(5)]
+
+    assert stored(folder) == [one["file"] for one in runs[2:]]
+    assert runs[-1]["removed"] == [runs[1]["file"]]
+    assert f" {(WALL_MS + 4 * HOUR_MS) // 1000}\n" in (folder / "quorate.prom").read_text()
+    check_documented("snapshot rotate", runs[-1])
+
+
+def test_rotation_leaves_foreign_and_later_files(rotate, disk, folder):
+    first = rotate(disk)["file"]
+    for name in ("by-hand", "quorate-test-20200101T000000.000Z", "quorate-20990101T000000.000Z"):
+        shutil.copy(first, folder / f"{name}.backup")
+    (folder / "quorate-20200101T000000.000Z.backup").write_text("notes")
+    (folder / "quorate-20200102T000000.000Z.backup").mkdir()
+    (folder / "quorate-20200103T000000.000Z.backup").symlink_to("by-hand.backup")
+    before = set(stored(folder))
+
+    second = rotate(disk)["file"]
+
+    assert before.symmetric_difference(stored(folder)) == {first, second}
+
+
+@pytest.mark.parametrize("emptied", [{"cluster_id": "another"}, {"batches": BATCHES[:1]}])
+def test_a_cluster_that_lost_its_data_does_not_push_out_its_backups(rotate, disk, folder, tmp_path, emptied):
+    good = rotate(disk)["file"]
+    empty = Disk(tmp_path / "empty", **emptied)
+    rotate(empty)
+
+    last = rotate(empty)
+
+    assert (stored(folder), last["spared"]) == ([good, last["file"]], [good])
+
+
+def test_the_fallback_is_unconfirmed_and_leaves_the_confirmed_backup(rotate, disk, folder):
+    lock = DirectoryLock.take(RealFiles(), disk.path)
+    confirmed = rotate(disk)
+    lock.release()
+
+    last = rotate(disk, f"--bootstrap=127.0.0.1:{PORTS.reserve(random.Random())}", "--timeout=1")
+
+    assert (confirmed["leader_confirmed"], last["leader_confirmed"]) == (True, False)
+    assert stored(folder) == [confirmed["file"], last["file"]]
+    assert 'confirmed{backup="quorate"} 0' in (folder / "quorate.prom").read_text()
+
+
+def test_a_backup_that_fails_its_verification_changes_nothing(rotate, disk, folder, monkeypatch):
+    rotate(disk)
+    before = {path: path.read_bytes() for path in folder.iterdir()}
+    (folder / "quorate-20200101T000000.000Z.part.tmp").write_text("left by a killed run")
+    monkeypatch.setattr(backup, "write_backup_file", lambda path, content: path.write_bytes(content[:-1]))
+
+    rotate(disk, code=1)
+
+    assert {path: path.read_bytes() for path in folder.iterdir()} == before
+
+
+def test_rotation_refuses_a_path_as_its_name_and_a_missing_folder(rotate, disk, folder):
+    rotate(disk, "--name=../other", code=2)
+    folder.rmdir()
+    rotate(disk, code=1)
+
+    assert not folder.exists()
