@@ -48,6 +48,9 @@ _LEADER_TOO_OLD: Final = (
 class Host(LeaderHost, Protocol):
     """The part of a `Replica` that a member needs."""
 
+    @property
+    def is_left_behind(self) -> bool: ...
+
     def request_turn(self) -> None: ...
 
     def turn_later(self) -> None: ...
@@ -147,7 +150,7 @@ class Member(StateMachine):
 
     def connect(self, connection: Connection, request: Connect) -> None:
         """Takes the first message of a connection."""
-        if self.is_serving:
+        if self.is_serving and not self._host.is_left_behind:
             self.connections.connect(connection, request)
         else:
             self.connections.close(connection)

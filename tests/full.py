@@ -63,6 +63,7 @@ def matrix(
         Run((sys.executable, "-m", "pytest", *pytest_options), everything),
         Run((*simulator, "--count", str(seeds))),
         Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "ensemble")),
+        Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "minority")),
         Run(
             (
                 sys.executable,

@@ -10,7 +10,7 @@ ONLY_TWO_STEPS = ("--fuzz-seconds", "0", "--fault-minutes", "0", "--clusters", "
 
 
 def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_and_the_faults() -> None:
-    tests, _, _, model, fuzzer, faults, overload, offline, *suites = full.matrix(first_seed=3, seeds=2_000)
+    tests, _, _, _, model, fuzzer, faults, overload, offline, *suites = full.matrix(first_seed=3, seeds=2_000)
 
     assert tests.words == (sys.executable, "-m", "pytest")
     assert tests.environment == {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
@@ -33,7 +33,7 @@ def test_the_matrix_passes_its_seeds_to_the_simulator(capfd: pytest.CaptureFixtu
     assert code == 0, said
     assert "seed 11:" in said.out
     assert "seed 12:" in said.out
-    assert said.out.count("          ok  ") == 4
+    assert said.out.count("          ok  ") == 5
 
 
 @pytest.mark.slow
@@ -46,7 +46,7 @@ def test_the_matrix_continues_after_a_failure_and_exits_with_the_highest_code(
     assert code == 4  # pytest's "usage"
     assert "exit code 4" in said.out
     assert "seed 11:" in said.out
-    assert said.out.count("          ok  ") == 3
+    assert said.out.count("          ok  ") == 4
 
 
 def test_a_step_that_a_signal_ended_counts_as_a_failure() -> None:

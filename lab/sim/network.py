@@ -69,6 +69,8 @@ class Network:
         self.cut: set[tuple[NodeId, NodeId]] = set()
         self.broken: dict[tuple[NodeId, NodeId], PeerFailure] = {}
         """Links on which requests fail immediately, as with a rejecting firewall."""
+        self.undialable: set[tuple[NodeId, NodeId]] = set()
+        """Links that drop requests but carry responses, as with a firewall that drops new connections."""
         self.calls: dict[Token, Call] = {}
         self.loss, self.duplicate, self.damage = options.loss, options.duplicate, options.damage
         self.on_corruption: Callable[[], None] = lambda: None
@@ -107,7 +109,7 @@ class Network:
                 message.request,
                 peer=message.peer,
             )
-            if self._lost(source.id, target.id):
+            if (source.id, target.id) in self.undialable or self._lost(source.id, target.id):
                 self.trace.sent(source.id, target.id, message.request, None)
                 continue
             self.calls[call.token] = call
@@ -281,6 +283,7 @@ class Network:
     def heal(self) -> None:
         self.cut.clear()
         self.broken.clear()
+        self.undialable.clear()
         self.slow.clear()
         self.narrow.clear()
         self.loss = self.duplicate = self.damage = 0.0

@@ -5,7 +5,7 @@ and how often.
 """
 
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any, Final
 
 import attrs
@@ -54,6 +54,8 @@ class WorldOptions:
     """Of all nodes together, by time; see also `snapshot_bytes`."""
     wipe_every_ms: int | None = None
     """A voter loses its disk and restarts with a new directory id. A majority always stays intact."""
+    lasting_fault: str | None = None
+    """A fault of `minority`, which follows the others."""
     fetch_max_bytes: int = 8 * 1024 * 1024
     snapshot_max_bytes: int = 1024 * 1024
 
@@ -174,6 +176,8 @@ class WorldOptions:
     @property
     def steps(self) -> int:
         """The number of events in the safety phase. A whole cluster needs more to start up."""
+        if self.lasting_fault is not None:
+            return 500
         if self.work_ms:
             return 3000
         return 2500 if self.is_whole or self.zookeeper_clients else 1200
@@ -627,20 +631,3 @@ def difference(drawn: WorldOptions, options: WorldOptions) -> str:
         if value != getattr(reached, field.name):
             words.append(f"--set {field.name}={str(value).replace(' ', '')}")
     return " ".join(words)
-
-
-KINDS: Final[Mapping[str, Callable[[int], WorldOptions]]] = {
-    "any": draw,
-    "plain": draw_plain,
-    "bare": draw_bare,
-    "narrow": draw_narrow,
-    "single": draw_single,
-    "whole": draw_whole,
-    "changing": draw_changing,
-    "moving": draw_moving,
-    "eligible": draw_eligible,
-    "steady": steady_brokers,
-    "ensemble": draw_ensemble,
-    "overload": draw_overload,
-}
-"""The option generators that `--kind` selects. The default is "any"."""

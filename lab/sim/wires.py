@@ -114,7 +114,7 @@ class Wires:
 
     def _arrive(self, exchange: Exchange) -> None:
         target = exchange.target
-        if not target.up:
+        if not target.up or (exchange.source.id, target.id) in self._network.undialable:
             self._finish(exchange, NoResponse.NOT_WRITTEN)
             return
         if exchange.source.incarnation != exchange.source_incarnation:

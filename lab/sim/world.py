@@ -19,6 +19,7 @@ from quorate.lab.sim.disk import Disk, SimLog
 from quorate.lab.sim.images import ImageLaws
 from quorate.lab.sim.laws import Laws
 from quorate.lab.sim.machine import Machine, SimMachine, Values
+from quorate.lab.sim.minority import LastingFault
 from quorate.lab.sim.moves import Moves
 from quorate.lab.sim.nemesis import Nemesis
 from quorate.lab.sim.network import CLUSTER_ID, FIRST_PORT, LISTENER, Network
@@ -400,6 +401,8 @@ class World:
         if self.options.move_every_ms is not None:
             self._restart_lost_observers()
         self._format_stranded_observers()
+        if self.options.lasting_fault is not None:
+            LastingFault(self).run(self.options.lasting_fault)
         if self.ensemble is not None:
             self.ensemble.check_liveness(self.run_while)
         elif self.sessions is None:

@@ -147,6 +147,8 @@ class BeginQuorumEpochResponse:
     """The voter is far behind with replaying its log."""
     receiving: bool = own_tag(10_002, "bool", default=False)
     """The response to the voter's last fetch is still arriving."""
+    short_of_space: bool = own_tag(10_003, "bool", default=False)
+    """The voter's disk is below its free-space floor."""
 
 
 @attrs.frozen(kw_only=True)
@@ -238,6 +240,8 @@ class FetchRequest:
     """This field and the next two let the leader compare the logs (`raft.core.set_back`)."""
     last_append_ms: int = own_tag(10_004, "int64", default=-1)
     objects: bool = own_tag(10_005, "bool", default=False)
+    read_round: int = own_tag(10_006, "int64", default=0)
+    """It repeats that of the last response, and so confirms the leader (`raft.core.read_index`)."""
 
 
 @attrs.frozen(kw_only=True)
@@ -296,6 +300,7 @@ class FetchResponse:
     node_endpoints: tuple[NodeEndpoint, ...] = ()
     history_id: int = own_tag(10_002, "int64", default=-1)
     began_ms: int = own_tag(10_003, "int64", default=-1)
+    read_round: int = own_tag(10_004, "int64", default=0)
 
 
 @attrs.frozen(kw_only=True)

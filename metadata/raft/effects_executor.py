@@ -158,6 +158,7 @@ def _with_data(log: Log, response: Response) -> Response:
                 recovery_id=response.recovery_id,
                 history_id=response.history_id,
                 began_ms=response.began_ms,
+                read_round=response.read_round,
             )
         case FetchSnapshotResponse(read=read) if read is not None:
             try:

@@ -80,7 +80,9 @@ class ResponseWriter:
 
     def write(self, response: FetchResponse, version: int, number: int) -> bytes | None:
         """The frame with its length prefix; None: only the general codec can encode it."""
-        if response.began_ms is not None:  # once for each replica: it must not replace the template
+        if (
+            response.began_ms is not None or response.read_round
+        ):  # these are rare, and must not replace the template
             return None
         template = self._template
         if template is None or not template.matches(response, version):
@@ -120,7 +122,7 @@ class FetchCodec:
             UnencodableValue: as `table.encode_request`.
         """
         watermark, template = request.high_watermark, self._request_template
-        if watermark is None:
+        if watermark is None or request.read_round:
             return self._general(request, version, number)
         if template is None or not template.matches(request, version):
             template = self._request_template = self._new_template(request, version)
@@ -272,6 +274,7 @@ class _ReceivedTemplate:
             accepted_by=like.accepted_by,
             last_append_ms=like.last_append_ms,
             objects=like.objects,
+            read_round=like.read_round,
         )
 
 
@@ -330,6 +333,7 @@ def _with_numbers(like: wire.FetchRequest, offset: int, watermark: int) -> wire.
         accepted_by=like.accepted_by,
         last_append_ms=like.last_append_ms,
         objects=like.objects,
+        read_round=like.read_round,
         history_id=like.history_id,
     )
 

@@ -250,6 +250,7 @@ def _fetch_to_wire(request: raft.FetchRequest, cluster_id: str) -> wire.FetchReq
         accepted_by=_time_to_wire(request.accepted_by or None),  # an earlier release gets its own bytes
         last_append_ms=_time_to_wire(request.last_append_ms),
         objects=request.objects,
+        read_round=request.read_round,
         max_bytes=request.max_bytes,
         topics=(wire.FetchTopic(topic_id=QUORATE_TOPIC_ID, partitions=(partition,)),),
     )
@@ -277,6 +278,7 @@ def fetch_from_wire(request: wire.FetchRequest, topic_id: uuid.UUID = QUORATE_TO
         accepted_by=_time_from_wire(request.accepted_by),
         last_append_ms=_time_from_wire(request.last_append_ms),
         objects=request.objects,
+        read_round=request.read_round,
         history_id=_time_from_wire(request.history_id),
     )
 
@@ -374,6 +376,7 @@ def response_to_wire(response: raft.Response) -> WireResponse:
                 new_endpoint_works=response.new_endpoint_works,
                 replaying=response.replaying,
                 receiving=response.receiving,
+                short_of_space=response.short_of_space,
             )
         case raft.FetchResponse():
             records = b"".join(batch.data for batch in response.batches)
@@ -422,6 +425,7 @@ def fetched_to_wire(response: raft.FetchResponse, topic_id: uuid.UUID, records: 
         node_endpoints=_nodes(response.leader),
         history_id=_time_to_wire(response.history_id),
         began_ms=_time_to_wire(response.began_ms),
+        read_round=response.read_round,
     )
 
 
@@ -470,6 +474,7 @@ def response_from_wire(response: WireResponse, listener: str) -> raft.Response:
                 new_endpoint_works=response.new_endpoint_works,
                 replaying=response.replaying,
                 receiving=response.receiving,
+                short_of_space=response.short_of_space,
             )
         case wire.EndQuorumEpochResponse():
             ended = _only_response(_only_response(response.topics).partitions)
@@ -506,6 +511,7 @@ def _fetched_from_wire(response: wire.FetchResponse, listener: str) -> raft.Fetc
         recovery_id=None if topic.topic_id == QUORATE_TOPIC_ID else topic.topic_id,
         history_id=_time_from_wire(response.history_id),
         began_ms=_time_from_wire(response.began_ms),
+        read_round=response.read_round,
     )
 
 

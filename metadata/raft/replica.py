@@ -4,7 +4,7 @@ import uuid
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Iterator
-from typing import Final, Protocol
+from typing import Protocol
 
 import attrs
 
@@ -48,13 +48,11 @@ from quorate.metadata.raft.snapshot_writer import SnapshotSchedule, Snapshotter,
 from quorate.metadata.raft.state_machine import StateMachine
 from quorate.metadata.raft.status.metrics import ReplicaMetrics, replica_metrics
 from quorate.metadata.raft.status.quorum import QuorumStatus, live_observers, quorum_status
-from quorate.metadata.raft.status.readiness import readiness_checks
+from quorate.metadata.raft.status.readiness import is_left_behind, readiness_checks
 
 Respond = Callable[[Response | None], None]
 """Takes the response to a received request; None: the request has another cluster id."""
 Steps = Iterator[Callable[[], None] | SnapshotInstalled]
-
-_HAND_OVER_EVERY_MS: Final = 600_000
 
 
 class Replica(ABC):
@@ -95,7 +93,8 @@ class Replica(ABC):
         if limits.last_free_bytes is not None:
             last_bytes = min(limits.last_free_bytes, free_space_floor_bytes // 4)
             self._last_space = FreeSpace(lambda: self.space.free_bytes or 0, last_bytes)
-        self._next_hand_over_ms, self._works_below_floor = 0, False
+        self._reported_space = SpaceChanged(low=False)
+        self._has_tried_to_free = False
         self.snapshots = Snapshotter(core, log, schedule, self.space, limits.snapshot_batch)
         self._applier = Applier(
             core, log, machine, schedule, limits, self.now_ms, on_loaded_slice=self.on_loaded_slice
@@ -415,9 +414,14 @@ class Replica(ABC):
         return self._core.election.was_voter and not self._core.is_voter
 
     @property
+    def is_left_behind(self) -> bool:
+        """Tells whether it has stopped fetching, or is so far behind its leader that clients should go elsewhere."""
+        return is_left_behind(self._core, self._applier.applied)
+
+    @property
     def disk_low(self) -> bool:
         """Below the free-space floor."""
-        return self._core.disk_low or self._works_below_floor
+        return self._core.disk_low or self._core.short_of_space
 
     @property
     def is_catching_up(self) -> bool:
@@ -514,37 +518,39 @@ class Replica(ABC):
     def check_space(self) -> None:
         """Tells the core when the free space crosses its floor. The subclass calls it every second."""
         space, last = self.space, self._last_space
-        has_changed = space.check()
+        space.check()
         if last is not space:
-            self._go_on_below_floor(has_changed=has_changed)
-            has_changed = last.check()
-        if not has_changed:
-            return
-        if last.is_low:
-            self.report_error(
-                "the disk is almost full: this node rejects writes and does not stand for election",
-                free_bytes=space.free_bytes,
-                floor_bytes=space.floor_bytes,
-            )
-        self.submit(SpaceChanged(low=last.is_low))
+            last.check()
+        self.snapshots.schedule.is_short_of_space = space.is_low
+        is_first_try = not self._has_tried_to_free
+        self._has_tried_to_free = space.is_low
+        if space.is_low and self._free_replaced_log() and is_first_try:
+            return  # the next check shows whether that was enough
+        found = SpaceChanged(low=last.is_low, short=space.is_low)
+        if found != self._reported_space:
+            self._report_space(found)
+            self._reported_space = found
+            self.submit(found)
 
-    def _go_on_below_floor(self, *, has_changed: bool) -> None:
-        """A leader cannot know whether another voter has room. So it hands over, but only now and then."""
-        space = self.space
-        self._works_below_floor = space.is_low
-        if has_changed and space.is_low:
-            self.report_error(
-                "the disk is below its free-space floor: while this node leads, its state may only shrink",
-                free_bytes=space.free_bytes,
-                floor_bytes=space.floor_bytes,
-            )
-        elif has_changed:
-            self.note("is above its free-space floor again")
-        may_hand_over = self.leads and len(self._core.voters) > 1 and self.now_ms() >= self._next_hand_over_ms
-        if space.is_low and may_hand_over:
-            self._next_hand_over_ms = self.now_ms() + _HAND_OVER_EVERY_MS
-            reason = "its disk is almost full, another voter may have room"
-            self.submit(ResignRequested(self._core.election.epoch, reason, in_turn=True))
+    def _free_replaced_log(self) -> bool:
+        """Gives up what is kept only for replicas that lag. Returns whether that may end the shortage."""
+        use = self.log.use()
+        reserve = retention.reserve(use)
+        if reserve is None:
+            return False
+        self.submit(RetentionReached(reserve.replaced_by))
+        return (self.space.free_bytes or 0) + reserve.byte_count >= self._last_space.floor_bytes
+
+    def _report_space(self, found: SpaceChanged) -> None:
+        if found.low:
+            text = "the disk is almost full: this node rejects writes and does not stand for election"
+        elif found.short:
+            text = "the disk is below its free-space floor: while this node leads, its state may only shrink"
+        else:
+            if not self._reported_space.low:  # otherwise the core says it
+                self.note("is above its free-space floor again")
+            return
+        self.report_error(text, free_bytes=self.space.free_bytes, floor_bytes=self.space.floor_bytes)
 
 
 class Superseded(Exception):

@@ -53,6 +53,25 @@ def oldest_kept(use: LogUse, limits: RetentionLimits, wall_ms: int) -> OffsetAnd
     return kept[0].id if len(kept) < before else None
 
 
+@attrs.frozen(kw_only=True)
+class Reserve:
+    """The files that the newest snapshot has replaced. A node that is short of space deletes them at once."""
+
+    replaced_by: OffsetAndEpoch
+    byte_count: int
+
+
+def reserve(use: LogUse) -> Reserve | None:
+    """Returns None if no file would be deleted."""
+    snapshots = [one for one in use.snapshots if one.id.offset > 0]
+    if not snapshots:
+        return None
+    *older, newest = snapshots
+    replaced_log = [part for part in use.parts[:-1] if part.end <= newest.id.offset]
+    byte_count = sum(one.byte_count for one in older) + sum(part.byte_count for part in replaced_log)
+    return Reserve(replaced_by=newest.id, byte_count=byte_count) if byte_count else None
+
+
 def _too_large(use: LogUse, kept: list[SnapshotUse], limits: RetentionLimits) -> bool:
     if limits.max_bytes is None:
         return False

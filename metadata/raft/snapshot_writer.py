@@ -66,6 +66,8 @@ class SnapshotSchedule:
     """The size of the newest snapshot."""
     duration_ms: int = 0
     """Of the last snapshot that this process wrote."""
+    is_short_of_space: bool = False
+    """Then a snapshot is also due when it would replace far more log than its own size."""
     _busy_ms: int = -_QUIET_MS
     _busy_bytes: int = 0
     """The time and `bytes_since` when the log was last found not quiet."""
@@ -88,6 +90,8 @@ class SnapshotSchedule:
         self.last_ms = now_ms
 
     def due(self, now_ms: int) -> bool:
+        if self.is_short_of_space and self.bytes_since >= max(self.max_bytes // 8, 4 * self.snapshot_bytes):
+            return True
         if self.snapshot_bytes >= _LARGE_BYTES:
             if self._is_large_one_due(now_ms):
                 return True

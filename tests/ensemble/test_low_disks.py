@@ -1,15 +1,10 @@
 """Members whose disks are below the free-space floor."""
 
-import pytest
-
-from quorate.metadata.raft.core.events import ResignRequested
-from quorate.metadata.raft.core.messages import EndQuorumEpochRequest
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import members
 from tests.ensemble.raw_client import until
 from tests.ensemble.requests import create, delete
-from tests.paper.rig import CoreRig
 
 MIB = 1024 * 1024
 PATIENT = {"quorate.fetch.timeout.ms": 4000}
@@ -35,7 +30,7 @@ async def test_three_members_below_the_floor_elect_a_leader_and_delete(tmp_path,
         await m.kill(1, 2, 3)
         free.update(dict.fromkeys("123", 33 * MIB))
         await m.start_all(lines, 1, 2, 3)
-        await until(lambda: m.running.get(leader(m)) and m.running[leader(m)].node._next_hand_over_ms, 0.02)
+        await until(lambda: leader(m), 0.02)
 
         client = await m.client(2)
         assert (await client.call(create("/new"))).error == ErrorCode.QUOTA_EXCEEDED
@@ -59,14 +54,4 @@ async def test_leader_below_the_floor_hands_over_and_stops_fetching_near_the_end
         free[str(low)] = 31 * MIB
         await until(lambda: m.running[low].node._core.disk_low, 0.02)
         assert "not currently serving requests" in await m.port(low).four_letter_word(b"srvr")
-
-
-@pytest.mark.parametrize(("in_turn", "successors"), [(False, [1, 3]), (True, [3, 1])])
-def test_hand_over_for_space_does_not_go_straight_back(in_turn, successors):
-    """Otherwise members 1 and 2 would pass the leadership to each other, although member 3 has room."""
-    rig = CoreRig(me=2)
-    rig.become_leader()
-
-    rig.step(ResignRequested(rig.epoch, "a test", in_turn=in_turn))
-
-    assert [key.id for key in rig.sent(EndQuorumEpochRequest)[0][1].preferred] == successors
+        assert m.running[low].node.is_left_behind

@@ -367,6 +367,14 @@ def test_full_tree_or_disk_admits_only_writes_that_do_not_grow_the_tree(full: st
     assert rig.request(create("/a")) == 0
 
 
+def test_a_member_that_is_left_behind_turns_new_clients_away() -> None:
+    rig = Rig()
+    rig.host.is_left_behind = True
+    assert rig.connect().connection.is_closed
+    rig.host.is_left_behind = False
+    assert rig.connect().session
+
+
 def test_session_above_the_limit_is_refused_and_others_may_resume() -> None:
     rig = Rig(sessions=2)
     second, third = rig.connect(), rig.connect()

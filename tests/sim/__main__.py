@@ -13,7 +13,8 @@ from collections.abc import Iterable, Sequence
 
 import attrs
 
-from quorate.lab.sim.options import KINDS, WITHOUT, WorldOptions, difference, with_value, without
+from quorate.lab.sim.kinds import KINDS
+from quorate.lab.sim.options import WITHOUT, WorldOptions, difference, with_value, without
 from quorate.lab.sim.recording import Recording
 from quorate.lab.sim.world import Outcome, World
 from tests.sim.figures import Figures

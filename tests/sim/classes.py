@@ -313,6 +313,12 @@ CLASSES: Final = (
             "clients_take_no_turns",
         ),
     ),
+    BugClass(
+        33,
+        "the lasting fault of a minority stops a healthy majority",
+        "our own",
+        ("confirmation_needs_dialling", "space_of_voters_is_unknown"),
+    ),
 )
 
 _HEAD: Final = """# Bug classes

@@ -10,7 +10,8 @@ from typing import Any
 
 import pytest
 
-from quorate.lab.sim.options import KINDS, WorldOptions
+from quorate.lab.sim.kinds import KINDS
+from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.recording import Recording
 from quorate.lab.sim.world import Outcome, World
 from tests.sim import planted_bugs

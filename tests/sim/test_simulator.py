@@ -12,8 +12,9 @@ import attrs
 import pytest
 
 from quorate.lab.sim.history import Ending, Kind
+from quorate.lab.sim.kinds import KINDS
 from quorate.lab.sim.node import SimNode
-from quorate.lab.sim.options import KINDS, WorldOptions
+from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.replica import FLOOR_BYTES
 from quorate.lab.sim.world import World
 from quorate.metadata.raft.core.transitions import RoleName

@@ -18,7 +18,7 @@ a second reading. A module imports only those below it:
 - `addresses`     the addresses of the other voters · `pacing` observers get frequent commits in batches
 - `transfers`     the sizes of responses on slow links · `holds` the snapshots that are kept for their readers
 
-Writes: `disk_low`, `duplicate`, `outstanding`, `prompt_until_ms`, `replaying`, `shutting_down`.
+Writes: `duplicate`, `outstanding`, `prompt_until_ms`, `replaying`, `shutting_down`.
 """
 
 from typing import assert_never
@@ -194,10 +194,9 @@ class RaftCore(CoreState):
                 snapshots.delete_before(self, event.oldest_kept, now_ms)
             case ResignRequested():
                 if self.leads and self.election.epoch == event.epoch:
-                    resignation.resign(self, now_ms, event.reason, in_turn=event.in_turn)
-            case SpaceChanged(low=low):
-                self.disk_low = low
-                disk_health.on_space_changed(self, now_ms)
+                    resignation.resign(self, now_ms, event.reason)
+            case SpaceChanged():
+                disk_health.on_space_changed(self, event, now_ms)
             case ReplayChanged():
                 self.replaying = event.behind
             case CommitAwaited():
@@ -223,6 +222,8 @@ class RaftCore(CoreState):
             duplicates.poll(self, now_ms)
         if self.log.flush_running:
             disk_health.poll_flush(self, now_ms)
+        if self.short_of_space:
+            disk_health.poll_space(self, now_ms)
         elections.poll(self, now_ms)
         if self._may_change_voters():
             membership.poll(self, now_ms)
@@ -258,6 +259,7 @@ class RaftCore(CoreState):
                 elections.on_end_quorum_epoch(self, token, request, now_ms)
             case FetchRequest():
                 if not set_back.intercepts(self, event, request, now_ms):
+                    read_index.on_fetch(self, request, now_ms)
                     replication.on_fetch(self, token, request, now_ms)
             case FetchSnapshotRequest():
                 snapshots.on_fetch_snapshot(self, token, request, now_ms)
@@ -296,7 +298,8 @@ class RaftCore(CoreState):
                 membership.on_begin_response(self, response, now_ms)
                 takeover.on_begin_response(self, pending.peer.id, response)
                 replication.on_begin_response(self, pending.peer.id, response, now_ms)
-                read_index.on_response(self, correlation, response, now_ms)
+                disk_health.on_begin_response(self, pending.peer.id, response)
+                read_index.on_response(self, pending.peer.id, correlation, response, now_ms)
             case EndQuorumEpochRequest():
                 elections.on_end_quorum_response(self, pending.peer, response, now_ms)
             case FetchRequest() as request:
@@ -331,7 +334,7 @@ class RaftCore(CoreState):
             case VoteRequest() as request:
                 elections.on_vote_failure(self, pending.peer, request, failure, now_ms)
             case BeginQuorumEpochRequest():
-                read_index.on_failure(self, correlation, now_ms)  # BeginQuorumEpoch is repeated anyway
+                read_index.on_failure(self, pending.peer.id, correlation, now_ms)  # it is repeated anyway
             case EndQuorumEpochRequest():
                 elections.on_end_quorum_failure(self, pending.peer, failure, now_ms)
             case FetchRequest() | FetchSnapshotRequest():

@@ -3,16 +3,26 @@
 The followers of a leader with a stalled disk still form a majority, so its writes go on. But it counts for nothing, and
 the next restart of a follower would stop the quorum without a visible reason.
 
-Writes: `flush_overdue`.
+Voters report their space in the BeginQuorumEpoch response. A voter that is short of it may have the longest log, and so
+win an election. It then resigns as soon as one with room has that log.
+
+Writes: `disk_low`, `flush_overdue`, `role`, `short_of_space`.
 """
 
-from quorate.metadata.raft.core import resignation
+from quorate.metadata.ids import NodeId
+from quorate.metadata.raft.core import resignation, takeover
+from quorate.metadata.raft.core.events import SpaceChanged
+from quorate.metadata.raft.core.messages import BeginQuorumEpochResponse, Response
 from quorate.metadata.raft.core.roles import Leader, Progress
 from quorate.metadata.raft.core.state import CoreState
 
 
-def on_space_changed(core: CoreState, now_ms: int) -> None:
+def on_space_changed(core: CoreState, event: SpaceChanged, now_ms: int) -> None:
     """A leader with a full disk resigns if enough other voters fetch; a voter with a full disk does not fetch."""
+    core.short_of_space = event.low or event.short
+    if core.disk_low == event.low:
+        return
+    core.disk_low = event.low
     core.note("is below its free-space floor" if core.disk_low else "has room on its disk again")
     role = core.role
     if not core.disk_low or not isinstance(role, Leader):
@@ -21,6 +31,23 @@ def on_space_changed(core: CoreState, now_ms: int) -> None:
         len(_voters_since(core, role, now_ms - core.config.fetch_timeout_ms)) + 1 >= core.voters.majority
         and len(core.voters) > 1
     ):
+        resignation.resign(core, now_ms, "its disk is almost full, another voter has room")
+
+
+def on_begin_response(core: CoreState, voter_id: NodeId, response: Response) -> None:
+    if isinstance(core.role, Leader) and isinstance(response, BeginQuorumEpochResponse):
+        core.role.short_of_space[voter_id] = response.short_of_space
+
+
+def poll_space(core: CoreState, now_ms: int) -> None:
+    """While this replica is short of space, it hands the leadership to the first voter that is ready and has room."""
+    role = core.role
+    if not isinstance(role, Leader):
+        return
+    ready = takeover.ready_voters(core, role)
+    if core.disk_low and len(ready) < core.voters.majority:
+        return  # as a follower it would not fetch, and its successor could commit nothing
+    if any(role.short_of_space.get(one) is False and one not in role.undialable for one in ready):
         resignation.resign(core, now_ms, "its disk is almost full, another voter has room")
 
 

@@ -524,6 +524,7 @@ def on_begin_quorum_epoch(
         new_endpoint_works=new_endpoint_works,
         replaying=core.replaying,
         receiving=receiving,
+        short_of_space=core.short_of_space,
     )
     core.respond(token, response)
 

@@ -127,8 +127,6 @@ class ResignRequested:
 
     epoch: Epoch
     reason: str
-    in_turn: bool = False
-    """Of equal successors the next higher id comes first, so that repeated hand-overs reach every voter."""
 
 
 @attrs.frozen
@@ -136,6 +134,9 @@ class SpaceChanged:
     """Free disk space crossed the floor. The floor is reached before ENOSPC, which ends the process."""
 
     low: bool
+    """The replica must neither fetch nor stand for election."""
+    short: bool = False
+    """It is below its floor, but may still work there. That is so for the member of an ensemble."""
 
 
 @attrs.frozen

@@ -89,6 +89,7 @@ def _fetch(core: CoreState, now_ms: int) -> None:
         history_id=core.election.history_id,
         accepted_by=role.accepted_by if isinstance(role, Follower) else None,
         objects=isinstance(role, Follower) and role.objects,
+        read_round=role.read_round if isinstance(role, Follower) else 0,
     )
     core.send(peer, request, now_ms)
 
@@ -161,6 +162,7 @@ def on_fetch_response(
         set_back.object_to(core, role, response, loss, now_ms)
         return
     core.on_leader_response(role, now_ms)
+    role.read_round = response.read_round
     history_ids.on_fetched(core, response)
     core.leader_high_watermark = response.high_watermark or core.leader_high_watermark
     if peer.replica is None:

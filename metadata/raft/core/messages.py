@@ -79,6 +79,8 @@ class BeginQuorumEpochResponse:
     """The voter is far behind with replaying its log (`takeover`)."""
     receiving: bool = False
     """The response to the voter's last fetch is still arriving, so it cannot fetch again yet (`transfers`)."""
+    short_of_space: bool = False
+    """The voter's disk is below its free-space floor (`disk_health`)."""
 
 
 @attrs.frozen(kw_only=True)
@@ -116,6 +118,8 @@ class FetchRequest:
     """Until then: the append time of the batch before `offset`. The shell reads it when it sends the request."""
     objects: bool = False
     """The leader's last response would have removed committed records."""
+    read_round: int = 0
+    """It repeats the number in the leader's last response."""
 
 
 @value_class
@@ -146,6 +150,8 @@ class FetchResponse:
     history_id: int | None = None
     began_ms: int | None = None
     """In response to `last_append_ms`: when the sender became the leader, as the name of this leadership."""
+    read_round: int = 0
+    """The number of a round that the voter shall confirm with its next Fetch, or 0 (`read_index`)."""
 
 
 @attrs.frozen(kw_only=True)

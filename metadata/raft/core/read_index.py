@@ -2,8 +2,11 @@
 
 A deposed leader that does not know its successor would return stale data. So before a read is served, a majority must
 confirm this epoch in response to a request sent after the read arrived. One round of BeginQuorumEpoch requests, matched
-by correlation id, serves all waiting reads; later reads wait for the next round. A Fetch confirms nothing: it may have
-been sent before its sender voted for another candidate, and clocks are not trusted.
+by correlation id, serves all waiting reads; later reads wait for the next round. A plain Fetch confirms nothing: it
+may have been sent before its sender voted for another candidate, and clocks are not trusted.
+
+Followers dial the leader to fetch, so a leader keeps its role even if it cannot dial them. It then puts the round's
+number into its responses to their Fetches. A Fetch that repeats the number was sent after the round began, and counts.
 
 The response must include everything committed when the read arrived, and everything that earlier leaders committed. The
 latter is below the end of the first record of this epoch.
@@ -12,11 +15,16 @@ Writes: `role`.
 """
 
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.ids import Offset
-from quorate.metadata.raft.core import addresses, elections
+from quorate.metadata.ids import NodeId, Offset
+from quorate.metadata.raft.core import addresses, elections, replication
 from quorate.metadata.raft.core.effects import ReadResult
 from quorate.metadata.raft.core.events import Correlation, ReadId, Token
-from quorate.metadata.raft.core.messages import BeginQuorumEpochResponse, FetchResponse, Response
+from quorate.metadata.raft.core.messages import (
+    BeginQuorumEpochResponse,
+    FetchRequest,
+    FetchResponse,
+    Response,
+)
 from quorate.metadata.raft.core.roles import HeldResponse, Leader, PendingRead, ReadRound
 from quorate.metadata.raft.core.state import CoreState
 
@@ -43,20 +51,29 @@ def respond_if_leading(
 
 def _begin_round(core: CoreState, role: Leader, now_ms: int) -> None:
     reads, role.waiting_reads = role.waiting_reads, []
-    current = role.read_round = ReadRound(reads)
+    role.rounds_begun += 1
+    role.read_round = ReadRound(reads, role.rounds_begun)
+    _ask(core, role, role.read_round, now_ms)
+
+
+def _ask(core: CoreState, role: Leader, current: ReadRound, now_ms: int) -> None:
     for peer in addresses.other_voters(core):
         current.asked[elections.announce_to(core, role, peer, now_ms)] = peer.id
+    if role.undialable:
+        replication.complete_prompt(core, now_ms)
     _settle(core, role, current, now_ms)
 
 
-def on_response(core: CoreState, correlation: Correlation, response: Response, now_ms: int) -> None:
+def on_response(
+    core: CoreState, peer_id: NodeId, correlation: Correlation, response: Response, now_ms: int
+) -> None:
     """Handles a response to BeginQuorumEpoch, which may belong to the round."""
     role = core.role
-    current = role.read_round if isinstance(role, Leader) else None
-    if not isinstance(role, Leader) or current is None:
+    if not isinstance(role, Leader):
         return
-    peer_id = current.asked.pop(correlation, None)
-    if peer_id is None:
+    role.undialable.discard(peer_id)
+    current = role.read_round
+    if current is None or current.asked.pop(correlation, None) is None:
         return
     leader = response.leader
     follows = leader.epoch == core.election.epoch and leader.leader_id == core.id
@@ -65,10 +82,34 @@ def on_response(core: CoreState, correlation: Correlation, response: Response, n
     _settle(core, role, current, now_ms)
 
 
-def on_failure(core: CoreState, correlation: Correlation, now_ms: int) -> None:
+def on_failure(core: CoreState, peer_id: NodeId, correlation: Correlation, now_ms: int) -> None:
+    """A BeginQuorumEpoch has failed, so that voter is asked through its Fetch from now on."""
     role = core.role
-    current = role.read_round if isinstance(role, Leader) else None
-    if isinstance(role, Leader) and current is not None and current.asked.pop(correlation, None) is not None:
+    if not isinstance(role, Leader):
+        return
+    role.undialable.add(peer_id)
+    current = role.read_round
+    if current is None:
+        return
+    replication.complete_prompt(core, now_ms)
+    if current.asked.pop(correlation, None) is not None:
+        _settle(core, role, current, now_ms)
+
+
+def on_fetch(core: CoreState, request: FetchRequest, now_ms: int) -> None:
+    """Counts a voter's Fetch that repeats the number of the open round.
+
+    Safety rule: only this round's number counts, in this epoch. Otherwise: B repeats round 1, but its Fetch is delayed.
+    B elects C, which commits x. A begins round 2 for a later read, takes that Fetch for B's consent, and misses x.
+    """
+    role = core.role
+    if not isinstance(role, Leader) or (current := role.read_round) is None:
+        return
+    if request.read_round != current.number or request.epoch != core.election.epoch:
+        return
+    voter = request.replica
+    if voter.id != core.id and core.voters.contains(voter) and voter not in role.duplicates:
+        current.agreed.add(voter.id)
         _settle(core, role, current, now_ms)
 
 
@@ -92,5 +133,6 @@ def _settle(core: CoreState, role: Leader, current: ReadRound, now_ms: int) -> N
 def poll(core: CoreState, role: Leader, now_ms: int) -> None:
     current = role.read_round
     if current is not None and (current.retry_at_ms or now_ms + 1) <= now_ms:
-        role.waiting_reads = [*current.reads, *role.waiting_reads]
-        _begin_round(core, role, now_ms)
+        # The round keeps its number, because a Fetch may take longer than the backoff to repeat it.
+        current.retry_at_ms = None
+        _ask(core, role, current, now_ms)

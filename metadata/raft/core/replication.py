@@ -137,7 +137,7 @@ def after_leader_append(core: CoreState, now_ms: int) -> None:
 def after_proposed(core: CoreState, now_ms: int) -> None:
     """As `after_leader_append`, with unchanged voters: only a log without flushes can advance the high watermark."""
     _reached(core, core.log.flushed_end, now_ms)
-    _complete_prompt(core, now_ms)
+    complete_prompt(core, now_ms)
 
 
 def start_flush(core: CoreState, now_ms: int) -> None:
@@ -209,7 +209,7 @@ def _advance_high_watermark(core: CoreState, now_ms: int) -> None:
     role.pace.on_commit(now_ms, observers)
     if observers and role.pace.is_busy(now_ms):
         role.pace.wake_by(now_ms + pacing.STEP_MS)
-        _complete_prompt(core, now_ms)
+        complete_prompt(core, now_ms)
     else:
         _complete_all(core, now_ms)
     _on_commit(core, role, now_ms)
@@ -452,7 +452,7 @@ def _response(
 
 
 def _complete_if_ready(core: CoreState, role: Leader, progress: Progress, now_ms: int) -> None:
-    """Completes a waiting Fetch if there are records, a new high watermark, or if it times out."""
+    """Completes a waiting Fetch if there are records, a new high watermark or a round to confirm, or on timeout."""
     parked = progress.parked
     if parked is None:
         return
@@ -467,16 +467,30 @@ def _complete_if_ready(core: CoreState, role: Leader, progress: Progress, now_ms
         # A voter's high watermark is not urgent: it usually travels with the next records, which saves a request.
         parked.deadline_ms = min(parked.deadline_ms, now_ms + _HIGH_WATERMARK_DELAY_MS)
         is_new = False
-    if request.offset < limit or is_new or parked.deadline_ms <= now_ms:
+    read_round = _round_to_confirm(role, progress) if is_voter else 0
+    is_asked = read_round > progress.read_round_sent
+    if request.offset < limit or is_new or is_asked or parked.deadline_ms <= now_ms:
         progress.parked = None
         progress.high_watermark_sent = reported
         max_bytes = response_bytes(core, request.replica, request.max_bytes)
         if request.offset < limit:
             max_bytes = progress.size.take(request.offset, max_bytes, now_ms, is_snapshot=False)
-        core.respond(parked.token, _response(core, role, request, limit, max_bytes))
+        response = _response(core, role, request, limit, max_bytes)
+        if read_round:
+            progress.read_round_sent = read_round
+            response = attrs.evolve(response, read_round=read_round)
+        core.respond(parked.token, response)
 
 
-def _complete_prompt(core: CoreState, now_ms: int) -> None:
+def _round_to_confirm(role: Leader, voter: Progress) -> int:
+    """Returns the number of the open round if this voter can be asked only through its Fetch, and otherwise 0."""
+    current = role.read_round
+    if current is None or voter.key.id not in role.undialable or voter.key.id in current.agreed:
+        return 0
+    return current.number
+
+
+def complete_prompt(core: CoreState, now_ms: int) -> None:
     role = core.role
     if isinstance(role, Leader):
         for progress in role.prompt.values():

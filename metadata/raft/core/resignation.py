@@ -13,8 +13,8 @@ from quorate.metadata.raft.core.state import CoreState
 from quorate.metadata.raft.core.transitions import Why
 
 
-def resign(core: CoreState, now_ms: int, reason: str, *, in_turn: bool = False) -> None:
-    """Ends its leadership of this epoch for good, and names successors, longest log first. See `ResignRequested`."""
+def resign(core: CoreState, now_ms: int, reason: str) -> None:
+    """Ends its leadership of this epoch for good, and names successors, longest log first."""
     role = core.role
     if not isinstance(role, Leader):
         return
@@ -26,7 +26,12 @@ def resign(core: CoreState, now_ms: int, reason: str, *, in_turn: bool = False) 
         return -1 if progress is None or progress.end_offset is None else progress.end_offset
 
     def rank(peer: Peer) -> tuple[int, bool, bool, int]:
-        return -end_of(peer), role.replaying.get(peer.id, False), in_turn and peer.id < core.id, peer.id
+        return (
+            -end_of(peer),
+            role.replaying.get(peer.id, False),
+            role.short_of_space.get(peer.id, False),
+            peer.id,
+        )
 
     ranked = sorted(others, key=rank)
     resigned = Resigned(

@@ -104,6 +104,10 @@ class Leader:
     """The next search for observers that no longer fetch."""
     replaying: dict[NodeId, bool] = attrs.Factory(dict)
     """Whether each voter still replays its log, as it last reported (`takeover`)."""
+    short_of_space: dict[NodeId, bool] = attrs.Factory(dict)
+    """Whether each voter is below its free-space floor, as it last reported (`disk_health`)."""
+    undialable: set[NodeId] = attrs.Factory(set)
+    """The voters whose last BeginQuorumEpoch has failed. They may still fetch (`read_index`)."""
     fetched_since_check: set[NodeId] = attrs.Factory(set)
     """The voters that have fetched since `check_quorum_at_ms` was last postponed."""
     high_watermark_known: bool = False
@@ -117,6 +121,7 @@ class Leader:
     waiting_reads: "list[PendingRead | HeldResponse]" = attrs.Factory(list)
     """The reads that wait for the next confirmation that this replica still leads (`read_index`)."""
     read_round: "ReadRound | None" = None
+    rounds_begun: int = 0
     name = RoleName.LEADER
 
 
@@ -154,6 +159,8 @@ class Follower:
     leader of an earlier release, which compares nothing."""
     objects: bool = False
     """Whether it objects to this leader, because the leader lacks records that are committed here (`set_back`)."""
+    read_round: int = 0
+    """The number in the leader's last response, which the next Fetch repeats (`read_index`)."""
     name = RoleName.FOLLOWER
 
     @property
@@ -193,6 +200,7 @@ class Progress:
     last_caught_up_ms: int | None = None
     leader_end_at_last_fetch: Offset = FIRST_OFFSET
     high_watermark_sent: Offset | None = None
+    read_round_sent: int = 0
     parked: "Parked | None" = None
     size: ResponseSize = attrs.Factory(ResponseSize)
 
@@ -262,6 +270,8 @@ class ReadRound:
     """A round of requests to confirm leadership, sent after these reads arrived."""
 
     reads: list[PendingRead | HeldResponse]
+    number: int
+    """Rounds count from 1 in each epoch."""
     asked: dict[Correlation, NodeId] = attrs.Factory(dict)
     agreed: set[NodeId] = attrs.Factory(set)
     retry_at_ms: int | None = None

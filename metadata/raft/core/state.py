@@ -103,6 +103,8 @@ class CoreState:
         """The fetched snapshot that is replacing the log."""
         self.disk_low = False
         """Below the free-space floor: it neither fetches nor stands for election, but still votes."""
+        self.short_of_space = False
+        """As a leader it would reject writes, so it leads only while no other voter has room."""
         self.flush_overdue = False
         """The running flush has taken too long: the replica does not stand for election."""
         self.replaying = False

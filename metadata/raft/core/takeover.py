@@ -24,11 +24,18 @@ def on_begin_response(core: CoreState, voter_id: NodeId, response: Response) -> 
 
 
 def has_successor(core: CoreState, role: Leader) -> bool:
-    """Whether a voter is ready and waits at the end of this leader's log."""
-    return role.high_watermark_known and any(
-        role.replaying.get(key.id) is False
+    return bool(ready_voters(core, role))
+
+
+def ready_voters(core: CoreState, role: Leader) -> list[NodeId]:
+    """Returns the voters that have replayed their log, and wait at the end of this leader's."""
+    if not role.high_watermark_known:
+        return []
+    return [
+        key.id
+        for key, progress in role.prompt.items()
+        if role.replaying.get(key.id) is False
         and core.voters.contains(key)
         and progress.parked is not None
         and progress.end_offset == core.log.end.offset
-        for key, progress in role.prompt.items()
-    )
+    ]

@@ -26,6 +26,15 @@ def readiness_checks(
     }
 
 
+def is_left_behind(core: CoreState, applied: int) -> bool:
+    """Tells whether a follower is unready for longer than the moments of an election."""
+    role = core.role
+    if not isinstance(role, Follower):
+        return False
+    lag = (core.leader_high_watermark or 0) - applied
+    return core.disk_low or role.snapshot is not None or lag > MAX_LAG_RECORDS
+
+
 def _voter(core: CoreState, applied: int) -> str | None:
     """An uncommitted vote may be truncated. Once its record is applied, the replica also has all that came before."""
     if not core.is_voter:

@@ -182,7 +182,6 @@ class ReplicaQueries:
     config = property(lambda self: self.core.config)
     quorum_name = property(lambda self: self.core.quorum_name)
     active_controller = Replica.active_controller
-    _works_below_floor = False
     disk_low = Replica.disk_low
     leads = Replica.leads
     live_observers = Replica.live_observers

@@ -54,7 +54,19 @@ def requests(draw: st.DrawFn) -> FetchRequest:
         max_wait_ms=draw(st.sampled_from((500, 500, 500, 0))),
         max_bytes=8 * 1024 * 1024,
         high_watermark=draw(st.none() | OFFSETS | st.just(Offset(-1))),
-        **draw(st.sampled_from(({}, {}, {"accepted_by": 7}, {"last_append_ms": 5}, {"objects": True}))),
+        **draw(
+            st.sampled_from(
+                (
+                    {},
+                    {},
+                    {"accepted_by": 7},
+                    {"last_append_ms": 5},
+                    {"objects": True},
+                    {"read_round": 1},
+                    {"read_round": 2},
+                )
+            )
+        ),
     )
 
 
@@ -78,6 +90,7 @@ def answers(draw: st.DrawFn) -> FetchResponse:
     odd = draw(st.sampled_from(("", "", "", "", "diverging", "snapshot", "error", "recovered")))
     return FetchResponse(
         leader=leader,
+        read_round=draw(st.sampled_from((0, 0, 0, 0, 1, 2))),
         error=ErrorCode.fenced_leader_epoch if odd == "error" else ErrorCode.none,
         high_watermark=draw(st.none() | OFFSETS),
         log_start=draw(st.sampled_from((Offset(0), Offset(0), Offset(7)))),
@@ -167,7 +180,7 @@ def test_a_sequence_of_responses_encodes_like_the_general_codec(
     writer = ResponseWriter()
     for answer, version, number in answered:
         frame = writer.write(answer, version, number)
-        plain = answer.diverging is None and answer.snapshot_id is None
+        plain = answer.diverging is None and answer.snapshot_id is None and not answer.read_round
         assert frame == (encoded(answer, number, version) if plain else None)
 
 

@@ -150,6 +150,36 @@ async def test_a_snapshot_that_fails_is_reported_and_written_later(
         assert rig.fault is None
 
 
+async def test_a_node_deletes_replaced_snapshots_before_it_stops_for_lack_of_space(mock_clock: Clock) -> None:
+    async with running(mock_clock, snapshot_bytes=1, floor_bytes=10_000) as rig:
+        await rig.until_leader()
+        end = rig.log.end_offset
+        await until_held(rig, snapshot_of(rig, end))
+        rig.machine.source = None
+        rig.write("a")
+        await rig.hears_of_all_below(end + 1)
+        await until_held(rig, newest := snapshot_of(rig, end + 1))
+        with in_real_time():
+            while newest not in rig.core.log.snapshots:
+                await rig.pass_ms(20)
+        rig.node.space._measure = lambda: 20_000 if rig.log.summary().snapshots == (newest,) else 9_999
+        with capture_logs() as lines:
+            for _ in range(3):
+                await rig.pass_ms(1_000)
+
+        assert rig.log.summary().snapshots == (newest,)
+        assert [one["event"] for one in lines if "floor" in str(one)] == []
+
+
+def test_a_snapshot_is_due_early_if_space_is_short_and_it_replaces_much_log() -> None:
+    def is_due(**state: int) -> bool:
+        return SnapshotSchedule(max_bytes=8_000, max_interval_ms=0, bytes_since=1_000, **state).due(0)
+
+    assert is_due(is_short_of_space=True, snapshot_bytes=250)
+    assert not is_due(is_short_of_space=True, snapshot_bytes=251)
+    assert not is_due(snapshot_bytes=250)
+
+
 async def test_a_snapshot_waits_for_room_above_the_free_space_floor(mock_clock: Clock) -> None:
     async with running(mock_clock, snapshot_bytes=1, floor_bytes=10_000) as rig:
         await rig.until_leader()

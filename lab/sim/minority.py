@@ -1,0 +1,134 @@
+"""The law that a healthy majority serves, while one fault lasts for as long as the law is checked.
+
+The faults of `nemesis` all end, so a cluster that merely waits them out would pass. This phase begins after they have.
+"""
+
+import random
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+import attrs
+
+from quorate.lab.sim import options
+from quorate.lab.sim.node import SimNode
+from quorate.metadata.raft.core.events import PeerFailure, ResignRequested
+
+if TYPE_CHECKING:
+    from quorate.lab.sim.world import World
+
+SERVES_WITHIN_MS: Final = 30_000
+_NOTICED_WITHIN_MS: Final = 4_000
+"""Check quorum ends a leadership within this time, so what is served afterwards is served despite the fault."""
+_LOOK_EVERY_MS: Final = 250
+_HAND_OVERS: Final = 3
+FAULTS: Final = ("leader_cannot_dial", "leader_cannot_be_dialled", "low_disk")
+
+
+def draw_minority(seed: int) -> options.WorldOptions:
+    """Draws a short run of any kind, which ends with a lasting fault. No other fault has cost a voter by then."""
+    rng = random.Random(f"minority {seed}")
+    drawn = rng.choice([options.draw_plain, options.draw_whole, options.draw_idle_ensemble])(seed)
+    return attrs.evolve(
+        drawn,
+        voters=max(drawn.voters, 3),
+        think_ms=max(drawn.think_ms, 300),
+        wipe_every_ms=None,
+        rot_every_ms=None,
+        members_every_ms=None,
+        lasting_fault=rng.choice(FAULTS),
+    )
+
+
+class LastingFault:
+    """Applies `WorldOptions.lasting_fault` to a healed world with at least three voters."""
+
+    def __init__(self, world: "World") -> None:
+        self._world = world
+        self._rng = random.Random(f"lasting fault {world.seed}")
+        self._faults: dict[str, Callable[[SimNode], None]] = {
+            "leader_cannot_dial": self._leader_cannot_dial,
+            "leader_cannot_be_dialled": self._leader_cannot_be_dialled,
+            "low_disk": self._low_disk,
+        }
+
+    def run(self, fault: str) -> None:
+        world = self._world
+        leader = self._await_service("before the lasting fault")
+        world.marks[f"lasting fault: {fault}"] += 1
+        world.trace.fault(leader.name, f"lasting fault: {fault}")
+        self._faults[fault](leader)
+        world.nemesis.heal()
+
+    # ---- the faults --------------------------------------------------------------------------------------
+
+    def _leader_cannot_dial(self, leader: SimNode) -> None:
+        """With a follower down too, no other leader could commit: this one could not fetch from it."""
+        others = self._other_voters(leader)
+        self._block([(leader, one) for one in others])
+        if self._rng.random() < 0.5:
+            self._rng.choice(others).crash()
+        self._check_service("while the leader cannot dial its followers")
+
+    def _leader_cannot_be_dialled(self, leader: SimNode) -> None:
+        self._block([(one, leader) for one in self._other_voters(leader)])
+        self._check_service("while a voter cannot be dialled")
+
+    def _low_disk(self, leader: SimNode) -> None:
+        """Each hand-over gives the voter with the low disk a new chance to be elected."""
+        leader.set_disk_low(is_low=True)
+        for _ in range(_HAND_OVERS):
+            successor = self._check_service("while one disk is low")
+            successor.deliver(ResignRequested(successor.core.election.epoch, "the simulation wants it"))
+        self._check_service("while one disk is low")
+
+    def _other_voters(self, leader: SimNode) -> list[SimNode]:
+        return [
+            one for one in self._world.nodes if one is not leader and leader.core.voters.contains(one.key)
+        ]
+
+    def _block(self, links: list[tuple[SimNode, SimNode]]) -> None:
+        """A firewall drops or rejects new connections in one direction. Responses still pass it."""
+        network = self._world.network
+        is_rejected = self._rng.random() < 0.5
+        for source, target in links:
+            if is_rejected:
+                network.broken[source.id, target.id] = PeerFailure.REFUSED
+            else:
+                network.undialable.add((source.id, target.id))
+
+    # ---- the law -----------------------------------------------------------------------------------------
+
+    def _check_service(self, when: str) -> SimNode:
+        self._world.run_until(self._world.schedule.now_ms + _NOTICED_WITHIN_MS)
+        return self._await_service(when)
+
+    def _await_service(self, when: str) -> SimNode:
+        """Returns a leader with room on its disk, once it has confirmed a read and a write was acknowledged."""
+        world = self._world
+        writes = len(world.acknowledged)
+        confirmed: set[SimNode] = set()
+        next_look_ms = 0
+
+        def is_waiting() -> bool:
+            nonlocal next_look_ms
+            leader = world.leader()
+            if leader is None or leader.replica.disk_low:
+                return True
+            if world.schedule.now_ms >= next_look_ms:
+                next_look_ms = world.schedule.now_ms + _LOOK_EVERY_MS
+                self._ask(leader, confirmed)
+            return leader not in confirmed or len(world.acknowledged) == writes
+
+        world.run_while(is_waiting, SERVES_WITHIN_MS, f"service by the healthy majority {when}")
+        leader = world.leader()
+        assert leader is not None
+        return leader
+
+    def _ask(self, leader: SimNode, confirmed: set[SimNode]) -> None:
+        def on_read(leads: bool) -> None:
+            if leads:
+                confirmed.add(leader)
+
+        leader.confirm_read(on_read)
+        if self._world.sessions is None and self._world.ensemble is None:  # other clients write by themselves
+            self._world.clients.propose(leader)

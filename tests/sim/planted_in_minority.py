@@ -1,0 +1,30 @@
+"""Planted bugs by which the lasting fault of one voter stops a healthy majority."""
+
+from unittest.mock import patch
+
+import attrs
+
+from quorate.lab.sim import options
+from quorate.metadata.raft.core import disk_health, replication
+from tests.sim.planted_bugs import planted
+
+
+def one_way_firewall(seed):
+    return options.WorldOptions(lasting_fault="leader_cannot_dial")
+
+
+def one_low_member(seed):
+    calm = options.WorldOptions(propose_every_ms=None, lasting_fault="low_disk")
+    return attrs.evolve(calm, zookeeper_clients=1, think_ms=500)
+
+
+@planted("A leader can be confirmed only over connections that it dials.", within=2, worlds=one_way_firewall)
+def confirmation_needs_dialling():
+    with patch.object(replication, "_round_to_confirm", lambda role, voter: 0):
+        yield
+
+
+@planted("A leader with a low disk does not learn that others have room.", within=2, worlds=one_low_member)
+def space_of_voters_is_unknown():
+    with patch.object(disk_health, "on_begin_response", lambda core, voter_id, response: None):
+        yield
