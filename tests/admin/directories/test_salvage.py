@@ -309,3 +309,21 @@ def test_a_lost_segment_costs_records_only_after_the_snapshot(tmp_path, base, en
     found = salvage(disk.path)
 
     assert (found.built().image().offset + 1, found.cut_short is None) == (end, end == 6)
+
+
+@only("controller", "broker", "kafka")
+def test_a_damaged_copy_of_the_metadata_becomes_a_sound_controller(node, tmp_path):
+    topics = sorted(LogFiles.at(node).image().topics.names())
+    damage_all_that_is_not_needed(node)
+    config = tmp_path / "controller.properties"
+    config.write_text(
+        "process.roles=controller\nnode.id=77\ncontroller.listener.names=CONTROLLER\n"
+        "listeners=CONTROLLER://127.0.0.1:9093\ncontroller.quorum.bootstrap.servers=127.0.0.1:9093\n"
+        f"metadata.log.dir={tmp_path / 'new'}\n"
+    )
+    options = [f"--config={config}", f"--cluster-id={CLUSTER}", "--ignore-live-voters", "--yes"]
+
+    assert main(["storage", "recover", str(node), *options]) == 0
+
+    assert verify_directory(tmp_path / "new").info.meta.cluster_id == CLUSTER
+    assert sorted(LogFiles.at(tmp_path / "new").image().topics.names()) == topics
