@@ -12,7 +12,7 @@ class TeamAuthorizer:
         self.file = pathlib.Path(configs["authorizer.teams.file"])
 
     def authorize(self, context: RequestContext, actions: Sequence[Action]) -> list[bool]:
-        # This may block, as would a request to a policy server. If it raises, the request is denied.
+        # This may block, as would a request to a policy server. If it raises, the client is told to try again.
         teams = json.loads(self.file.read_text()).get(context.principal, [])
         prefixes = tuple(f"{team}." for team in teams)
         return [

@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 from kafka.admin import KafkaAdminClient
-from kafka.errors import TopicAuthorizationFailedError
+from kafka.errors import RequestTimedOutError, TopicAuthorizationFailedError
 
 from quorate.testing import cluster
 
@@ -33,5 +33,5 @@ def test_a_user_creates_only_the_topics_of_its_team(tmp_path: pathlib.Path) -> N
 
         teams.unlink()
 
-        with pytest.raises(TopicAuthorizationFailedError):
+        with pytest.raises(RequestTimedOutError):
             app.delete_topics(["shop.orders"])

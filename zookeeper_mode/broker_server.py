@@ -8,6 +8,8 @@ brokers go to this broker's `ZooKeeperController`.
 from collections.abc import Mapping
 from typing import Any, Final
 
+import attrs
+
 from quorate.broker.controller_links import Sender
 from quorate.broker.forwarder import Forwarder
 from quorate.broker.log_dirs import describe_log_dirs
@@ -15,6 +17,7 @@ from quorate.metadata.clock import now_ms
 from quorate.metadata.configs.keys import BROKER_KEYS, ConfigKey
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.call import Call, ForwardingBroker, respond_to_read
 from quorate.metadata.network.connection import OnResponse
 from quorate.metadata.protocol import cluster, configs, log_dirs
@@ -43,10 +46,10 @@ class ZooKeeperBrokerServer:
         self._cluster_id = cluster_id
         self._forwarder = forwarder
         self._controller = controller
-        # Without an image no ACL allows anything; used for DescribeLogDirs only.
+        # For DescribeLogDirs only. This broker never has the ACLs, so their absence must allow nothing.
         self._authorizer = RequestAuthorizer(
-            config.authorizer,
-            lambda: None,
+            config.authorizer and attrs.evolve(config.authorizer, allow_if_no_acl=False),
+            lambda: MetadataImage.EMPTY,
             at_controller=False,
             former_grants=config.former_spelling_grants,
             hook=controller.hook,

@@ -48,6 +48,6 @@ class Authorizer(Protocol):
         """Whether each action is allowed, in their order. No operation implies another.
 
         It is called in several threads at once, for one request possibly several times, and may block. An exception,
-        a result of another form or a timeout denies all actions of the request.
+        a result of another form or a timeout fails the whole request with a retriable error.
         """
         ...

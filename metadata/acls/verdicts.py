@@ -6,8 +6,7 @@ from quorate.metadata.acls.permissions import Operation, Resource
 class Verdicts:
     """Denies all that was not allowed, also what the authorizer was never asked."""
 
-    def __init__(self, why_denied: str = "the authorizer has not allowed it") -> None:
-        self.why_denied = why_denied
+    def __init__(self) -> None:
         # Operations as bits: a request may name a million topics.
         self._allowed: dict[Resource, dict[str, int]] = {resource: {} for resource in Resource}
 

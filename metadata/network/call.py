@@ -23,7 +23,7 @@ from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse
 from quorate.metadata.protocol.convert import UnencodableValue
 from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse
-from quorate.metadata.protocol.error_responses import error_response
+from quorate.metadata.protocol.error_responses import error_response, hides_error, retriable_code
 from quorate.metadata.protocol.framing import framed, with_correlation_id
 from quorate.metadata.protocol.own_tags import COMMAND_CLIENT_ID
 from quorate.metadata.protocol.principal import decode_principal, encode_principal
@@ -68,7 +68,7 @@ class Sink(Protocol):
         ...
 
     def abandon(self, call: "Call") -> None:
-        """The call gets no response: not even an error response can be encoded."""
+        """The call gets no response: no response can carry its `unsent_error`."""
         ...
 
 
@@ -103,6 +103,7 @@ class Call:
         "received_ms",
         "request",
         "responded",
+        "unsent_error",
         "uses_workers",
         "verdicts",
     )
@@ -166,6 +167,8 @@ class Call:
         self.verdicts: Verdicts | None = None
         """Set once an operator's authorizer has decided."""
         self.responded: bool = False
+        self.unsent_error: ErrorCode = ErrorCode.unknown_server_error
+        """For the sink: why the call was abandoned."""
         self.data: bytes | None = None  # for the sink: the response while it waits for earlier ones
         self._sink = sink
         self._failed = False
@@ -231,7 +234,10 @@ class Call:
             return self._encode_error(error)
 
     def _encode_error(self, error: UnencodableValue) -> tuple[Any, bytes]:
-        response = self.too_large(error) if isinstance(error, TooLongToWrite) else self._unencodable(error)
+        if isinstance(error, TooLongToWrite):
+            response = self.error_response(*too_large(error))
+        else:
+            response = self._unencodable(error)
         return response, self.response_frame(response)
 
     def response_frame(self, response: Any) -> bytes:
@@ -240,19 +246,19 @@ class Call:
             self.api_key, self.api_version, self.correlation_id, response, MAX_RESPONSE_BYTES, self.own_tags
         )
 
-    def too_large(self, error: TooLongToWrite) -> Any:
-        """The error response in place of one that exceeds the limit."""
-        return self.error_response(
-            ErrorCode.invalid_request, f"The response is too large: {error}. Ask for less."
-        )
-
     def _unencodable(self, error: UnencodableValue) -> Any:
         """A bug becomes UNKNOWN_SERVER_ERROR: one unexpected value must not crash the node, and then the next node."""
         _log.error("a response could not be encoded", request=self.summary(), why=str(error), exc_info=error)
         return self.error_response(ErrorCode.unknown_server_error, str(error)[:200])
 
     def error_response(self, code: ErrorCode, message: str | None) -> Any:
-        """The error response."""
+        """The error response.
+
+        Raises:
+            RequestRejected: the response has no place for the error. `reject` and `fail` abandon such a call.
+        """
+        if hides_error(self.request, self.api_version, code):
+            raise RequestRejected(code, message or code.name)
         if message is not None and len(message) * self.elements > _MAX_MESSAGES_BYTES:
             message = None
         return error_response(self.request, code, message)
@@ -291,15 +297,22 @@ class Call:
         return guarded
 
     def _reject_for_bug(self, message: str) -> None:
+        if hides_error(self.request, self.api_version, ErrorCode.unknown_server_error):
+            self._abandon(ErrorCode.unknown_server_error)
+            return
         try:
             response = self.error_response(ErrorCode.unknown_server_error, message)
             data = self.response_frame(response)
         except Exception as error:  # noqa: BLE001  an error response repeats parts of the request
             survive(f"rejecting {self!r}", error)
-            self.responded = True
-            self._sink.abandon(self)
+            self._abandon(ErrorCode.unknown_server_error)
         else:
             self._deliver(response, data)
+
+    def _abandon(self, code: ErrorCode) -> None:
+        if self._mark_responded():
+            self.unsent_error = code
+            self._sink.abandon(self)
 
     def respond_with_copy(self, response: Any, frame: bytes) -> None:
         """Sends the response of another call with the same API, version and `own_tags`: this value, in this frame."""
@@ -310,11 +323,20 @@ class Call:
         self._deliver(response, frame)
 
     def reject(self, code: ErrorCode, message: str | None = None) -> None:
-        """Sends an error response; with the message if the version has a field for it."""
-        if self.uses_workers and self.elements > MAX_ELEMENTS_OF_SMALL_API:
+        """Sends an error response; with the message if the version has a field for it.
+
+        If that response would look like an empty list, the client's connection is closed instead.
+        """
+        if hides_error(self.request, self.api_version, code):
+            self._abandon(code)
+        elif self.uses_workers and self.elements > MAX_ELEMENTS_OF_SMALL_API:
             self.respond_from_worker(partial(self.error_response, code, message))
         else:
             self.respond(self.error_response(code, message))
+
+    def reject_for_now(self, why: str) -> None:
+        """Rejects a request that cannot be served or authorized at present, so that its client tries again."""
+        self.reject(retriable_code(self.request), f"{why}; nothing was changed, try again later")
 
     def relay_response(self, data: bytes) -> None:
         """Sends a response from another node: header and body, without length prefix."""
@@ -361,6 +383,11 @@ class ForwardingBroker:
     listener_name: str
     configs: Mapping[str, str]
     """Its configuration file, for requests of its own configs; sensitive values are empty."""
+
+
+def too_large(error: TooLongToWrite) -> tuple[ErrorCode, str]:
+    """The error in place of a response that exceeds the limit."""
+    return ErrorCode.invalid_request, f"The response is too large: {error}. Ask for less."
 
 
 def forwarded_configs(call: Call) -> tuple[tuple[str, str], ...]:
@@ -566,7 +593,7 @@ class _EnvelopeSink:
         self._required_offset = required_offset
 
     def abandon(self, call: Call) -> None:
-        self._outer.reject(ErrorCode.unknown_server_error)
+        self._outer.reject(call.unsent_error)
 
     def deliver(self, call: Call, response: Any, data: bytes) -> None:
         moved = response is not None and reports_not_controller(call.api_key, response)

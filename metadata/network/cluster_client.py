@@ -250,7 +250,8 @@ class ClusterClient:
         attempts, leaderless = _Attempts(DescribeClusterRequest(), min(timeout_ms, READ_MS), self._rng), None
         with suppress(NoResponse, CallFailed, RequestRejected):
             view = response
-            if address is not None and not hasattr(response, "controller_id"):
+            is_undecided = getattr(response, "error_code", None) is ErrorCode.request_timed_out
+            if address is not None and (is_undecided or not hasattr(response, "controller_id")):
                 view = await self._describe_at(address, attempts)
             if view is not None and view.controller_id < 0 and not _has_error(view):
                 leaderless = address

@@ -360,7 +360,7 @@ class _Connection:
 
     def abandon(self, call: Call) -> None:
         """Closes the connection: later responses cannot overtake the missing one."""
-        self.cut(f"no response to {call} can be encoded")
+        self.cut(f"{call} failed with {call.unsent_error.name.upper()}, which its response cannot carry")
 
     async def _exchange(self) -> None:
         async with trio.open_nursery() as nursery:

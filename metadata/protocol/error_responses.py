@@ -1,4 +1,4 @@
-"""The error response of each API.
+"""The error response of each API, and the codes that its clients survive.
 
 Kafka has no common error response: most responses carry one code at the top, the older ones one for each item that
 was asked for. A client looks only where its API keeps it, so the error must be there (Kafka: `getErrorResponse`
@@ -18,14 +18,61 @@ from quorate.metadata.protocol import (
     configs,
     coordinators,
     credentials,
+    envelope,
+    log_dirs,
     offsets,
     quotas,
+    raft,
     topics,
 )
 from quorate.metadata.protocol.table import APIS
 
 Builder = Callable[[Any, ErrorCode, str | None], Any]
 """(request, code, message) -> response"""
+
+_RETRIABLE: Final[dict[type, ErrorCode]] = {
+    # Kafka's broker sends the envelope again. Other codes reach its client as UNKNOWN_SERVER_ERROR.
+    envelope.EnvelopeRequest: ErrorCode.not_controller,
+    coordinators.FindCoordinatorRequest: ErrorCode.coordinator_not_available,
+    coordinators.InitProducerIdRequest: ErrorCode.coordinator_load_in_progress,
+    # Kafka's Raft client takes this code for a failed connection: it backs off, and logs no error.
+    raft.FetchRequest: ErrorCode.broker_not_available,
+    raft.FetchSnapshotRequest: ErrorCode.broker_not_available,
+    raft.VoteRequest: ErrorCode.broker_not_available,
+    raft.BeginQuorumEpochRequest: ErrorCode.broker_not_available,
+    raft.EndQuorumEpochRequest: ErrorCode.broker_not_available,
+}
+
+
+def retriable_code(request: object) -> ErrorCode:
+    """The code that tells the sender of this request that it was not served now, and may be served later."""
+    return _RETRIABLE.get(type(request), ErrorCode.request_timed_out)
+
+
+def code_for_kafkas_raft(code: ErrorCode) -> ErrorCode:
+    """What a Raft request of a Kafka node gets in place of this code, at the top or for its partition.
+
+    Two codes end that node's process. INVALID_REQUEST is never sent. CLUSTER_AUTHORIZATION_FAILED is sent, as by
+    Kafka's controllers, because it always stands for a real denial: undecided requests get `retriable_code`.
+    """
+    return ErrorCode.unknown_server_error if code is ErrorCode.invalid_request else code
+
+
+def hides_error(request: object, version: int, code: ErrorCode) -> bool:
+    """Whether clients would take the error response for a successful, empty one."""
+    if code is ErrorCode.cluster_authorization_failed:
+        # An empty response is Kafka's form of this denial. After a closed connection the client would try again.
+        return False
+    match request:
+        case cluster.MetadataRequest() | topics.DescribeTopicPartitionsRequest():
+            # Metadata has a code at the top since version 13, but it only tells clients to bootstrap again.
+            return not request.topics
+        case topics.ElectLeadersRequest():
+            return version == 0 and request.topic_partitions is None
+        case log_dirs.DescribeLogDirsRequest():
+            return version < 3
+        case _:
+            return False
 
 
 def error_response(request: Any, code: ErrorCode, message: str | None = None) -> Any:
@@ -34,6 +81,8 @@ def error_response(request: Any, code: ErrorCode, message: str | None = None) ->
     Where the API has no error of its own, every item that the request names carries it. The message goes where
     the version has a field for it.
     """
+    if raft.is_in_kafkas_form(request):
+        code = code_for_kafkas_raft(code)
     kind: type = type(request)
     return _builder_of(kind)(request, code, message)
 

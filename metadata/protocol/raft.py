@@ -11,7 +11,7 @@ from typing import ClassVar, Final
 import attrs
 
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.ids import ZERO_UUID
+from quorate.metadata.ids import METADATA_TOPIC, METADATA_TOPIC_ID, ZERO_UUID
 from quorate.metadata.protocol.own_tags import own_tag
 from quorate.metadata.values import value_class
 
@@ -508,3 +508,12 @@ RAFT_REQUESTS: Final = (
     UpdateRaftVoterRequest,
 )
 """The requests that the Raft node handles. DescribeQuorum is an ordinary read."""
+
+
+def is_in_kafkas_form(request: object) -> bool:
+    """Whether a request fetches only the log in Kafka's format."""
+    if isinstance(request, FetchSnapshotRequest):
+        return {topic.name for topic in request.topics} == {METADATA_TOPIC}
+    if isinstance(request, FetchRequest):
+        return {topic.topic_id for topic in request.topics} == {METADATA_TOPIC_ID}
+    return False

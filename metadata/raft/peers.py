@@ -256,6 +256,11 @@ class PeerLinks:
                 "it does not accept this node as one of the cluster: super.users of all nodes must name the principal "
                 "as which this node authenticates there (its log has it, as denied)"
             )
+        elif received.error_code is ErrorCode.broker_not_available:
+            why = (
+                "it cannot authorize this node at present: if that lasts, super.users of all nodes must name the "
+                "principal as which this node authenticates there (its log has it)"
+            )
         self._warn_once(peer, why)
         return why
 

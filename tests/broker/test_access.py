@@ -169,7 +169,7 @@ def test_only_super_users_are_authorized_before_the_first_image() -> None:
     asked = [api for key, api in APIS.items() if key in broker.server.serves and api.name == "DescribeAcls"]
     request = asked[0].request(resource_type_filter=1, pattern_type_filter=1, operation=1, permission_type=1)
 
-    assert broker.ask(request).response.error_code is ErrorCode.cluster_authorization_failed
+    assert broker.ask(request).response.error_code is ErrorCode.request_timed_out
     assert broker.ask(request, "User:node").response.error_code is ErrorCode.none
 
 

@@ -258,7 +258,7 @@ async def test_a_bug_in_a_read_fails_only_that_request(
     async with serving() as rig:
         with monkeypatch.context() as patched, structlog.testing.capture_logs() as logs:
             patched.setattr("quorate.metadata.server.queries.image_reads.metadata_response", tripped)
-            response = await rig.ask(MetadataRequest(topics=None), 13)
+            response = await rig.ask(MetadataRequest(topics=(MetadataRequestTopic(name="t"),)), 13)
         assert response.error_code is ErrorCode.unknown_server_error
         assert [line["event"] for line in logs] == ["unexpected error"]
         assert (await rig.ask(MetadataRequest(topics=None), 13)).error_code is ErrorCode.none

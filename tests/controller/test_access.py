@@ -303,5 +303,5 @@ def test_only_super_users_are_authorized_before_the_log_is_loaded() -> None:
     controller.handle(early, loaded=False)
     controller.handle(node, loaded=False)
 
-    assert early.response.topics == ()
+    assert early.is_abandoned
     assert [topic.name for topic in node.response.topics] == [SECRET]

@@ -103,6 +103,7 @@ class Sent:
         api = APIS[request.api_key]
         self.version = api.last if version is None else version
         self.frames: list[bytes] = []
+        self.is_abandoned = False
         self.call = Call(
             self,
             encode_request(request, self.version, correlation_id, "client-1")[4:],
@@ -115,6 +116,9 @@ class Sent:
 
     def deliver(self, call: Call, response: Any, data: bytes) -> None:
         self.frames.append(data)
+
+    def abandon(self, call: Call) -> None:
+        self.is_abandoned = True
 
     @property
     def response(self) -> Any:

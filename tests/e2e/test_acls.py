@@ -17,7 +17,7 @@ from quorate.admin.clusters.cluster_files import ClusterFiles, lay_out
 from quorate.metadata.acls.permissions import ANY, Operation, Pattern, Permission, Resource
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import parse_servers
-from quorate.metadata.network.cluster_client import ClusterClient, open_client
+from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
 from quorate.metadata.protocol import acls, brokers, cluster, configs, raft, topics
 from quorate.metadata.protocol.table import has_error
 from tests.e2e.conftest import WITHIN_S
@@ -80,6 +80,7 @@ _FORBIDDEN: Final = (
     ),
     brokers.UnregisterBrokerRequest(broker_id=101),
 )
+_RETRIABLE: Final = (ErrorCode.request_timed_out, ErrorCode.not_controller)
 _DENIED: Final = (ErrorCode.topic_authorization_failed, ErrorCode.cluster_authorization_failed)
 
 
@@ -200,12 +201,11 @@ async def test_super_users_elect_and_register_while_the_authorizer_hangs_or_rais
 
         for server in (*files.bootstrap_controllers.split(","), files.bootstrap):
             async with client(server, of_alice) as alice:
-                assert await seen(alice) == []
+                with pytest.raises(NoResponse):
+                    await alice.call_at(parse_servers([server])[0], _EVERYTHING, _TIMEOUT_MS)
                 for request in _FORBIDDEN:  # more than the authorizer has threads
                     response = await alice.call_any(request, _TIMEOUT_MS)
-                    assert any(has_error(response, code) for code in (*_DENIED, ErrorCode.not_controller)), (
-                        request
-                    )
+                    assert any(has_error(response, code) for code in _RETRIABLE), request
 
         for node in (nodes.node((await nodes.ready(within_s=WITHIN_S)).active), nodes.brokers[0]):
             node.kill()

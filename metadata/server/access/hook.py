@@ -2,13 +2,16 @@
 
 A call waits here before it enters any queue that it would share with super users. Python cannot end a thread, so one
 that is overdue keeps its place until it returns, and its verdicts are dropped.
+
+No principal gets all threads, or more of the queue than it leaves free. A call that finds no place, or on which the
+authorizer fails, is rejected as a whole with a retriable error.
 """
 
 import contextvars
 import reprlib
 import traceback
 from collections.abc import Callable, Hashable, Sequence
-from typing import Final
+from typing import Final, cast
 
 import attrs
 import trio
@@ -26,6 +29,7 @@ from quorate.metadata.protocol.table import APIS
 from quorate.metadata.server.access.actions import INQUIRIES, Inquiry
 
 THREADS: Final = 8
+THREADS_PER_PRINCIPAL: Final = 6
 MAX_WAITING: Final = 1_000
 MAX_WAITING_BYTES: Final = BUDGET_BYTES // 2
 """Of large requests. They hold a part of their listener's budget, and the rest is left for super users."""
@@ -56,6 +60,7 @@ class _Job:
     authorizer: Authorizer
     call: Call
     required: Operation | None
+    has_thread: bool = False
     is_overdue: bool = False
 
     def run(self, image: MetadataImage) -> Verdicts:
@@ -82,16 +87,51 @@ class _Job:
         )
 
 
+@attrs.define(eq=False)
+class _Usage:
+    """The threads and the places in the queue of one principal, or of all."""
+
+    threads: trio.CapacityLimiter
+    calls: int = 0
+    size_bytes: int = 0
+
+
+@attrs.frozen
+class _ThreadPermit:
+    """The limiter of one job for `trio.to_thread`, which releases it only when the thread has returned.
+
+    A job takes its principal's token first, so only a few jobs of each principal are in line for a thread.
+    """
+
+    own: trio.CapacityLimiter
+    shared: trio.CapacityLimiter
+    on_acquired: Callable[[], None]
+    on_released: Callable[[], None]
+
+    async def acquire_on_behalf_of(self, borrower: object) -> None:
+        await self.own.acquire_on_behalf_of(borrower)
+        try:
+            await self.shared.acquire_on_behalf_of(borrower)
+        except trio.Cancelled:
+            self.own.release_on_behalf_of(borrower)
+            raise
+        self.on_acquired()
+
+    def release_on_behalf_of(self, borrower: object) -> None:
+        self.shared.release_on_behalf_of(borrower)
+        self.own.release_on_behalf_of(borrower)
+        self.on_released()
+
+
 class AuthorizerHook:
     """The authorizer of one node, with its threads and the calls that wait for them."""
 
     def __init__(self, authorizer: Authorizer, timeout_ms: int) -> None:
         self._authorizer = authorizer
         self._timeout_s = timeout_ms / 1000
-        self._threads = trio.CapacityLimiter(THREADS)
         self._running: set[_Job] = set()
-        self._waiting = 0
-        self._waiting_bytes = 0
+        self._total = _Usage(trio.CapacityLimiter(THREADS))
+        self._by_principal: dict[str, _Usage] = {}
         self._last_resumed: dict[Hashable, trio.Event] = {}
         """Of each client's latest call. The next one waits for it, so that pipelined writes keep their order."""
         self._warnings: dict[str, RateLimitedWarnings] = {}
@@ -103,19 +143,46 @@ class AuthorizerHook:
         image: Callable[[], MetadataImage | None],
         resume: Callable[[Call], None],
     ) -> bool:
-        """Sets `call.verdicts`: now, or, if this returns True, before it passes the call to `resume`.
+        """False: `call.verdicts` is set now. True: the hook sets it and calls `resume` later, or rejects the call.
 
         `required`: the operation on the cluster that the whole API needs.
         """
         if required is None and type(call.request) not in INQUIRIES:
             call.verdicts = Verdicts()
         elif sum(job.is_overdue for job in self._running.copy()) == THREADS:
-            call.verdicts = self._deny(call, _HANGS)
-        elif self._waiting == MAX_WAITING or self._waiting_bytes + _charge(call) > MAX_WAITING_BYTES:
-            call.verdicts = self._deny(call, _OVERLOADED)
+            self._reject(call, _HANGS)
+        elif not self._has_room_for(call):
+            self._reject(call, _OVERLOADED)
         else:
             self._enqueue(_Job(self._authorizer, call, required), image, resume)
         return call.verdicts is None
+
+    def _has_room_for(self, call: Call) -> bool:
+        own, size = self._by_principal.get(call.principal), _charge(call)
+        calls_left = MAX_WAITING - self._total.calls - 1
+        bytes_left = MAX_WAITING_BYTES - self._total.size_bytes - size
+        if calls_left < 0 or bytes_left < 0:
+            return False
+        if own is None:
+            return True
+        is_further_large_call = size > 0 and own.size_bytes > 0
+        if is_further_large_call and own.size_bytes + size > bytes_left:
+            return False
+        return own.calls + 1 <= calls_left
+
+    def _count(self, call: Call, change: int) -> None:
+        """`change` is 1 when the call enters the queue, and -1 when it leaves."""
+        if call.principal not in self._by_principal:
+            self._by_principal[call.principal] = _Usage(trio.CapacityLimiter(THREADS_PER_PRINCIPAL))
+        for usage in (self._total, self._by_principal[call.principal]):
+            usage.calls += change
+            usage.size_bytes += change * _charge(call)
+        self._forget_if_idle(call.principal)
+
+    def _forget_if_idle(self, principal: str) -> None:
+        own = self._by_principal[principal]
+        if own.calls == 0 and own.threads.borrowed_tokens == 0:
+            del self._by_principal[principal]
 
     def _enqueue(
         self, job: _Job, image: Callable[[], MetadataImage | None], resume: Callable[[Call], None]
@@ -124,23 +191,24 @@ class AuthorizerHook:
         client = call.listener_name, call.connection_id, call.principal, call.client_host
         previous = self._last_resumed.get(client)
         resumed = self._last_resumed[client] = trio.Event()
-        self._waiting += 1
-        self._waiting_bytes += _charge(call)
+        self._count(call, 1)
 
         async def run() -> None:
             try:
                 if previous is not None:
-                    await previous.wait()  # its deadline is earlier
-                if call.connected():
-                    result = await self._ask(job, image() or MetadataImage.EMPTY, deadline)
-                    call.verdicts = self._deny(call, result) if isinstance(result, _Failure) else result
-                if call.connected():
+                    await previous.wait()
+                if not call.connected():
+                    return
+                result = await self._ask(job, image() or MetadataImage.EMPTY, deadline)
+                if isinstance(result, _Failure):
+                    self._reject(call, result)
+                elif call.connected():
+                    call.verdicts = result
                     resume(call)
             except Exception as error:  # noqa: BLE001  `fail` decides
                 call.fail(error)
             finally:
-                self._waiting -= 1
-                self._waiting_bytes -= _charge(call)
+                self._count(call, -1)
                 resumed.set()
                 if self._last_resumed.get(client) is resumed:
                     del self._last_resumed[client]
@@ -148,15 +216,32 @@ class AuthorizerHook:
         trio.lowlevel.spawn_system_task(run, context=contextvars.copy_context())
 
     async def _ask(self, job: _Job, image: MetadataImage, deadline: float) -> Verdicts | _Failure:
-        with trio.move_on_at(deadline):
+        """`deadline` ends the wait for a thread. The authorizer then has its whole timeout."""
+        scope, principal = trio.move_on_at(deadline), job.call.principal
+
+        def restart_timeout() -> None:
+            job.has_thread = True
+            scope.deadline = trio.current_time() + self._timeout_s
+
+        permit = _ThreadPermit(
+            own=self._by_principal[principal].threads,
+            shared=self._total.threads,
+            on_acquired=restart_timeout,
+            on_released=lambda: self._forget_if_idle(principal),
+        )
+        with scope:
             try:
                 return await trio.to_thread.run_sync(
-                    self._in_thread, job, image, limiter=self._threads, abandon_on_cancel=True
+                    self._in_thread,
+                    job,
+                    image,
+                    limiter=cast(trio.CapacityLimiter, permit),
+                    abandon_on_cancel=True,
                 )
             except RuntimeError:
                 return _NO_THREAD
         job.is_overdue = True
-        return _TIMED_OUT
+        return _TIMED_OUT if job.has_thread else _OVERLOADED
 
     def _in_thread(self, job: _Job, image: MetadataImage) -> Verdicts | _Failure:
         self._running.add(job)
@@ -171,16 +256,16 @@ class AuthorizerHook:
             FREQUENT_SWITCHES.release()
             self._running.remove(job)
 
-    def _deny(self, call: Call, failure: _Failure) -> Verdicts:
+    def _reject(self, call: Call, failure: _Failure) -> None:
         warnings = self._warnings.setdefault(call.listener_name, RateLimitedWarnings(call.listener_name))
         warnings.warn(
-            f"{failure.why}, so a request is denied",
+            f"{failure.why}, so a client is told to try again",
             principal=call.principal,
             api=APIS[call.api_key].name,
             remedy=failure.remedy,
             **({"trace": failure.trace} if failure.trace else {}),
         )
-        return Verdicts(failure.why)
+        call.reject_for_now(failure.why)
 
 
 def _charge(call: Call) -> int:

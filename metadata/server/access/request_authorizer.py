@@ -5,6 +5,9 @@ cluster that the API requires (`Access`). Handlers check single topics, groups a
 Each denial is logged, up to a limit for each request.
 
 With an operator's authorizer (`hook`), both use its verdicts in place of the ACLs, and the call first waits for them.
+
+A request that cannot be decided, because the metadata is not loaded or the hook fails, is neither allowed nor denied.
+It gets a retriable error: clients take a denial as final, and Kafka's brokers exit after one.
 """
 
 from collections.abc import Callable, Hashable
@@ -14,11 +17,13 @@ import structlog
 
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permits, Resource, permit_everything
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY, RespelledPrincipal, all_spellings
-from quorate.metadata.errors import ErrorCode
+from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.acls import CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest
+from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.table import APIS, Access
+from quorate.metadata.server.access.actions import INQUIRIES
 from quorate.metadata.server.access.authorizer import Authorizer
 from quorate.metadata.server.access.hook import AuthorizerHook
 from quorate.metadata.server.access.spelling_warnings import SpellingWarnings
@@ -36,6 +41,10 @@ _ABOUT_ACLS: Final = frozenset(
 
 MAX_DENIALS_LOGGED: Final = 20
 """For each request, which may name a million topics."""
+
+_MAX_UNDECIDED_LOGGED: Final = 100
+"""Principals whose requests came before the metadata was loaded."""
+_NOT_LOADED: Final = "this node has not loaded the metadata yet, so it serves only super users"
 
 _log = structlog.get_logger("authorizer")
 
@@ -61,6 +70,7 @@ class RequestAuthorizer:
         self._authorizer = authorizer
         self._image = image
         self._warnings = SpellingWarnings()
+        self._undecided_logged: set[str] = set()
         self._at_brokers = {key: _OPERATIONS.get(api.access) for key, api in APIS.items()}
         self._required = (
             {key: _OPERATIONS.get(api.access_at_controllers) for key, api in APIS.items()}
@@ -92,13 +102,12 @@ class RequestAuthorizer:
             return False
         required = self._required if call.forwarded_by is None else self._at_brokers
         operation = required[call.api_key]
-        if (
-            self._hook is not None
-            and call.verdicts is None
-            and not self._authorizer.is_super_user(call.principal)
-            and self._hook.defers(call, operation, self._image, resume)
-        ):
-            return False
+        if call.verdicts is None and not self._authorizer.is_super_user(call.principal):
+            if self._image() is None and self._needs_metadata(call, operation):
+                self._reject_until_loaded(call)
+                return False
+            if self._hook is not None and self._hook.defers(call, operation, self._image, resume):
+                return False
         if operation is None or self.permits(call)(operation, Resource.CLUSTER, CLUSTER_NAME):
             return True
         call.reject(
@@ -106,6 +115,25 @@ class RequestAuthorizer:
             f"{APIS[call.api_key].name} needs {operation.name} on the cluster, which {call.principal} does not have.",
         )
         return False
+
+    def _needs_metadata(self, call: Call, operation: Operation | None) -> bool:
+        """The hook needs no ACLs, but it is asked about the topics and tokens of the image."""
+        if isinstance(call.request, MetadataRequest) and call.request.topics == ():
+            # Clients look for the active controller in this way, which needs no permission.
+            return call.request.include_cluster_authorized_operations
+        if type(call.request) in INQUIRIES:
+            return True
+        return operation is not None and self._hook is None
+
+    def _reject_until_loaded(self, call: Call) -> None:
+        """Logs each principal once: if it is a controller's, the metadata may never be loaded."""
+        logged = self._undecided_logged
+        if call.principal not in logged and len(logged) < _MAX_UNDECIDED_LOGGED:
+            logged.add(call.principal)
+            _log.info(
+                _NOT_LOADED, principal=call.principal, host=call.client_host, api=APIS[call.api_key].name
+            )
+        call.reject_for_now(_NOT_LOADED)
 
     def permits(self, call: Call) -> Permits:
         """The caller's permissions. Each check uses the ACLs that are current at that time."""
@@ -158,15 +186,18 @@ class _Permissions:
         if self._verdicts is not None:
             allowed = self._verdicts.allows(operation, resource, name)
             if not allowed and log_if_denied and self._count_denial():
-                self._log_denial(operation, resource, name, self._verdicts.why_denied)
+                self._log_denial(operation, resource, name, "the authorizer has not allowed it")
             return allowed
         image = self._image()
         decision = self._authorizer.decide(image, self._principal, self._host, operation, resource, name)
+        if image is None and not decision.allowed:
+            # In ZooKeeper mode a controller drops its image when it resigns, possibly in the middle of a read.
+            raise RequestRejected(ErrorCode.request_timed_out, _NOT_LOADED)
         if isinstance(self._principal, RespelledPrincipal) and image is not None:
             self._warnings.check_acls(self._principal, self._host, image.acls.index, resource, name)
         if not decision.allowed and log_if_denied and self._count_denial():
             why = self._why_former_spelling_fails(image, operation, resource, name)
-            self._log_denial(operation, resource, name, why or _why(image, decision.forbidden_by))
+            self._log_denial(operation, resource, name, why or _why(decision.forbidden_by))
         return decision.allowed
 
     def _count_denial(self) -> bool:
@@ -201,7 +232,5 @@ class _Permissions:
         return f"only its former spelling {granting.former} is allowed, and {FORMER_SPELLING_KEY} is not set"
 
 
-def _why(image: MetadataImage | None, acl: object) -> str:
-    if image is None:
-        return "the metadata is not loaded yet"
+def _why(acl: object) -> str:
     return "no ACL allows it" if acl is None else f"{acl}"

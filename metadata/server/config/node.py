@@ -220,7 +220,7 @@ class NodeConfig:
         "authorizer.timeout.ms",
         ConfigType.INT,
         "2000",
-        "A request that a Python authorizer has not decided in this time is denied.",
+        "A request that a Python authorizer has not decided in this time gets a retriable error.",
         allowed=at_least(1),
         unit="ms",
     )

@@ -33,6 +33,7 @@ from quorate.metadata.ids import (
 from quorate.metadata.image.kafka_runs import RecentBatches, encode_in_steps
 from quorate.metadata.image.runs import read_in_steps
 from quorate.metadata.protocol import raft as wire
+from quorate.metadata.protocol.error_responses import code_for_kafkas_raft
 from quorate.metadata.raft.core import messages as raft
 from quorate.metadata.raft.messages_codec import (
     fetch_from_wire,
@@ -53,13 +54,6 @@ _BYTES_PER_RECORD: Final = 128
 """Converting a record costs about as much as converting this many bytes of long lists."""
 
 
-def is_in_kafkas_form(request: wire.FetchRequest | wire.FetchSnapshotRequest) -> bool:
-    """Whether a request fetches only the log in Kafka's format."""
-    if isinstance(request, wire.FetchSnapshotRequest):
-        return bool(request.topics) and all(topic.name == METADATA_TOPIC for topic in request.topics)
-    return bool(request.topics) and all(topic.topic_id == METADATA_TOPIC_ID for topic in request.topics)
-
-
 def fetch_from_kafka(request: wire.FetchRequest) -> raft.FetchRequest:
     """Converts the Fetch of a Kafka broker.
 
@@ -69,7 +63,7 @@ def fetch_from_kafka(request: wire.FetchRequest) -> raft.FetchRequest:
     try:
         return fetch_from_wire(request, METADATA_TOPIC_ID)
     except RequestRejected as rejection:
-        raise RequestRejected(_never_fatal(rejection.code), rejection.message) from None
+        raise RequestRejected(code_for_kafkas_raft(rejection.code), rejection.message) from None
 
 
 def fetch_snapshot_from_kafka(request: wire.FetchSnapshotRequest) -> raft.FetchSnapshotRequest:
@@ -82,7 +76,7 @@ def fetch_snapshot_from_kafka(request: wire.FetchSnapshotRequest) -> raft.FetchS
     try:
         asked = request_from_wire(attrs.evolve(request, topics=topics))
     except RequestRejected as rejection:
-        raise RequestRejected(_never_fatal(rejection.code), rejection.message) from None
+        raise RequestRejected(code_for_kafkas_raft(rejection.code), rejection.message) from None
     if not isinstance(asked, raft.FetchSnapshotRequest):
         raise InvariantViolated("a FetchSnapshot was decoded as another request")
     return asked
@@ -173,7 +167,7 @@ def fetched_to_kafka(
     response: raft.FetchResponse, asked: raft.FetchRequest, batches: KafkaBatches
 ) -> wire.FetchResponse:
     """The core's response for a Kafka broker."""
-    found, error = response.batches, _never_fatal(response.error)
+    found, error = response.batches, code_for_kafkas_raft(response.error)
     if found and found[0].base_offset != asked.offset:
         # The offset is inside a batch: the broker's log is not a copy of this one, whatever its epochs are.
         found, error = (), ErrorCode.offset_out_of_range
@@ -185,7 +179,7 @@ def fetched_to_kafka(
 def snapshot_to_kafka(response: raft.FetchSnapshotResponse, replica: NodeId) -> wire.FetchSnapshotResponse:
     """The core's response; size and data are already those of the converted snapshot."""
     response = attrs.evolve(
-        response, leader=_reachable(response.leader, replica), error=_never_fatal(response.error)
+        response, leader=_reachable(response.leader, replica), error=code_for_kafkas_raft(response.error)
     )
     converted = response_to_wire(response)
     if not isinstance(converted, wire.FetchSnapshotResponse):
@@ -199,7 +193,3 @@ def _reachable(leader: raft.LeaderAndEpoch, broker_id: NodeId) -> raft.LeaderAnd
     if leader.endpoint is None or leader.leader_id == broker_id:
         return raft.LeaderAndEpoch(leader.epoch)
     return leader
-
-
-def _never_fatal(error: ErrorCode) -> ErrorCode:
-    return ErrorCode.unknown_server_error if error is ErrorCode.invalid_request else error

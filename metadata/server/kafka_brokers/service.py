@@ -42,13 +42,11 @@ from quorate.metadata.server.kafka_brokers.fetch import (
     fetch_from_kafka,
     fetch_snapshot_from_kafka,
     fetched_to_kafka,
-    is_in_kafkas_form,
     snapshot_to_kafka,
 )
 from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots
 from quorate.metadata.slices import in_fair_slices
 
-_KINDS: Final = (raft.FetchRequest, raft.FetchSnapshotRequest)
 _PAUSE_S: Final = 0.1
 RECORDS_AT_ONCE: Final = 256
 """Converted inside a turn of the node: a few milliseconds."""
@@ -100,7 +98,7 @@ class KafkaBrokerService:
 
     def handles(self, request: Any) -> bool:
         """Whether this class handles the request."""
-        return isinstance(request, _KINDS) and is_in_kafkas_form(request)
+        return raft.is_in_kafkas_form(request)
 
     def handle(self, call: Call) -> None:
         """Passes the request to the core. Requests that may get a later response keep their connection."""

@@ -24,7 +24,7 @@ import trio
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.call import Call, respond_to_read
+from quorate.metadata.network.call import Call, respond_to_read, too_large
 from quorate.metadata.network.supervision import keep_running
 from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol.acls import DescribeAclsRequest
@@ -240,31 +240,31 @@ class ReadScheduler:
             await trio.lowlevel.checkpoint()
             return
         result = await Worker.READS.run(partial(_build_response, call, read.work))
+        if isinstance(result, bytes):
+            self._cache.add(read, result)
+            call.respond_with_frame(None, result)
+            return
         if result.bug is not None:
             self.faults += 1
             _log.error("unexpected error", request=call.summary(), exc_info=result.bug)
-        if result.succeeded:
-            self._cache.add(read, result.frame)
-        call.respond_with_frame(None, result.frame)
+        call.reject(result.code, result.message)
 
 
 @attrs.frozen
-class _Result:
-    frame: bytes
-    succeeded: bool = False
-    """False for an error response."""
+class _Failure:
+    code: ErrorCode
+    message: str | None
     bug: Exception | None = None
 
 
-def _build_response(call: Call, work: Callable[[], Any]) -> _Result:
+def _build_response(call: Call, work: Callable[[], Any]) -> bytes | _Failure:
     """Runs in the thread."""
     try:
-        frame = call.response_frame(work())
+        return call.response_frame(work())
     except RequestRejected as error:
-        return _Result(call.encode(call.error_response(error.code, error.message))[1])
+        return _Failure(error.code, error.message)
     except TooLongToWrite as error:
-        return _Result(call.encode(call.too_large(error))[1])
+        return _Failure(*too_large(error))
     except Exception as error:  # noqa: BLE001  a request that hits a bug must not end one node after the other
         text = type(error).__name__ if not isinstance(error, UnencodableValue) else str(error)[:200]
-        return _Result(call.encode(call.error_response(ErrorCode.unknown_server_error, text))[1], bug=error)
-    return _Result(frame, succeeded=True)
+        return _Failure(ErrorCode.unknown_server_error, text, bug=error)

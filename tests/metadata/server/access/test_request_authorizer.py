@@ -9,12 +9,13 @@ from hypothesis import given, settings
 from structlog.testing import capture_logs
 
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permission, Resource, permit_everything
-from quorate.metadata.errors import ErrorCode
+from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.envelope import EnvelopeRequest
+from quorate.metadata.protocol.error_responses import retriable_code
 from quorate.metadata.protocol.table import APIS, Access, decode_response, encode_request, has_error
 from quorate.metadata.server.access.authorizer import Authorizer
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
@@ -42,6 +43,7 @@ class RecordedCall:
     def __init__(self, request: Any, version: int, principal: str) -> None:
         self.version = version
         self.frames: list[bytes] = []
+        self.is_abandoned = False
         self.call = Call(
             self,
             encode_request(request, version, 1, None)[4:],
@@ -54,6 +56,9 @@ class RecordedCall:
 
     def deliver(self, call: Call, response: Any, data: bytes) -> None:
         self.frames.append(data)
+
+    def abandon(self, call: Call) -> None:
+        self.is_abandoned = True
 
     @property
     def answer(self) -> Any:
@@ -155,13 +160,35 @@ def test_super_users_are_authorized_before_the_metadata_is_loaded(
 
 @pytest.mark.parametrize("at_controller", ROLES)
 @pytest.mark.parametrize("api", APIS_OF_TABLE)
-def test_other_users_are_denied_before_the_metadata_is_loaded(api: Any, at_controller: bool) -> None:
+def test_other_users_are_told_to_retry_before_the_metadata_is_loaded(api: Any, at_controller: bool) -> None:
     lenient = Authorizer(super_users=frozenset({NODE}), allow_if_no_acl=True)
     here = request_authorizer(at_controller=at_controller, authorizer=lenient, loaded=False)
     one = asked(api)
 
-    assert here.authorize(one.call, pytest.fail) == (demanded(api, at_controller) is None)
-    assert not here.permits(one.call)(Operation.DESCRIBE, Resource.TOPIC, "t")
+    if here.authorize(one.call, pytest.fail):
+        assert demanded(api, at_controller) is None
+    elif not one.is_abandoned and api.name != "FindCoordinator":  # the drawn one has no key to carry a code
+        assert has_error(one.answer, retriable_code(one.call.request)) or _has_no_code_of_its_own(one.answer)
+    with pytest.raises(RequestRejected, match="has not loaded"):
+        here.permits(one.call)(Operation.DESCRIBE, Resource.TOPIC, "t")
+
+
+@pytest.mark.parametrize(
+    ("name", "code"),
+    [
+        ("Fetch", ErrorCode.broker_not_available),
+        ("FetchSnapshot", ErrorCode.broker_not_available),
+        ("Envelope", ErrorCode.not_controller),
+        ("BrokerHeartbeat", ErrorCode.request_timed_out),
+    ],
+)
+def test_a_broker_gets_a_code_that_it_retries_before_the_metadata_is_loaded(
+    name: str, code: ErrorCode
+) -> None:
+    one = asked(next(api for api in APIS.values() if api.name == name))
+
+    assert not request_authorizer(at_controller=True, loaded=False).authorize(one.call, pytest.fail)
+    assert one.answer.error_code is code
 
 
 @pytest.mark.parametrize("api", APIS_OF_TABLE)

@@ -19,6 +19,7 @@ from quorate.metadata.ids import (
     OffsetAndEpoch,
 )
 from quorate.metadata.protocol import raft as wire
+from quorate.metadata.protocol.raft import is_in_kafkas_form
 from quorate.metadata.raft.core import messages as raft
 from quorate.metadata.records import (
     AbortTransactionRecord,
@@ -36,7 +37,6 @@ from quorate.metadata.server.kafka_brokers.fetch import (
     fetch_snapshot_from_kafka,
     fetched_to_kafka,
     in_kafkas_form,
-    is_in_kafkas_form,
     snapshot_to_kafka,
 )
 from tests.metadata.raft.log.building import batch, control, point

@@ -42,12 +42,14 @@ from quorate.metadata.server.queries.read_scheduler import (
 )
 from quorate.metadata.server.queries.viewpoint import AtBroker
 from tests.controller.cluster_state import ClusterState
+from tests.controller.test_server import Sent
 from tests.metadata.server.queries.small_clusters import Cluster, Partition
 
 ONE = Partition(replicas=(1,), isr=(1,), leader=1)
 LARGE = Cluster(brokers={}, topics={"large": (ONE,) * SLOW_PARTITIONS, "small": (ONE,)})
 VERSION = 13
 ALL = MetadataRequest(topics=None)
+NAMED = MetadataRequest(topics=(MetadataRequestTopic(name="large"),))
 
 
 class ResponseSink:
@@ -66,7 +68,7 @@ class ResponseSink:
         self.arrived.set()
         self.arrived = trio.Event()
 
-    def call(self, request: MetadataRequest = ALL, correlation_id: int = 1) -> Call:
+    def call(self, request: MetadataRequest = NAMED, correlation_id: int = 1) -> Call:
         frame = encode_request(request, VERSION, correlation_id, "me")[4:]
         return Call(
             self,
@@ -206,7 +208,7 @@ class RepeatingClient:
         self,
         sources: Sources | None,
         work: Callable[[], Any] | None = None,
-        request: MetadataRequest = ALL,
+        request: MetadataRequest = NAMED,
     ) -> int:
         """The number in the response."""
         arrived = self._answers.arrived
@@ -298,6 +300,10 @@ async def test_slow_reads_beyond_the_queue_limit_are_rejected_at_once() -> None:
     assert sink.values == []
     reads.submit_slow(sink.call(), MetadataResponse)
     assert [value.error_code for value in sink.values] == [ErrorCode.request_timed_out]
+
+    listing = Sent(ALL)
+    reads.submit_slow(listing.call, MetadataResponse)
+    assert listing.is_abandoned
 
 
 async def test_quick_reads_beyond_the_cost_of_a_turn_wait_for_later_turns(reads: ReadScheduler) -> None:
