@@ -138,7 +138,7 @@ async def _run(
         migration_requests=migration,
         findings=watch.findings,
     )
-    listeners = make_listeners(config, certificates, server, lambda: machine.image, _WITH_FETCH_CODEC)
+    listeners = _listeners(config, certificates, server, machine)
     async with trio.open_nursery() as nursery:
         await certificates.start(nursery, lambda: machine.image)
         await nursery.start(parts.links.run, parts.node.submit)
@@ -192,6 +192,22 @@ def _active(
     config: ControllerConfig, cluster_id: str, rng: random.Random, policies: Policies
 ) -> ActiveController:
     return ActiveController(config=config, cluster_id=cluster_id, rng=rng, policies=policies, has_worker=True)
+
+
+def _listeners(
+    config: ControllerConfig,
+    certificates: NodeCertificates,
+    server: ControllerServer,
+    machine: ControllerMachine,
+) -> list[Listener]:
+    return make_listeners(
+        config,
+        certificates,
+        server,
+        image=lambda: machine.image,
+        make=_WITH_FETCH_CODEC,
+        is_loaded=lambda: machine.caught_up_image is not None,
+    )
 
 
 def _kafka_broker_service(

@@ -20,11 +20,12 @@ from quorate.controller.findings import Finding
 from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.loggers import alter_log_levels, is_about_loggers
 from quorate.controller.state_machine import ControllerMachine
+from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ReplicaKey
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.call import Call, handle_envelope, respond_to_read
-from quorate.metadata.protocol import brokers, cluster, configs, envelope, migration, raft, tokens
+from quorate.metadata.protocol import brokers, cluster, configs, envelope, migration, raft, tokens, topics
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records import MigrationState
@@ -62,6 +63,16 @@ _NAMING_NO_CONTROLLER: Final = (
     *SAME_EVERYWHERE,
 )
 """Reads whose response does not name the active controller: a client could not recognise a stale one."""
+
+
+def _would_report_absence(request: object) -> bool:
+    """Whether a response from the empty image would say that something does not exist.
+
+    Clients find the active controller with Metadata, so that is served. It then names none, which marks it as stale.
+    """
+    if isinstance(request, configs.DescribeConfigsRequest):
+        return any(one.resource_type == ResourceType.TOPIC for one in request.resources)
+    return isinstance(request, (topics.DescribeTopicPartitionsRequest, *_NAMING_NO_CONTROLLER))
 
 
 class ControllerServer:
@@ -251,7 +262,12 @@ class ControllerServer:
             self._read_now(call)
 
     def _read_now(self, call: Call) -> None:
-        self._reads.serve(call, self._machine.image)
+        image = self._machine.image
+        knows_nothing = image.offset < 0 and self._machine.caught_up_image is None
+        if knows_nothing and _would_report_absence(call.request):
+            call.reject_for_now("this controller has not loaded any metadata yet")
+        else:
+            self._reads.serve(call, image)
 
     def _viewpoint(self, call: Call) -> Viewpoint:
         if call.forwarded_by is not None:
@@ -263,6 +279,9 @@ class ControllerServer:
         leader = self._node.active_controller
         if self._machine.caught_up_image is None:
             # The image may be only the last snapshot, and the leader long gone. A client must be able to tell.
+            leader = LeaderAndEpoch(leader.epoch)
+        elif not self._node.leads and self._node.quorum_status().leader_id < 0:
+            # A follower remembers its leader until there is another one, also if it has long been silent.
             leader = LeaderAndEpoch(leader.epoch)
         return AtController(cluster_id=self._cluster_id, leader=leader, listener_name=call.listener_name)
 

@@ -270,6 +270,7 @@ def make_listeners(
     service: Service,
     image: Callable[[], MetadataImage],
     make: Callable[..., Listener] = Listener,
+    is_loaded: Callable[[], bool] = lambda: True,
 ) -> list[Listener]:
     """The configured listeners, with shared limits. `image` has the credentials of SCRAM users and tokens."""
 
@@ -279,6 +280,7 @@ def make_listeners(
         users = CredentialStore(
             plain_users={} if settings.sasl is None else settings.sasl.plain_users,
             image=image,
+            is_loaded=is_loaded,
             wall_ms=wall_ms,
             token_secret=config.delegation_token_secret_key,
         )

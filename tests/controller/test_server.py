@@ -23,6 +23,7 @@ from quorate.metadata.protocol.envelope import EnvelopeRequest
 from quorate.metadata.protocol.table import APIS, decode_response, encode_request, encode_response
 from quorate.metadata.raft.core import messages
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.metadata.raft.core.roles import Follower
 from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire, response_to_wire
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
@@ -556,3 +557,26 @@ def test_a_follower_with_a_full_disk_sends_clients_to_the_leader(
     server.handle(Sent(CREATE).call)
 
     assert [one.request for one in backend.submitted] == [CREATE]
+
+
+def test_a_controller_without_metadata_does_not_call_a_topic_unknown(
+    server: ControllerServer, backend: FakeBackend
+) -> None:
+    backend.caught_up_image = None
+    sent = Sent(DESCRIBE_CONFIGS)
+    server.handle(sent.call)
+
+    assert [one.error_code for one in sent.response.results] == [ErrorCode.request_timed_out]
+
+
+@pytest.mark.parametrize(("hears_until_ms", "named"), [(NOW_MS + 1, 2), (NOW_MS, -1)])
+def test_a_follower_names_its_leader_only_while_it_hears_from_it(
+    server: ControllerServer, backend: FakeBackend, hears_until_ms: int, named: int
+) -> None:
+    backend.core.election = attrs.evolve(backend.core.election, leader_id=KEYS[2].id)
+    backend.core.role = Follower(KEYS[2], LEADER.endpoint, fetch_deadline_ms=hears_until_ms)
+    backend.leader = backend.core.leader_and_epoch
+    sent = Sent(METADATA)
+    server.handle(sent.call)
+
+    assert sent.response.controller_id == named

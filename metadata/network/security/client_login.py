@@ -106,8 +106,8 @@ def _broken(error: BaseException, address: Address) -> str:
     if error.__cause__ is not None:
         return f"{address} closed the connection during authentication: {explain_handshake(error)}"
     return (
-        f"{address} closed the connection during authentication. The listener may not use SASL. "
-        "Check the port and security.protocol"
+        f"{address} closed the connection during authentication. The listener may not use SASL, "
+        "or the node has not loaded its SCRAM credentials yet. Check the port and security.protocol"
     )
 
 

@@ -27,6 +27,7 @@ class CredentialStore:
     plain_users: Mapping[str, str] = attrs.field(factory=dict, repr=False)
     image: Callable[[], MetadataImage] = attrs.field(repr=False)
     wall_ms: Callable[[], int] = attrs.field(repr=False)
+    is_loaded: Callable[[], bool] = attrs.field(default=lambda: True, repr=False)
     token_secret: str | None = attrs.field(default=None, repr=False)
     """The key of the HMAC of delegation tokens, equal on all nodes; None: tokens are not accepted."""
 

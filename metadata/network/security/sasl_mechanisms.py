@@ -19,6 +19,7 @@ import attrs
 from scramp import ScramClient, ScramException, ScramMechanism  # type: ignore[import-untyped]
 from scramp.utils import saslprep  # type: ignore[import-untyped]
 
+from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.image.security import ScramCredential
 from quorate.metadata.network.security.salted import HASHES
 from quorate.metadata.records.mechanism_names import PLAIN, SCRAM, SCRAM_MECHANISMS
@@ -82,6 +83,10 @@ class Credentials(Protocol):
         """None also for an expired one."""
         ...
 
+    def is_loaded(self) -> bool:
+        """False: SCRAM credentials and tokens may be missing or outdated, because the node has not caught up."""
+        ...
+
 
 class ServerMechanism(Protocol):
     """The server's side of one authentication."""
@@ -96,6 +101,7 @@ class ServerMechanism(Protocol):
 
         Raises:
             SaslAuthenticationError: authentication failed.
+            RemoteProtocolError: it cannot be decided yet, and the connection must be closed.
         """
         ...
 
@@ -203,7 +209,10 @@ class ScramServer:
         client_key = bytes(one ^ other for one, other in zip(proof, signature, strict=True))
         return hmac.compare_digest(hashlib.new(self._hash, client_key).digest(), credential.stored_key)
 
-    def _invalid(self) -> SaslAuthenticationError:
+    def _invalid(self) -> SaslAuthenticationError | RemoteProtocolError:
+        if not self._credentials.is_loaded():
+            # Clients take every error of a login as final, but they connect again after a closed connection.
+            return RemoteProtocolError("this node has not loaded the SCRAM credentials yet")
         return SaslAuthenticationError(
             f"Authentication failed during authentication due to invalid credentials with SASL mechanism {self._name}"
         )

@@ -31,3 +31,6 @@ class FakeCredentials:
         return TokenLogin(
             owner="User:bob", expires_ms=self.token_expires_ms, credential=CREDENTIALS[mechanism]
         )
+
+    def is_loaded(self) -> bool:
+        return True

@@ -4,10 +4,17 @@ import base64
 import hashlib
 import hmac
 
+import pytest
+
+from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.security.credentials import CredentialStore, token_password
-from quorate.metadata.network.security.sasl_mechanisms import client_mechanism, server_mechanism
+from quorate.metadata.network.security.sasl_mechanisms import (
+    SaslAuthenticationError,
+    client_mechanism,
+    server_mechanism,
+)
 from quorate.metadata.records import (
     DelegationTokenRecord,
     RemoveUserScramCredentialRecord,
@@ -72,3 +79,13 @@ def test_token_authenticates_its_owner_until_expiry_and_needs_the_secret() -> No
     assert known.token("t", SCRAM_SHA_256) is None
     clock[0] = 0
     assert CredentialStore(image=lambda: image, wall_ms=lambda: 0).token("t", SCRAM_SHA_256) is None
+
+
+@pytest.mark.parametrize(
+    ("is_loaded", "error"), [(False, RemoteProtocolError), (True, SaslAuthenticationError)]
+)
+def test_an_unknown_user_is_refused_only_once_the_credentials_are_loaded(is_loaded, error) -> None:
+    known = CredentialStore(image=lambda: MetadataImage.EMPTY, wall_ms=lambda: 0, is_loaded=lambda: is_loaded)
+
+    with pytest.raises(error):
+        server_mechanism("SCRAM-SHA-256", known, lambda: "nonce").respond(b"n,,n=alice,r=abc")
