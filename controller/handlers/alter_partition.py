@@ -109,14 +109,15 @@ def _alter(
         alteration.changes.append(change)
         isr, leader = isr if change[4] is None else change[4], change[5]
         recovery = recovery if change[9] is None else change[9]
-    if leader is not None:
+    # A change that removes a follower repeats the leader, in order to raise the leader epoch.
+    if leader is not None and leader != partition.leader:
         # The change ended a reassignment that removes the sender as leader. It IS written; after this code the sender
         # waits for the metadata.
         reject(ErrorCode.new_leader_elected, "The change made another replica the leader.")
     return AlterPartitionResponsePartitionData(
         partition_index=index,
         leader_id=partition.leader,
-        leader_epoch=partition.leader_epoch,
+        leader_epoch=partition.leader_epoch + (leader is not None),
         isr=isr,
         leader_recovery_state=recovery,
         partition_epoch=partition.partition_epoch + (change is not None),

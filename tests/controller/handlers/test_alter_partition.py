@@ -188,6 +188,24 @@ def test_alter_partition_returns_new_leader_elected_when_a_reassignment_removes_
     assert partition.leader_epoch == 4
 
 
+def test_alter_partition_succeeds_when_a_reassignment_removes_a_follower(cluster: ClusterState) -> None:
+    moving = PartitionChangeRecord(
+        version=1,
+        partition_id=0,
+        topic_id=cluster.topic("t").id,
+        replicas=(1, 4, 2, 3),
+        directories=tuple(directory(r) for r in (1, 4, 2, 3)),
+        removing_replicas=(2, 3),
+        adding_replicas=(4,),
+    )
+    cluster.replay([moving])
+
+    response = alter(cluster, wanted((1, 2, 4), partition_epoch=8))[0]
+
+    assert (response.error_code, response.leader_id, response.isr) == (ErrorCode.none, 1, (1, 4))
+    assert response.leader_epoch == cluster.partition("t").leader_epoch == 4
+
+
 def test_alter_partition_rejects_the_second_entry_for_a_partition(cluster: ClusterState) -> None:
     responses = alter(cluster, wanted((1,)), wanted((1, 2, 3)))
 
