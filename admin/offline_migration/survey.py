@@ -43,6 +43,7 @@ _NOT_OFFLINE: Final = frozenset({
 """The reader's issues that are normal in a stopped cluster, or that the inventories decide."""
 _BLOCKING: Final = frozenset({
     "partition-holes", "no-partitions", "no-replicas", "double-replica", "empty-isr", "stray-reassignment",
+    "negative-replica",
 })  # fmt: skip
 """The reader's warnings about topics that this migration does not understand."""
 _REPAIR: Final = "Repair or delete the topic while the old cluster runs"

@@ -88,6 +88,7 @@ def register_broker(
     _check_incarnation(context, request, known)
     warning = _check_controllers(context, request, known)
     _check_mode(context, request)
+    _check_id(request.broker_id)
     _check_directories(context, request)
     _check_features(context, request)
     same_process = known is not None and known.incarnation_id == request.incarnation_id
@@ -119,6 +120,12 @@ def register_broker(
         more_partitions_of=former.more_partitions_of,
         warning=warning,
     )
+
+
+def _check_id(node_id: int) -> None:
+    """-1 stands for "no leader" and "no controller" in records and responses."""
+    if node_id < 0:
+        reject(ErrorCode.invalid_registration, f"The id {node_id} is negative. Set node.id to 0 or more.")
 
 
 def _former_process_removed(
@@ -364,7 +371,9 @@ def register_controller(
 
     Raises:
         RequestRejected: DUPLICATE_BROKER_REGISTRATION; it is not a voter, and a live broker has its id.
+            INVALID_REGISTRATION; its id is negative.
     """
+    _check_id(request.controller_id)
     broker = context.broker(request.controller_id)
     if (
         broker is not None

@@ -172,14 +172,18 @@ def pattern_of(flat: Flat) -> Pattern:
     """The pattern of a Partition record."""
     replicas = flat[4]
     size = len(replicas)
-    if size and flat[5:10] == (replicas, (), (), replicas[0], RECOVERED) and flat[13:] in NO_ELR:
+    leader = flat[8]
+    is_led = size and leader != NO_LEADER
+    if is_led and flat[5:10] == (replicas, (), (), replicas[0], RECOVERED) and flat[13:] in NO_ELR:
         return _HEALTHY[size]
-    lists, leader = (*flat[5:8], *flat[13:]), flat[8]
+    lists = (*flat[5:8], *flat[13:])
     others = (*sorted({leader}.union(*lists).difference(replicas, NOBODY)), NO_LEADER)
     members = replicas + others
     position = dict(zip(members[::-1], range(len(members))[::-1], strict=True)).__getitem__  # the first wins
     placed = [brokers and tuple(map(position, brokers)) for brokers in lists]
-    return PATTERNS[Positions(size, position(leader), flat[9], others, *placed)]
+    # An imported assignment may have a replica -1, which must not pass for the leader.
+    leader_position = len(members) - 1 if leader == NO_LEADER else position(leader)
+    return PATTERNS[Positions(size, leader_position, flat[9], others, *placed)]
 
 
 _Change: TypeAlias = tuple[Pattern, Numbers | None, int | None, Numbers | None, Numbers | None]

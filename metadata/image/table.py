@@ -330,6 +330,8 @@ class TableEdit:
             return False
         members = pattern.read(page.brokers, 4 * page.starts[slot]) + pattern.others
         position = members.index
+        if leader == NO_LEADER and position(NO_LEADER) < pattern.size:  # a replica -1: see `pattern_of`
+            return False
         try:
             page.patterns[slot], traits = SUCCESSORS[
                 pattern,

@@ -268,6 +268,8 @@ def _inconsistencies(
         yield "no-replicas", "It has no replicas", "Reassign the partition"
     if len(set(replicas)) != len(replicas):
         yield "double-replica", f"Duplicate replica in {list(replicas)}", "Reassign the partition"
+    if any(replica < 0 for replica in replicas):
+        yield "negative-replica", f"Negative broker id in {list(replicas)}", "Reassign the partition"
     if state.leader < NO_LEADER:
         yield "wrong-leader", f"Its leader is {state.leader}, which is not a broker id", "Elect a leader"
     elif state.leader == NO_LEADER:

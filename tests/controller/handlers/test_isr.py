@@ -4,6 +4,7 @@ import pytest
 
 from quorate.controller.handlers import isr
 from quorate.metadata.ids import LOST_DIRECTORY, MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
+from quorate.metadata.image.patterns import Trait
 from quorate.metadata.records import (
     NO_LEADER,
     RECOVERING,
@@ -316,3 +317,13 @@ def test_a_lightweight_broker_leads_again_with_a_new_directory() -> None:
     unfence(cluster, 1)
 
     assert leaders(cluster) == [1]
+
+
+def test_an_imported_replica_minus_one_does_not_pass_for_the_leader(cluster: ClusterState) -> None:
+    cluster.add_topic("odd", (3, 2), replicas=(3, -1), isr=(3,))
+
+    fence(cluster, 3)
+    assert cluster.image.topics.table.count(Trait.LEADERLESS) == 1
+
+    unfence(cluster, 3)
+    assert leaders(cluster, "odd") == [3]

@@ -3,6 +3,7 @@
 import uuid
 from typing import Any
 
+import attrs
 import pytest
 
 from quorate.controller.handlers.producer_ids import BLOCK_SIZE, allocate_producer_ids, init_producer_id
@@ -476,3 +477,9 @@ def test_init_producer_id_rejects_a_transactional_producer(cluster: ClusterState
     request = InitProducerIdRequest(transactional_id="t")
 
     assert rejection_code(cluster, init_producer_id, request) is ErrorCode.not_coordinator
+
+
+def test_a_negative_broker_id_is_rejected(cluster: ClusterState) -> None:
+    negative = attrs.evolve(registration(), broker_id=-1)
+
+    assert rejection_code(cluster, register_broker, negative) is ErrorCode.invalid_registration

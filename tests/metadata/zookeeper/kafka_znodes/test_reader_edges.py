@@ -191,8 +191,10 @@ def test_inconsistent_partition_state_is_reported(state: str, expected: list[tup
         assert [r.leader_recovery_state for r in records] == [1, 0]
 
 
-@pytest.mark.parametrize(("replicas", "code"), [("[]", "no-replicas"), ("[1,1]", "double-replica")])
-def test_empty_or_duplicate_replicas_are_reported(replicas: str, code: str) -> None:
+@pytest.mark.parametrize(
+    ("replicas", "code"), [("[]", "no-replicas"), ("[1,1]", "double-replica"), ("[1,-1]", "negative-replica")]
+)
+def test_empty_duplicate_or_negative_replicas_are_reported(replicas: str, code: str) -> None:
     reading = read_with(_topic("odd", f'"partitions":{{"0":{replicas}}}', _state(isr=[1])))
 
     assert code in [one[1] for one in found(reading)]
