@@ -31,7 +31,7 @@ from quorate.admin.directories.diff import Divergence, compare
 from quorate.admin.directories.export import exported
 from quorate.admin.directories.log_format import Piece, UnreadableTail
 from quorate.admin.directories.log_source import LogSource, log_command, newest
-from quorate.admin.directories.offline_log import LogFiles, described_either, note_running
+from quorate.admin.directories.offline_log import KeptChanging, LogFiles, described_either, note_running
 from quorate.admin.directories.verify import Verified, verify_directory
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.image.replay import ReplayError
@@ -238,8 +238,10 @@ def verify(
                 raise
             bad.append(path)
             failure = translate(error)
+            verdict = "NOT VERIFIED" if isinstance(error, KeptChanging) else "DAMAGED"
             printer.line(
-                {"directory": str(path), "error": failure.document()}, f"{path}: DAMAGED\n{failure.text()}\n"
+                {"directory": str(path), "error": failure.document()},
+                f"{path}: {verdict}\n{failure.text()}\n",
             )
             continue
         text = "\n".join(_verified_lines(found)) + ("\n" if len(paths) > 1 else "")

@@ -50,6 +50,18 @@ _TRANSIENT_ERRORS: Final = (
 """Errors that a reader may get while the node changes the files."""
 
 
+class KeptChanging(Refused):
+    """Each read of a running node's directory failed at another place."""
+
+    def __init__(self, directory: pathlib.Path) -> None:
+        super().__init__(
+            "The directory kept changing while it was read.",
+            where=str(directory),
+            why="its node is running, and changed the files during each attempt",
+            remedy="try again when the node is less busy, or stop it first",
+        )
+
+
 def locate(path: pathlib.Path) -> tuple[LogFormat, pathlib.Path]:
     """The format of a directory or file, and the path to read: Kafka keeps its log in a subdirectory."""
     path = kraft_log.log_directory(path)
@@ -106,7 +118,7 @@ def read_consistently(directory: pathlib.Path, read: Callable[[], Read]) -> Read
             if place == before or not (process or running_on(directory)):
                 raise
             before = place
-    return read()
+    raise KeptChanging(directory)
 
 
 def running_on(path: pathlib.Path) -> str | None:

@@ -25,7 +25,7 @@ from quorate.admin.cli.errors import Refused
 from quorate.admin.directories import kraft_log
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.log_format import Piece, UnreadableTail
-from quorate.admin.directories.offline_log import LogFiles, locate, read_consistently
+from quorate.admin.directories.offline_log import KeptChanging, LogFiles, locate, read_consistently
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import LOG_START, ZERO_UUID, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.replay import ReplayError
@@ -147,12 +147,12 @@ def salvage(directory: pathlib.Path) -> Salvage:
     for _ in range(_MAX_READS):
         problems = (found.damage, found.cut_short)
         if found.info.process is None or not any(problems):
-            break
+            return found
         # A running node deletes and truncates files, so only damage that shows twice is real.
         found = read_consistently(directory, lambda: _salvage(directory))
         if (found.damage, found.cut_short) == problems:
-            break
-    return found
+            return found
+    raise KeptChanging(directory)
 
 
 def batches_between(files: LogFiles, start: Offset, end: Offset) -> Iterator[RecordBatch]:

@@ -234,3 +234,13 @@ def test_a_segment_deleted_after_it_was_listed_is_skipped(disk):
     assert [piece.batch.base_offset for piece in pieces] == [0, 1, 2, 4, 5]
     with pytest.raises(FileNotFoundError):
         list(LogFiles(path=gone, segments=(gone,), snapshots=()).pieces())
+
+
+def test_a_read_that_keeps_racing_with_the_node_reports_that(disk):
+    places = itertools.count()
+
+    def read():
+        raise FileNotFoundError(next(places))
+
+    with disk.opened(), pytest.raises(Refused, match="kept changing"):
+        offline_log.read_consistently(disk.path, read)
