@@ -17,7 +17,7 @@ from quorate.metadata.raft.core.log_interface import LogUse, SnapshotUse
 
 _BYTES_PER_GRACE_S: Final = 5_000_000
 _CONVERSION_FACTOR: Final = 15
-"""Kafka's brokers need this many times as long, because the leader first converts the snapshot in its spare time."""
+"""Kafka's brokers may need this many times as long, because a busy leader first converts the snapshot."""
 _MAX_CONVERSION_GRACE_S: Final = 120
 _MAX_SNAPSHOTS_IN_GRACE: Final = 3
 """With more snapshots than this, the limits apply at once."""

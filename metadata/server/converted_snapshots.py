@@ -5,6 +5,9 @@ unnamed file in the metadata directory: it cannot outlive the process, so a cras
 conversion is deterministic, so the bytes never change, and the file may be deleted with the snapshot: a reader that
 returns later continues at its position.
 
+The conversion takes turns with the node's other work, and does not rest: a new Kafka broker cannot register without
+its snapshot, and exits after a minute.
+
 A conversion that fails, or that has no disk space, is reported. The reader is told that the snapshot is gone, and asks
 again.
 """
@@ -36,10 +39,8 @@ from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.server.snapshot_formats import in_format_1, stored_format
-from quorate.metadata.slices import Slices
+from quorate.metadata.slices import in_fair_slices
 
-_SHARE: Final = 4
-"""After each slice the conversion pauses this many times as long: it takes a fifth of the event loop at most."""
 _FILES: Final = MAX_HELD + 1
 """How many are cached, by last use: the newest one, and those that slow readers hold."""
 _RETRY_S: Final = 10.0
@@ -171,20 +172,23 @@ class ConvertedSnapshots:
             self._converted.pop(deleted).file.close()
         file = tempfile.TemporaryFile(dir=self._directory)  # noqa: SIM115  kept until it leaves the cache
         try:
-            size, slices = 0, Slices()
-            for part in self._conversion(self._log.snapshot_records(snapshot_id)):
-                self._space.require(len(part))
-                size += file.write(part)
-                await slices.pause_if_due(_SHARE)
+            await in_fair_slices(self._write(snapshot_id, file))
             file.flush()
         except BaseException:
             with contextlib.suppress(OSError):  # closing writes the buffer again
                 file.close()
             raise
-        converted = self._converted[snapshot_id] = _Converted(file, size)
+        converted = self._converted[snapshot_id] = _Converted(file, file.tell())
+        _log.info(f"has converted snapshot {snapshot_id} for {self._readers}", bytes=converted.size)
         while len(self._converted) > _FILES:
             self._converted.pop(next(iter(self._converted))).file.close()
         return converted
+
+    def _write(self, snapshot_id: OffsetAndEpoch, file: IO[bytes]) -> Iterator[None]:
+        for part in self._conversion(self._log.snapshot_records(snapshot_id)):
+            self._space.require(len(part))
+            file.write(part)
+            yield
 
 
 class OlderReaderService:

@@ -19,6 +19,8 @@ LOG_READER_TIMEOUT_MS: Final = 120_000
 READER_LIMIT_MS: Final = 60 * 60 * 1000
 """No snapshot is held for longer: an endless fetch must not fill the disk. The newest one is kept anyway, so reading
 that does not count."""
+OFFER_LIMIT_MS: Final = 10 * 60 * 1000
+"""An older snapshot is not offered for longer: its conversion may fail where that of a newer one would not."""
 MAX_HELD: Final = 3
 """With more, those of voters are kept, then the oldest: their readers are closest to the end."""
 
@@ -27,6 +29,7 @@ MAX_HELD: Final = 3
 class _Hold:
     snapshot_id: OffsetAndEpoch
     until_ms: int
+    is_converted: bool = False
 
 
 @attrs.define(eq=False)
@@ -35,6 +38,21 @@ class SnapshotHolds:
 
     _holds: dict[ReplicaKey | OffsetAndEpoch, _Hold] = attrs.Factory(dict)
     _began_ms: dict[OffsetAndEpoch, int] = attrs.Factory(dict)
+
+    def standing_offer(
+        self, reader: ReplicaKey | None, snapshots: Sequence[OffsetAndEpoch], now_ms: int
+    ) -> OffsetAndEpoch | None:
+        """The snapshot whose conversion this reader has asked for.
+
+        Kafka's broker starts again with a Fetch if the conversion outlasts its timeout. If it were offered the newest
+        snapshot each time, it would never get one from a busy leader.
+        """
+        if reader is None or not self._lasts(reader, now_ms):
+            return None
+        hold = self._holds[reader]
+        if not hold.is_converted or hold.snapshot_id not in snapshots:
+            return None
+        return hold.snapshot_id if now_ms - self._began_ms[hold.snapshot_id] < OFFER_LIMIT_MS else None
 
     def on_offer(
         self,
@@ -57,6 +75,8 @@ class SnapshotHolds:
         snapshot_id: OffsetAndEpoch,
         snapshots: Sequence[OffsetAndEpoch],
         now_ms: int,
+        *,
+        is_converted: bool = False,
     ) -> None:
         """The snapshot, which exists, is requested."""
         if snapshot_id not in self._began_ms:
@@ -64,7 +84,7 @@ class SnapshotHolds:
             self._began_ms[snapshot_id] = now_ms
         elif snapshot_id == snapshots[-1]:
             self._began_ms[snapshot_id] = now_ms
-        self._holds[reader or snapshot_id] = _Hold(snapshot_id, now_ms + READER_TIMEOUT_MS)
+        self._holds[reader or snapshot_id] = _Hold(snapshot_id, now_ms + READER_TIMEOUT_MS, is_converted)
 
     def on_log_read(
         self,

@@ -256,6 +256,9 @@ def on_fetch(core: CoreState, token: Token, request: FetchRequest, now_ms: int) 
     snapshot = _needs_snapshot(core, request)
     diverging = None if snapshot is not None else _diverging(core, request)
     if snapshot is not None:
+        standing = role.holds.standing_offer(reader, core.log.snapshots, now_ms)
+        if standing is not None and standing.offset >= core.log.start and standing.offset > request.offset:
+            snapshot = standing
         role.holds.on_offer(reader, snapshot, core.log.snapshots, now_ms)
     if snapshot is not None or diverging is not None:
         response = attrs.evolve(

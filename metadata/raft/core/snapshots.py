@@ -140,7 +140,9 @@ def _read(
     core: CoreState, role: Leader, progress: Progress | None, request: FetchSnapshotRequest, now_ms: int
 ) -> SnapshotRead:
     reader = None if progress is None else progress.key
-    role.holds.on_snapshot_read(reader, request.snapshot_id, core.log.snapshots, now_ms)
+    role.holds.on_snapshot_read(
+        reader, request.snapshot_id, core.log.snapshots, now_ms, is_converted=request.is_converted
+    )
     max_bytes = replication.response_bytes(core, request.replica, request.max_bytes)
     if progress is not None:
         progress.size.on_request(request.position, now_ms, core.config.request_timeout_ms, is_snapshot=True)

@@ -8,6 +8,7 @@ from quorate.metadata.raft.core.events import RetentionReached, SnapshotCreated
 from quorate.metadata.raft.core.holds import (
     LOG_READER_TIMEOUT_MS,
     MAX_HELD,
+    OFFER_LIMIT_MS,
     READER_LIMIT_MS,
     READER_TIMEOUT_MS,
 )
@@ -338,3 +339,26 @@ def test_a_local_snapshot_that_ends_before_the_log_start_is_deleted() -> None:
 
     assert rig.step(SnapshotCreated(own)).drop_prefix == DropPrefix(Offset(8), (own,))
     assert rig.core.log.snapshots == (installed,)
+
+
+def test_the_first_snapshot_offered_for_conversion_is_delivered_under_steady_changes() -> None:
+    """Kafka's broker begins again with a Fetch whenever its FetchSnapshot times out."""
+    rig, made = leading()
+    first, began_ms = made[-1], rig.now_ms
+    request = FetchSnapshotRequest(
+        replica=KEYS[4], epoch=rig.epoch, snapshot_id=first, position=0, max_bytes=10, is_converted=True
+    )
+    while rig.now_ms < began_ms + OFFER_LIMIT_MS:
+        rig.fetch(4, offset=0, last_epoch=0)
+        assert rig.answered(FetchResponse).snapshot_id == first
+        rig.receive(request)
+        assert rig.answered(FetchSnapshotResponse).converted_read == SnapshotRead(first, 0, 10)
+        rig.propose()
+        rig.flushed()
+        rig.fetch(2)
+        newest = rig.core.log.end
+        rig.step(SnapshotCreated(newest))
+        assert starts_after(rig, newest, later_ms=1_000) == first.offset
+
+    rig.fetch(4, offset=0, last_epoch=0)
+    assert rig.answered(FetchResponse).snapshot_id == rig.core.log.newest_snapshot != first

@@ -157,10 +157,13 @@ async def test_a_large_snapshot_is_converted_in_slices(
         began = autojump_clock.current_time()
         told = trio.Event()
         reader.snapshots.read(ID, 0, 10, lambda size, data: told.set())
-        await told.wait()
-        assert (
-            autojump_clock.current_time() - began > 0.5
-        )  # it rests after each batch, which takes 10 ms here
+        turns = 0
+        while not told.is_set() and turns < 1_000:
+            turns += 1
+            await trio.lowlevel.checkpoint()
+        assert told.is_set()
+        assert turns > 8
+        assert autojump_clock.current_time() == began  # a broker waits, so it never rests
 
 
 @pytest.mark.parametrize("fault", ["no room", "no file"])
