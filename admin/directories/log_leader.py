@@ -32,6 +32,7 @@ _MOVED: Final = frozenset({
     ErrorCode.not_leader_or_follower,
     ErrorCode.fenced_leader_epoch,
     ErrorCode.unknown_leader_epoch,
+    ErrorCode.broker_not_available,  # it has restarted, or cannot authorize the request at present
 })  # fmt: skip
 
 

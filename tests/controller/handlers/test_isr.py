@@ -320,7 +320,7 @@ def test_a_lightweight_broker_leads_again_with_a_new_directory() -> None:
 
 
 def test_an_imported_replica_minus_one_does_not_pass_for_the_leader(cluster: ClusterState) -> None:
-    cluster.add_topic("odd", (3, 2), replicas=(3, -1), isr=(3,))
+    cluster.add_topic("odd", (3, -1), isr=(3,))
 
     fence(cluster, 3)
     assert cluster.image.topics.table.count(Trait.LEADERLESS) == 1

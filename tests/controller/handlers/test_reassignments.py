@@ -98,7 +98,7 @@ def test_reassignment_completes_when_the_added_replicas_join_the_isr(cluster: Cl
 
     assert report_isr(cluster, 1, 2, 3, 5) is ErrorCode.none
     assert cluster.partition("t").is_reassigning
-    assert report_isr(cluster, 1, 2, 3, 5, 6) is ErrorCode.new_leader_elected
+    assert report_isr(cluster, 1, 2, 3, 5, 6) is ErrorCode.none
     assert lists(cluster) == ((6, 5, 1), (1, 5, 6), (), ())
     assert cluster.partition("t").leader_epoch == 1
 
