@@ -34,6 +34,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     debug = _take_debug(words)
     _block_hypothesis_import()
     if arguments is None:  # this is the real command, not a call from a test
+        from quorate.admin.encoding import escape_what_cannot_be_encoded
+
+        escape_what_cannot_be_encoded(sys.stdout)
         _collect_garbage_less_often()
     try:
         if arguments is None:

@@ -25,7 +25,7 @@ from quorate.ensemble.storage.new_ensemble import has_empty_log, remove_log
 from quorate.metadata.network.accepting import RateLimitedWarnings
 from quorate.metadata.network.addresses import Address, is_wildcard
 from quorate.metadata.network.background import background_tasks
-from quorate.metadata.network.binding import listen, remedy_for
+from quorate.metadata.network.binding import listen, remedy_for, warn_if_only_loopback
 from quorate.metadata.network.listener import Listener
 from quorate.metadata.network.security.tls_contexts import TlsContexts
 from quorate.metadata.network.supervision import supervise
@@ -224,10 +224,16 @@ def _voters(directory: OpenDirectory) -> VoterSet:
 
 
 async def _bind(
-    stack: contextlib.AsyncExitStack, address: Address | None, setting: str
+    stack: contextlib.AsyncExitStack,
+    address: Address | None,
+    setting: str,
+    *,
+    to_listen_everywhere: str = "listen on 0.0.0.0",
 ) -> list[trio.SocketListener]:
+    if address is None:
+        return []
     try:
-        sources = [] if address is None else await listen(address)
+        sources = await listen(address)
     except OSError as error:
         remedy = remedy_for(error, setting)
         raise CannotListen(
@@ -235,16 +241,18 @@ async def _bind(
         ) from error
     for source in sources:
         stack.callback(source.socket.close)
+    warn_if_only_loopback(address, sources, to_listen_everywhere)
     return sources
 
 
 async def _bind_for_peers(
     stack: contextlib.AsyncExitStack, config: MemberConfig
 ) -> list[trio.SocketListener]:
-    address = (
-        None if config.is_standalone else config.quorum_listen_address or config.address(config.member_id)
-    )
-    return await _bind(stack, address, f"server.{config.member_id} (or myid, which says {config.member_id})")
+    if config.is_standalone:
+        return []
+    address = config.quorum_listen_address or config.address(config.member_id)
+    setting = f"server.{config.member_id} (or myid, which says {config.member_id})"
+    return await _bind(stack, address, setting, to_listen_everywhere="set quorumListenOnAllIPs=true")
 
 
 async def _refuse_duplicate(config: MemberConfig, security: PeerSecurity) -> None:

@@ -113,7 +113,7 @@ def read_zoo_cfg(
     _warn_of_peers_port(keys, config, has_tls=peer_tls is not None)
     keys.judge_the_rest()
     if keys.problems:
-        raise InvalidSettings(keys.problems.values())
+        raise InvalidSettings(keys.problems.values(), keys.warnings)
     return _with_certificates(keys, config, client_tls, peer_tls), keys.warnings
 
 

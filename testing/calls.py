@@ -3,13 +3,13 @@
 import contextlib
 import os
 import pathlib
-import tempfile
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from typing import TypeVar
 
 import trio
 
 from quorate.admin.cli.errors import CommandError
+from quorate.admin.clusters.scratch import scratch_directory
 from quorate.testing.isolation import call
 
 T = TypeVar("T")
@@ -41,7 +41,7 @@ def call_cluster(
 def unused_directory(directory: str | os.PathLike[str] | None) -> Iterator[pathlib.Path]:
     """The given one, which is kept, or a temporary one."""
     with contextlib.ExitStack() as stack:
-        path = pathlib.Path(directory or stack.enter_context(tempfile.TemporaryDirectory(prefix="quorate-")))
+        path = pathlib.Path(directory or stack.enter_context(scratch_directory("quorate-")))
         if path.exists() and (path.is_file() or any(path.iterdir())):
             raise ValueError(f"{path} is in use: `directory` must be new or empty.")
         yield path

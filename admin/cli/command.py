@@ -56,7 +56,12 @@ class Session:
     @property
     def request_options(self) -> RequestOptions:
         """The settings of requests to single nodes."""
-        return RequestOptions(timeout_ms=self.timeout_ms, client_id=self.client_id, security=self.security)
+        return RequestOptions(
+            timeout_ms=self.timeout_ms,
+            lookup_ms=self.timeout_ms,
+            client_id=self.client_id,
+            security=self.security,
+        )
 
     async def cluster_id(self) -> str | None:
         return (await self.client.describe(self.timeout_ms)).cluster_id or None

@@ -5,6 +5,7 @@ unexpected exception is reported as a bug.
 """
 
 import errno
+import sys
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
@@ -30,6 +31,10 @@ def translate(error: BaseException) -> CommandError:
         translation = TRANSLATIONS.get(_name(kind))
         if translation is not None:
             return translation(error)
+    return _bug(error)
+
+
+def _bug(error: BaseException) -> CommandError:
     return Fault(
         "Internal error; this is a bug in quorate.",
         why=f"{type(error).__name__}: {error}",
@@ -71,7 +76,38 @@ def _system(error: OSError) -> CommandError:
     )
 
 
+def _runtime(error: RuntimeError) -> CommandError:
+    """Python has no class of its own for a lack of threads."""
+    if "can't start new thread" not in str(error):
+        return _bug(error)
+    return Refused(
+        "No thread can be started.",
+        why="this user or container has reached its limit of processes, or of memory",
+        remedy=_MORE_PROCESSES,
+    )
+
+
+def _encoding(error: UnicodeEncodeError) -> CommandError:
+    if error.encoding == "utf-8" or sys.getfilesystemencoding() == "utf-8":
+        return _bug(error)
+    return Refused(
+        "The locale's encoding lacks a character of a name or a text.",
+        why=str(error),
+        remedy="use a UTF-8 locale, or set PYTHONUTF8=1",
+    )
+
+
+_MORE_PROCESSES: Final = (
+    "raise the limit of processes (ulimit -u, systemd's TasksMax, a container's pids limit)"
+)
+_MORE_MEMORY: Final = "free memory, or raise its limit (ulimit -v, systemd's MemoryMax, a container's limit)"
 _ERRNO_REMEDIES: Final = {
+    errno.ENOMEM: _MORE_MEMORY,
+    errno.EAGAIN: f"try again; if no process could be started, {_MORE_PROCESSES}",
+    errno.ENFILE: "raise the system's limit of open files (sysctl fs.file-max)",
+    errno.EDQUOT: "free space, or raise this user's disk quota",
+    errno.EFBIG: "raise the limit of a file's size (ulimit -f), or use another file system",
+    errno.EROFS: "choose a path on a writable file system",
     errno.EACCES: "grant this user permission, or run as a user who has it",
     errno.ENOENT: "check the path",
     errno.EADDRINUSE: "stop the other program on that port, or choose another port",
@@ -127,8 +163,15 @@ _CREDENTIALS: Final = (
 
 def _zookeeper(error: Any) -> CommandError:
     """ZooKeeper's errors are only codes."""
-    from quorate.metadata.zookeeper.znodes import ErrorCode
+    from quorate.metadata.zookeeper.znodes import ErrorCode, ReadFailed
 
+    if error.outcome_unknown and isinstance(error, ReadFailed):
+        return TimedOut(
+            f"The connection to ZooKeeper was lost ({error.code.name}).",
+            where=error.path or None,
+            why="a read got no response",
+            remedy="check that the servers run, and try again",
+        )
     if error.outcome_unknown:
         return TimedOut(
             f"The connection to ZooKeeper was lost ({error.code.name}).",
@@ -140,6 +183,8 @@ def _zookeeper(error: Any) -> CommandError:
         ErrorCode.NO_NODE: "list the znodes with `quorate zookeeper ls`; a chroot must exist",
         ErrorCode.NO_AUTH: f"set credentials (quorate.zookeeper.digest or .sasl) in {_CREDENTIALS}",
         ErrorCode.INVALID_ACL: "zookeeper.set.acl requires authentication (quorate.zookeeper.digest or .sasl)",
+        ErrorCode.QUOTA_EXCEEDED: "see the leader's log: its disk may be below quorate.free.space.floor.bytes, or the "
+        "tree at quorate.tree.max.bytes. On Apache's server, check the path's quota",
         ErrorCode.AUTH_FAILED: f"check the credentials in {_CREDENTIALS}",
     }
     return Refused(
@@ -170,6 +215,9 @@ TRANSLATIONS: Final[Mapping[str, Callable[[Any], CommandError]]] = {
     _name(KeyboardInterrupt): lambda _: Interrupted(""),
     _name(typer.Abort): lambda _: Interrupted(""),
     _name(OSError): _system,
+    _name(RuntimeError): _runtime,
+    _name(UnicodeEncodeError): _encoding,
+    _name(MemoryError): lambda _: Refused("The process is out of memory.", remedy=_MORE_MEMORY),
     "quorate.broker.main.CannotJoin": _with_own_text,
     "quorate.zookeeper_mode.registration.CannotRegister": _with_own_text,
     "quorate.metadata.server.startup.CannotListen": _with_own_text,

@@ -39,6 +39,8 @@ class RequestOptions:
     """The settings of a request to a node."""
 
     timeout_ms: int
+    lookup_ms: int = 30_000
+    """The wait for DNS, before the timeout begins. A slow lookup must not hide a running node."""
     client_id: str = CLIENT_ID
     security: ClientSecurity | None = None
     """None: PLAINTEXT."""
@@ -52,7 +54,11 @@ async def connected_node(address: Address, options: RequestOptions) -> AsyncIter
         ConnectFailed: the connection failed.
     """
     connection = await connect(
-        address, timeout_ms=options.timeout_ms, client_id=options.client_id, security=options.security
+        address,
+        timeout_ms=options.timeout_ms,
+        client_id=options.client_id,
+        security=options.security,
+        lookup_ms=options.lookup_ms,
     )
     failure: Exception | None = None
     async with trio.open_nursery() as nursery:

@@ -13,6 +13,7 @@ from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.configs.keys import BROKER_KEYS
 from quorate.metadata.server.config.files import read
+from quorate.metadata.server.config.jvm_flags import unused_jvm_flags
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.config.node_checks import process_roles
 from quorate.metadata.server.config.settings import InvalidSettings, RawSettings, environment_name, overlay
@@ -77,7 +78,14 @@ def _roles(file: str, overrides: Mapping[str, str]) -> tuple[str, ...]:
     return tuple(one for one in named if one in ("broker", "controller"))
 
 
+def warn_of_jvm_flags() -> None:
+    """Call it before the validation, because an ignored JAAS file may be the cause of a refusal."""
+    remedy = "If it is meant for this node, use the keys in docs/security.md, such as sasl.jaas.config"
+    warn(unused_jvm_flags(os.environ, remedy))
+
+
 def _validated(kind: type[Kind], raw: RawSettings) -> Kind:
+    warn_of_jvm_flags()
     config, warnings = kind.from_file(raw, os.environ, socket.gethostname())
     warn(warnings)
     return config

@@ -120,11 +120,19 @@ async def _without_quorum(session: Session) -> Refused:
 
 async def quorum_view(session: Session) -> QuorumView:
     """Asks the leader, then every voter. Without a leader, all known nodes."""
+    # Half of the time is reserved for the other nodes, in case there is no leader.
+    patience_ms = session.timeout_ms // 2
     try:
-        # Half of the time is reserved for the other nodes, in case there is no leader.
-        response, partition = await describe_quorum(session, session.timeout_ms // 2)
+        response, partition = await describe_quorum(session, patience_ms)
     except NoResponse:
-        return await _leaderless(session)
+        view = await _leaderless(session)
+        if not any(one.leads and one.error is None for one in view.replicas):
+            return view
+        # A leader has responded after all. Slow DNS or an election used up the first attempt.
+        try:
+            response, partition = await describe_quorum(session, patience_ms)
+        except NoResponse:
+            return view
     addresses = _addresses(response)
     voters = [one.replica_id for one in partition.current_voters]
     requests = {id: (addresses[id], flush_times_request(id)) for id in voters if id in addresses}

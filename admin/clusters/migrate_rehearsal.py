@@ -10,9 +10,7 @@ import contextlib
 import itertools
 import json
 import os
-import pathlib
 import random
-import tempfile
 import time
 import uuid
 from collections.abc import AsyncIterator, Callable
@@ -28,6 +26,7 @@ from quorate.admin.cli.output import plural
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, lay_out
 from quorate.admin.clusters.rehearsal_changes import Changes, sort_changes
+from quorate.admin.clusters.scratch import scratch_directory
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
 from quorate.controller.migration.plan import PlanOptions, plan
@@ -112,7 +111,7 @@ async def rehearse_migration(
     Raises:
         Refused: timeout.
     """
-    with tempfile.TemporaryDirectory(prefix="quorate-rehearsal-") as directory, HeldPorts() as ports:
+    with scratch_directory("quorate-rehearsal-") as directory, HeldPorts() as ports:
         settings = {
             "zookeeper.metadata.migration.enable": "true",
             "zookeeper.connect": "embedded",
@@ -128,7 +127,7 @@ async def rehearse_migration(
             cluster_id=_cluster_id(tree),
             first_controller_id=next(free for free in itertools.count(1) if free not in live),
         )
-        files = lay_out(pathlib.Path(directory), ports, random.SystemRandom(), wanted)
+        files = lay_out(directory, ports, random.SystemRandom(), wanted)
         server = EmbeddedServer(tree)
         result: list[Rehearsal] = []
         async with _controller(files, server), _client(files) as client:

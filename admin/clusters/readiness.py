@@ -20,6 +20,8 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import ClientSecurity
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataResponse
 
+READY_WITHIN_S: Final = 60.0
+"""How long `quorate dev` and the demos wait for their nodes."""
 _PER_NODE_MS: Final = 2_000
 _POLL_INTERVAL_S: Final = 0.03
 

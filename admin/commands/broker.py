@@ -4,7 +4,7 @@ import os
 import socket
 
 from quorate.admin.cli.logs import configure_logs
-from quorate.admin.cli.node_files import load_broker
+from quorate.admin.cli.node_files import load_broker, warn_of_jvm_flags
 from quorate.admin.cli.options import ConfigArgument, command_group
 from quorate.admin.cli.output import warn
 from quorate.admin.cli.serving import StopAtEof, serve
@@ -41,6 +41,7 @@ def _start_in_zookeeper_mode(raw: RawSettings, stop_at_eof: bool) -> None:
     # Imports the controller's code and kazoo.
     from quorate.zookeeper_mode.node import load_zookeeper_node, run_zookeeper_node
 
+    warn_of_jvm_flags()
     node, warnings = load_zookeeper_node(raw, os.environ, socket.gethostname())
     warn(warnings)
     configure_logs(node.broker)

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager
 from functools import partial
-from typing import Annotated, Any, Final
+from typing import Annotated, Any
 
 import trio
 import typer
@@ -27,14 +27,13 @@ from quorate.admin.clusters.cluster_files import (
     lay_out,
 )
 from quorate.admin.clusters.ensemble import MAX_MEMBERS, Ensemble, MemberFiles, MemberProcess
-from quorate.admin.clusters.readiness import Readiness
+from quorate.admin.clusters.readiness import READY_WITHIN_S, Readiness
 from quorate.admin.clusters.security_files import ADMIN, APP
 from quorate.admin.process import stop_signals
 from quorate.metadata.network.background import background_tasks
 
 app = typer.Typer(rich_markup_mode=None, add_completion=False)
 
-_READY_WITHIN_S: Final = 60.0
 
 SecureOption = Annotated[
     bool,
@@ -167,7 +166,7 @@ async def _run(
             with trio.CancelScope() as stopping:
                 async with start(files) as cluster:
                     nursery.start_soon(stop_on_signals, signals, stopping, cluster.nodes.values())
-                    found = await cluster.ready(within_s=_READY_WITHIN_S)
+                    found = await cluster.ready(within_s=READY_WITHIN_S)
                     printer.line(
                         ready_document(files, cluster, zookeeper, members),
                         _ready_text(files, found, time.monotonic() - began, zookeeper),

@@ -9,7 +9,6 @@ import pathlib
 import random
 import re
 import sys
-import tempfile
 import time
 from collections.abc import Callable
 from typing import Final, NamedTuple, TypeVar
@@ -22,6 +21,8 @@ from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import QuorateProcess
 from quorate.admin.clusters.ensemble import Ensemble, MemberProcess, plan_members, write_members
+from quorate.admin.clusters.readiness import READY_WITHIN_S
+from quorate.admin.clusters.scratch import scratch_directory
 from quorate.admin.demos import election_worker
 from quorate.admin.demos.election_worker import ELECTION, SESSION_S
 from quorate.admin.demos.runs import chapter, run_until_stopped
@@ -34,7 +35,6 @@ from quorate.metadata.zookeeper.znodes import Znode
 T = TypeVar("T")
 
 _TIMEOUT_S: Final = 180.0
-_READY_WITHIN_S: Final = 60.0
 _POLL_S: Final = 0.05
 _WRITES_AFTER: Final = 10
 _EVENT: Final = re.compile(r"([\d.]+) (\w+) (\w+)")
@@ -46,10 +46,10 @@ def demo() -> None:
     Starts three members and three workers. Kills the leading worker, then the leading member. Needs no setup. All
     processes and files are removed at the end, also after Ctrl-C.
     """
-    with tempfile.TemporaryDirectory(prefix="quorate-demo-") as directory, HeldPorts() as ports:
-        members = plan_members(pathlib.Path(directory), 3, ports, random.SystemRandom())
+    with scratch_directory("quorate-demo-") as directory, HeldPorts() as ports:
+        members = plan_members(directory, 3, ports, random.SystemRandom())
         write_members(members)
-        trio.run(run_until_stopped, _Demo(Ensemble(members), pathlib.Path(directory)).run, _TIMEOUT_S)
+        trio.run(run_until_stopped, _Demo(Ensemble(members), directory).run, _TIMEOUT_S)
 
 
 @attrs.frozen(kw_only=True)
@@ -101,7 +101,7 @@ class _Demo:
 
     async def _start_members(self) -> MemberProcess:
         chapter("1. Start an ensemble")
-        leader = await self.ensemble.ready(within_s=_READY_WITHIN_S)
+        leader = await self.ensemble.ready(within_s=READY_WITHIN_S)
         for member in self.ensemble.members.values():
             leads = "  <- leads" if member is leader else ""
             typer.echo(f"  {member.name:<13} {member.files.address:<16} process {member.pid}{leads}")
@@ -145,12 +145,12 @@ class _Demo:
 
     async def _kill_member(self, before: "_Leader") -> float:
         """Returns the longest pause of a worker's writes."""
-        dead = await self.ensemble.ready(within_s=_READY_WITHIN_S)
+        dead = await self.ensemble.ready(within_s=READY_WITHIN_S)
         chapter(f"4. The leading member is killed: kill -9 {dead.pid}")
         killed_at = time.monotonic()
         dead.kill()
         await dead.wait()
-        successor = await self.ensemble.ready(within_s=_READY_WITHIN_S)
+        successor = await self.ensemble.ready(within_s=READY_WITHIN_S)
         typer.echo(f"  {dead.name} is dead, and {successor.name} leads")
         elected_at = time.monotonic()
         await _until(

@@ -5,9 +5,7 @@ writes through a broker all the time. The times are measured, and the reasons co
 ends the demo with exit code 1.
 """
 
-import pathlib
 import random
-import tempfile
 import time
 from typing import Final
 
@@ -19,6 +17,8 @@ from quorate.admin.cli.output import plural
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, lay_out
+from quorate.admin.clusters.readiness import READY_WITHIN_S
+from quorate.admin.clusters.scratch import scratch_directory
 from quorate.admin.demos.failover_parts import (
     TOPIC,
     LeaderWatch,
@@ -36,10 +36,9 @@ from quorate.metadata.image.writer import digest
 
 app = typer.Typer(rich_markup_mode=None, add_completion=False)
 
-_TIMEOUT_S: Final = 60.0
+_TIMEOUT_S: Final = 300.0
 _WRITE_BEFORE_S: Final = 1.5
 _WRITE_AFTER_S: Final = 1.0
-_READY_WITHIN_S: Final = 20.0
 
 
 @app.command("demo")
@@ -48,10 +47,10 @@ def demo() -> None:
 
     Needs no setup. All processes and files are removed at the end, also after Ctrl-C.
     """
-    with tempfile.TemporaryDirectory(prefix="quorate-demo-") as directory, HeldPorts() as ports:
+    with scratch_directory("quorate-demo-") as directory, HeldPorts() as ports:
         settings = {"quorate.log.format": "json"}
         files = lay_out(
-            pathlib.Path(directory),
+            directory,
             ports,
             random.SystemRandom(),
             ClusterSpec(controller_settings=settings, broker_settings=settings),
@@ -82,7 +81,7 @@ class _Demo:
     async def _start(self, cluster: Cluster[NodeProcess]) -> NodeProcess:
         began = time.monotonic()
         _print("3 controllers and 2 brokers start: five processes, each with its own directory and port.")
-        found = await cluster.ready(within_s=_READY_WITHIN_S)
+        found = await cluster.ready(within_s=READY_WITHIN_S)
         for node in cluster.nodes.values():
             leads = "  <- leads" if node.files.id == found.active else ""
             _print(f"  {node.name:<13} {node.files.address:<16} process {node.pid}{leads}")
@@ -143,8 +142,8 @@ class _Demo:
         missed = len(writer.acknowledged)
         began = time.monotonic()
         await dead.start()
-        offset = await replicated_to(self._files, [dead.files.id], within_s=_READY_WITHIN_S)
-        await cluster.ready(within_s=_READY_WITHIN_S)
+        offset = await replicated_to(self._files, [dead.files.id], within_s=READY_WITHIN_S)
+        await cluster.ready(within_s=READY_WITHIN_S)
         _print(
             f"  process {dead.pid}: reads its log, finds the new leader, fetches what it missed (up to offset "
             f"{offset})"
@@ -175,7 +174,7 @@ class _Demo:
                 raise Refused(f"{broker} returns {value}, but {acknowledged[-1]} was acknowledged last.")
             _print(f"  {broker} returns the last one: {value}")
         all_ids = [node.files.id for node in cluster.nodes.values()]
-        return Offset(await replicated_to(self._files, all_ids, within_s=_READY_WITHIN_S) - 1)
+        return Offset(await replicated_to(self._files, all_ids, within_s=READY_WITHIN_S) - 1)
 
     def _check_disks(self, offset: Offset) -> None:
         _print("All nodes are stopped. The metadata images on their disks:")

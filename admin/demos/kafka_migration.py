@@ -7,7 +7,6 @@ import collections
 import pathlib
 import random
 import re
-import tempfile
 import textwrap
 import time
 from collections.abc import Sequence
@@ -22,6 +21,7 @@ from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters import kafka_distribution, moving_kafka
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.moving_kafka import MovingKafka, Release, initial_controllers, output_of
+from quorate.admin.clusters.scratch import scratch_directory
 from quorate.admin.demos.runs import run_until_stopped
 from quorate.admin.offline_migration.formats import BACKUP_FILE, MANIFEST_FILE, Target
 
@@ -57,9 +57,8 @@ def kafka_demo(version: str) -> None:
     old, new = (Release(one, kafka_distribution.from_maven(one)) for one in (version, NEW_RELEASE))
 
     async def run() -> None:
-        with tempfile.TemporaryDirectory(prefix="quorate-migrate-") as directory, HeldPorts() as ports:
-            path = pathlib.Path(directory)
-            async with moving_kafka.moving_kafka(path, ports, random.SystemRandom()) as cluster:
+        with scratch_directory("quorate-migrate-") as directory, HeldPorts() as ports:
+            async with moving_kafka.moving_kafka(directory, ports, random.SystemRandom()) as cluster:
                 await _Demo(cluster, old, new).run()
 
     trio.run(run_until_stopped, run, _TIMEOUT_S)

@@ -7,7 +7,6 @@ demo with exit code 1.
 
 import os
 import pathlib
-import tempfile
 import time
 from typing import Annotated, Final
 
@@ -20,6 +19,7 @@ from quorate.admin.cli.make_command import refuse_dash
 from quorate.admin.cli.output import plural
 from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.ensemble import MAX_MEMBERS
+from quorate.admin.clusters.scratch import scratch_directory
 from quorate.admin.clusters.zookeeper_cluster import SESSION_MS
 from quorate.admin.demos import migration_page as page
 from quorate.admin.demos import migration_parts as parts
@@ -81,12 +81,12 @@ class _Demo:
 
     async def run(self) -> None:
         self._chapter("From ZooKeeper to the quorum")
-        with tempfile.TemporaryDirectory(prefix="quorate-migrate-") as directory, HeldPorts() as ports:
-            async with parts.running_deployment(pathlib.Path(directory), ports, self.members) as deployment:
+        with scratch_directory("quorate-migrate-") as directory, HeldPorts() as ports:
+            async with parts.running_deployment(directory, ports, self.members) as deployment:
                 await self._migrate(deployment)
         self._chapter("Migration and rollback to ZooKeeper")
-        with tempfile.TemporaryDirectory(prefix="quorate-migrate-") as directory, HeldPorts() as ports:
-            async with parts.running_deployment(pathlib.Path(directory), ports, self.members) as deployment:
+        with scratch_directory("quorate-migrate-") as directory, HeldPorts() as ports:
+            async with parts.running_deployment(directory, ports, self.members) as deployment:
                 await self._migrate_and_roll_back(deployment)
         self._summarize()
 

@@ -16,6 +16,7 @@ from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterSpec, NodeFiles, lay_out
 from quorate.admin.clusters.ensemble import Ensemble
+from quorate.admin.clusters.readiness import READY_WITHIN_S
 from quorate.admin.clusters.zookeeper_cluster import CHROOT, SESSION_MS, running_on_zookeeper
 from quorate.admin.clusters.zookeeper_cluster import lay_out as lay_out_on_zookeeper
 from quorate.admin.demos.failover_parts import KEY, TOPIC, Writer, config_request, controller_session
@@ -43,7 +44,6 @@ _FIRST_VALUE: Final = 1_000_000
 _TIMEOUT_MS: Final = 15_000
 _MAX_COMPARISONS: Final = 100
 _MAX_ATTEMPTS: Final = 100
-_READY_S: Final = 30.0
 _PAUSE_S: Final = 0.03
 _RETRIABLE: Final = frozenset({
     ErrorCode.not_controller,
@@ -152,7 +152,7 @@ async def running_deployment(
     )
     async with running_on_zookeeper(files) as (server, brokers):
         deployment = Deployment(directory, ports, server, brokers)
-        await brokers.ready(within_s=_READY_S)
+        await brokers.ready(within_s=READY_WITHIN_S)
         try:
             yield deployment
         finally:
@@ -203,7 +203,7 @@ async def restart(deployment: Deployment, node: NodeProcess, values: Mapping[str
     await node.stop()
     node.files.config.write_text(toml_text(values))
     await node.start()
-    await deployment.brokers.ready(within_s=_READY_S)
+    await deployment.brokers.ready(within_s=READY_WITHIN_S)
 
 
 async def start_quorum(deployment: Deployment, name: str = "controllers") -> None:
@@ -232,7 +232,7 @@ async def start_quorum(deployment: Deployment, name: str = "controllers") -> Non
     )
     deployment.controllers = Cluster(files, NodeProcess)
     await deployment.controllers.start()
-    await deployment.controllers.ready(within_s=_READY_S)
+    await deployment.controllers.ready(within_s=READY_WITHIN_S)
 
 
 async def create_metadata(deployment: Deployment) -> None:

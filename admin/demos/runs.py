@@ -40,7 +40,12 @@ def demo_failure(failure: Exception, timeout_s: float) -> CommandError:
             remedy="run it again",
         )
     cause = translate(failure)
-    return Refused("The demo failed.", where=cause.where, why=f"{cause.what}\n{cause.why or ''}".strip())
+    return Refused(
+        "The demo failed.",
+        where=cause.where,
+        why=f"{cause.what}\n{cause.why or ''}".strip(),
+        remedy=cause.remedy,
+    )
 
 
 def chapter(title: str) -> None:

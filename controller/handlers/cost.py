@@ -73,7 +73,7 @@ def _of_image(request: Any, image: MetadataImage, config: ControllerConfig) -> i
         case acls.DeleteAclsRequest():
             return len(request.filters) * len(image.acls)
         case tokens.RenewDelegationTokenRequest() | tokens.ExpireDelegationTokenRequest():
-            return len(image.tokens.by_id)
+            return 0 if image.tokens.hmac_indexes else len(image.tokens.by_id)
         case features.UpdateFeaturesRequest():
             return (len(image.configs) + image.topics.partition_count) // _VISITS_PER_UNIT
         case _:

@@ -4,7 +4,6 @@ The log has the owner and expiry of a token, never its HMAC: every node computes
 that all nodes share. The HMAC in a request identifies and authenticates the token.
 """
 
-import hmac
 from typing import Final
 
 import attrs
@@ -15,8 +14,7 @@ from quorate.metadata.acls.permissions import Operation, Permission, Resource
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY, all_spellings, spellings
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import random_uuid, uuid_to_text
-from quorate.metadata.image.security import DelegationToken
-from quorate.metadata.network.security.credentials import token_hmac
+from quorate.metadata.image.security import DelegationToken, token_hmac
 from quorate.metadata.protocol.tokens import (
     CreateDelegationTokenRequest,
     CreateDelegationTokenResponse,
@@ -213,15 +211,7 @@ def _checked_length(principal: str) -> str:
 def _found(context: Context, given_hmac: bytes) -> tuple[str, DelegationToken]:
     """The token with this HMAC."""
     check_token_request_allowed(context.principal, by_token=context.by_token)
-    secret = _secret(context)
-    token_id = next(
-        (
-            token_id
-            for token_id in context.image.tokens.by_id
-            if hmac.compare_digest(token_hmac(token_id, secret), given_hmac)
-        ),
-        None,
-    )
+    token_id = context.image.tokens.id_of(given_hmac, _secret(context))
     if token_id is None:
         reject(ErrorCode.delegation_token_not_found, "No delegation token has this HMAC.")
     return token_id, context.image.tokens.by_id[token_id]

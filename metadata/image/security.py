@@ -1,5 +1,6 @@
 """The images and the deltas of ACLs, SCRAM credentials and delegation tokens."""
 
+import hmac
 import uuid
 from collections.abc import Iterator
 from typing import ClassVar, TypeAlias
@@ -164,6 +165,11 @@ class DelegationToken:
     expiration_timestamp: int
 
 
+def token_hmac(token_id: str, secret: str) -> bytes:
+    """The HMAC of a delegation token, which the log does not contain (KIP-48)."""
+    return hmac.new(secret.encode(), token_id.encode(), "sha512").digest()
+
+
 @attrs.frozen
 class TokensImage:
     """Every delegation token."""
@@ -171,6 +177,19 @@ class TokensImage:
     EMPTY: ClassVar["TokensImage"]
 
     by_id: Map[str, DelegationToken] = attrs.field(repr=False)
+    hmac_indexes: dict[str, Map[bytes, str]] = attrs.field(factory=dict, repr=False, eq=False)
+    """A cache: secret -> HMAC -> token id. The log lacks the secret, so the first lookup builds the index.
+    Later images inherit it."""
+
+    def id_of(self, given_hmac: bytes, secret: str) -> str | None:
+        """The id of the token that has this HMAC."""
+        if not self.by_id:  # `EMPTY` is shared, and must not collect secrets
+            return None
+        if secret not in self.hmac_indexes:
+            self.hmac_indexes[secret] = Map(
+                {token_hmac(token_id, secret): token_id for token_id in self.by_id}
+            )
+        return self.hmac_indexes[secret].get(given_hmac)
 
     def sorted(self) -> Iterator[tuple[str, DelegationToken]]:
         """(id, token) of all, by id."""
@@ -204,4 +223,12 @@ class TokensDelta:
         self.changed[record.token_id] = None
 
     def apply(self) -> TokensImage:
-        return TokensImage(patched(self._base.by_id, self.changed))
+        inherited = self._base.hmac_indexes.copy()  # a worker thread may be adding one
+        indexes = {secret: patched(index, self._changed_hmacs(secret)) for secret, index in inherited.items()}
+        return TokensImage(patched(self._base.by_id, self.changed), indexes)
+
+    def _changed_hmacs(self, secret: str) -> dict[bytes, str | None]:
+        return {
+            token_hmac(token_id, secret): None if token is None else token_id
+            for token_id, token in self.changed.items()
+        }

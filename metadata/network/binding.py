@@ -5,7 +5,9 @@ IPv4 client has its IPv4 address in ACLs, quotas and limits, and never a mapped 
 """
 
 import errno
+import ipaddress
 import socket
+from collections.abc import Sequence
 from typing import Any, Final
 
 import attrs
@@ -13,6 +15,7 @@ import structlog
 import trio
 
 from quorate.metadata.network.addresses import Address, is_wildcard
+from quorate.metadata.network.lookups import is_ip_address
 
 _LARGEST_BACKLOG: Final = 0xFFFF
 _PORT_ATTEMPTS: Final = 20
@@ -62,6 +65,21 @@ def remedy_for(error: OSError, setting: str) -> str:
     if error.errno == errno.EADDRINUSE:
         return f"stop the program that uses the port, or change {setting}"
     return f"check {setting}"
+
+
+def warn_if_only_loopback(where: Address, sources: Sequence[trio.SocketListener], remedy: str) -> None:
+    """Debian's /etc/hosts maps a machine's own name to 127.0.1.1. Its peers then see only refused connections."""
+    labels = where.host.lower().split(".")
+    if is_ip_address(where.host) or "localhost" in labels:
+        return
+    bound = [source.socket.getsockname()[0] for source in sources]
+    if all(ipaddress.ip_address(host).is_loopback for host in bound):
+        _log.warning(
+            "this name resolves to a loopback address here, so other machines cannot connect",
+            address=str(where),
+            listens_on=", ".join(bound),
+            what_to_do=f"correct the name in /etc/hosts, or {remedy}",
+        )
 
 
 async def _targets(where: Address, one_family: bool) -> list[_Target]:

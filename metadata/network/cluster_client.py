@@ -333,6 +333,8 @@ class ClusterClient:
                     made = await connect(
                         address,
                         timeout_ms=attempts.budget_ms(CONNECT_MS),
+                        # Half, so that DNS is named as the cause before the deadline cuts the attempt short.
+                        lookup_ms=attempts.budget_ms(CONNECT_MS) // 2,
                         client_id=self._client_id,
                         security=self._security,
                     )

@@ -121,10 +121,13 @@ async def connect(
     client_id: str = CLIENT_ID,
     security: ClientSecurity | None = None,
     check: Check | None = None,
+    lookup_ms: int | None = None,
 ) -> "Connection":
     """Connects, authenticates, negotiates versions. The caller must then `run` the connection.
 
     All addresses of a name are tried, until one has a node that responds and passes `check`.
+    `lookup_ms` limits the wait for DNS, and is `timeout_ms` by default. A later answer serves the next attempt, so only
+    a caller that does not try again needs more.
 
     Raises:
         ConnectFailed: with the failed step and a remedy.
@@ -137,7 +140,7 @@ async def connect(
             raise problem
         return connection
 
-    connection, route = await dial(address, timeout_ms, greet, Connection.discard)
+    connection, route = await dial(address, timeout_ms, greet, Connection.discard, lookup_ms or timeout_ms)
     connection.route = route
     return connection
 

@@ -1,7 +1,6 @@
 """Why a request to another node got no response, in words for operators."""
 
 import errno
-import socket
 from enum import Enum
 from typing import Final
 
@@ -97,11 +96,7 @@ def connect_error(address: Address, error: OSError) -> ConnectFailed:
     kind = min(kinds, key=order.index)
     cause = causes[kinds.index(kind)]
     if kind is FailureKind.UNREACHABLE:
-        reason = (
-            "the name does not resolve"
-            if isinstance(cause, socket.gaierror)
-            else cause.strerror or str(cause)
-        )
+        reason = cause.strerror or str(cause)
         return ConnectFailed(kind, f"cannot connect to {address}: {reason}. {_ADVICE[kind]}")
     return ConnectFailed(kind, f"cannot connect to {address}: {_ADVICE[kind]}")
 

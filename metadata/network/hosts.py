@@ -7,14 +7,14 @@ last from then on, by every connection of this process.
 """
 
 import math
-import socket
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, Generic, TypeVar
 
 import trio
 
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.failures import ConnectFailed, FailureKind, connect_error
+from quorate.metadata.network.lookups import addresses_of
 
 MAX_HOSTS: Final = 64
 """Of one attempt. The next attempt begins with the others."""
@@ -23,8 +23,6 @@ HEAD_START_S: Final = 0.25
 LOOK_AGAIN_S: Final = 10.0
 """A name with one address is looked up again when its node has been of no use for this long."""
 _REMEMBERED: Final = 1024
-_LOOKUP_ERRORS: Final = (ValueError, OverflowError, RuntimeError)
-"""Besides OSError: an invalid name or port, or no thread for the lookup."""
 _TELLS_MOST_FIRST: Final = (
     FailureKind.AUTHENTICATION_FAILED,
     FailureKind.DISCONNECTED,
@@ -73,44 +71,47 @@ async def dial(
     timeout_ms: int,
     greet: Callable[[trio.abc.Stream], Awaitable[T]],
     discard: Callable[[T], Awaitable[None]],
+    lookup_ms: int,
 ) -> tuple[T, Route]:
     """The first result of `greet` at any address of the name. `discard` gets the later ones.
 
-    `greet` raises ConnectFailed, and closes its stream unless it returns.
+    `greet` raises ConnectFailed, and closes its stream unless it returns. `timeout_ms` begins after the lookup of the
+    name, for which it waits at most `lookup_ms`.
 
     Raises:
         ConnectFailed: all addresses failed; with the reason that tells most.
     """
+    answer = await addresses_of(address, lookup_ms)
+    if not answer.found:
+        raise ConnectFailed(
+            FailureKind.UNREACHABLE,
+            f"cannot connect to {address}: the name does not resolve ({answer.problem}). "
+            "Check the name, and the name servers in /etc/resolv.conf.",
+        )
     race = _Race(address, timeout_ms, greet, discard)
     try:
         with trio.move_on_after(timeout_ms / 1000):
-            await race.run(await _hosts_of(address))
+            await race.run(_in_order(address, answer.found))
     except BaseException:
         if race.won is not None:
             await discard(race.won[0])
         raise
-    return race.result()
-
-
-async def _hosts_of(address: Address) -> list[str]:
-    """In the resolver's order, except for those that are tried last. Raises ConnectFailed."""
     try:
-        found = await trio.socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
-    except _LOOKUP_ERRORS as error:
-        raise connect_error(address, socket.gaierror(socket.EAI_FAIL, str(error))) from error
-    except OSError as error:
-        raise connect_error(address, error) from error
-    hosts = list(dict.fromkeys(_host_in(where) for *_, where in found))
+        return race.result()
+    except ConnectFailed as failed:
+        if answer.problem is None:
+            raise
+        text = f"{str(failed).rstrip('.')}. Its last known address was used, because {answer.problem}."
+        raise ConnectFailed(failed.failure.kind, text) from failed
+
+
+def _in_order(address: Address, found: Sequence[Address]) -> list[str]:
+    """In the resolver's order, except for those that are tried last."""
+    hosts = list(dict.fromkeys(one.host for one in found))
     if len(hosts) > 1:
         places = {host: at for at, (name, host) in enumerate(_TRIED_LAST.get({})) if name == address}
         hosts.sort(key=lambda host: places.get(host, -1))
     return hosts
-
-
-def _host_in(where: tuple[object, ...]) -> str:
-    """A link-local IPv6 address needs its interface."""
-    host = str(where[0])
-    return f"{host}%{where[3]}" if len(where) > 3 and where[3] and "%" not in host else host
 
 
 def _try_last(address: Address, host: str) -> None:

@@ -24,6 +24,25 @@ _DEFERRED_COLLECTIONS: Final = 200
 """A full collection waits for this many of the middle generation at most: overlapping work must not leak garbage."""
 
 
+async def run_blocking(
+    work: Callable[[], T], *, limiter: trio.CapacityLimiter | None = None, abandon_on_cancel: bool = False
+) -> T:
+    """Runs `work` in a thread. If none can be started, it runs here: a stall of the loop costs less than the node."""
+    began = False
+
+    def in_thread() -> T:
+        nonlocal began
+        began = True
+        return work()
+
+    try:
+        return await trio.to_thread.run_sync(in_thread, limiter=limiter, abandon_on_cancel=abandon_on_cancel)
+    except RuntimeError:
+        if began:
+            raise
+    return work()
+
+
 class Worker(enum.Enum):
     """A thread. Its work waits in the order of arrival; the callers bound how much."""
 
@@ -39,19 +58,7 @@ class Worker(enum.Enum):
         except LookupError:
             limiters = {worker: trio.CapacityLimiter(1) for worker in Worker}
             _LIMITERS.set(limiters)
-        began = False
-
-        def in_thread() -> T:
-            nonlocal began
-            began = True
-            return _work(work)
-
-        try:
-            return await trio.to_thread.run_sync(in_thread, limiter=limiters[self], abandon_on_cancel=True)
-        except RuntimeError:
-            if began:
-                raise
-        return work()  # no thread can be started: a stall of the loop costs less than the node
+        return await run_blocking(lambda: _work(work), limiter=limiters[self], abandon_on_cancel=True)
 
     def submit(
         self, work: Callable[[], T], then: Callable[[T], None], failed: Callable[[Exception], None]

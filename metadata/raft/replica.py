@@ -550,7 +550,12 @@ class Replica(ABC):
             if not self._reported_space.low:  # otherwise the core says it
                 self.note("is above its free-space floor again")
             return
-        self.report_error(text, free_bytes=self.space.free_bytes, floor_bytes=self.space.floor_bytes)
+        self.report_error(
+            text,
+            free_bytes=self.space.free_bytes,
+            floor_bytes=self.space.floor_bytes,
+            what_to_do="free space; on a small volume, lower quorate.free.space.floor.bytes",
+        )
 
 
 class Superseded(Exception):

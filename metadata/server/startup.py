@@ -23,7 +23,7 @@ from quorate.metadata.image.packed import PACKED_FORMAT
 from quorate.metadata.network.accepting import connection_budget
 from quorate.metadata.network.addresses import Address, SecurityProtocol
 from quorate.metadata.network.background import first_error
-from quorate.metadata.network.binding import listen, remedy_for
+from quorate.metadata.network.binding import listen, remedy_for, warn_if_only_loopback
 from quorate.metadata.network.call import Service
 from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
 from quorate.metadata.network.listener import Listener
@@ -31,6 +31,7 @@ from quorate.metadata.network.security.client_login import ClientLogin
 from quorate.metadata.network.security.credentials import CredentialStore
 from quorate.metadata.network.security.listener_security import ListenerSecurity
 from quorate.metadata.network.security.settings import ListenerSettings
+from quorate.metadata.network.workers import run_blocking
 from quorate.metadata.protocol import brokers
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.state import QuorumConfig
@@ -151,7 +152,7 @@ async def restart_after_recovery(
             directory=str(config.metadata_log_dir),
             recovery=uuid_to_text(recovery_id),
         )
-        await trio.to_thread.run_sync(partial(discard_copy, config.metadata_log_dir, recovery_id))
+        await run_blocking(partial(discard_copy, config.metadata_log_dir, recovery_id))
         gc.unfreeze()  # the former node is cyclic garbage with its image, and the node has frozen it
         gc.collect()
 
@@ -359,7 +360,7 @@ async def _bind(config: NodeConfig, where: Address, what: str, setting: str) -> 
     ports = [one.port for one in (*config.listeners, config.metrics_listener) if one is not None]
     is_shared = where.port != 0 and ports.count(where.port) > 1
     try:
-        return await listen(where, backlog=config.listen_backlog, one_family=is_shared)
+        sources = await listen(where, backlog=config.listen_backlog, one_family=is_shared)
     except OSError as problem:
         remedy = remedy_for(problem, f"`{setting}` in this node's configuration")
         raise CannotListen(
@@ -367,6 +368,8 @@ async def _bind(config: NodeConfig, where: Address, what: str, setting: str) -> 
             f"  why: {problem.strerror or problem}\n"
             f"  what to do: {remedy}"
         ) from problem
+    warn_if_only_loopback(where, sources, f"use 0.0.0.0 in `{setting}`")
+    return sources
 
 
 def registered_listeners(config: NodeConfig, bound: Iterable[BoundListener]) -> tuple[brokers.Listener, ...]:

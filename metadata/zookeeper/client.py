@@ -18,14 +18,9 @@ import attrs
 import trio
 from kazoo.client import KazooClient, TransactionRequest
 from kazoo.exceptions import (
-    ConnectionClosedError,
-    NoNodeError,
-    RolledBackError,
-    RuntimeInconsistency,
     WriterNotClosedException,
-    ZookeeperError,
 )
-from kazoo.handlers.threading import KazooTimeoutError, SequentialThreadingHandler
+from kazoo.handlers.threading import SequentialThreadingHandler
 from kazoo.protocol.connection import PURESASL_AVAILABLE
 from kazoo.protocol.serialization import (
     CheckVersion,
@@ -44,10 +39,13 @@ from kazoo.security import ACL, Id
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.security.tls import TlsConfigError, make_context, read_stores
 from quorate.metadata.network.supervision import surviving
+from quorate.metadata.network.workers import run_blocking
 from quorate.metadata.zookeeper.acls import OPEN, Acl
 from quorate.metadata.zookeeper.interface import ConnectSettings, Watcher
-from quorate.metadata.zookeeper.multi_read import MultiRead, batches
+from quorate.metadata.zookeeper.kazoo_errors import known_code, raise_first_error, reading, translated
+from quorate.metadata.zookeeper.multi_read import MultiRead, batches, paths_to_measure, split_by_response_size
 from quorate.metadata.zookeeper.paths import CONFIG, parent_of
+from quorate.metadata.zookeeper.server_addresses import ServerAddresses
 from quorate.metadata.zookeeper.tls_settings import tls_settings
 from quorate.metadata.zookeeper.tree_loading import ensure_path
 from quorate.metadata.zookeeper.znodes import (
@@ -57,7 +55,6 @@ from quorate.metadata.zookeeper.znodes import (
     Delete,
     ErrorCode,
     EventType,
-    MultiFailed,
     Op,
     Result,
     SessionState,
@@ -84,7 +81,6 @@ _EVENTS: Final = {
 }
 _SHORTEST_ATTEMPT_S: Final = 0.5
 _MAX_DOUBLINGS: Final = 16
-_UNKNOWN_SESSION: Final = -12
 
 _logger = logging.getLogger("kazoo.client")
 _logger.addHandler(logging.NullHandler())  # silent unless logging is configured
@@ -195,6 +191,7 @@ class _Transaction(TransactionRequest):  # type: ignore[misc]
 class _Client(KazooClient):  # type: ignore[misc]
     def __init__(self, handler: _Handler, **options: Any) -> None:
         super().__init__(handler=handler, **options)
+        self.servers = ServerAddresses()
         self.granted_timeout_ms = 0
         """kazoo does not keep it, but derives its read timeout from it."""
         self._latest: tuple[str, str, int] | None = None
@@ -208,10 +205,10 @@ class _Client(KazooClient):  # type: ignore[misc]
             return read_ms, connect_ms
 
         self._connection._connect = connect_and_note
-        expand, invoke = self._connection._expand_client_hosts, self._connection._invoke
+        invoke = self._connection._invoke
 
         def expand_and_count() -> Any:
-            addresses = expand()
+            addresses = self.servers.expand(self.hosts or ())
             handler.address_count, handler.rounds = len(addresses), handler.rounds + 1
             return sorted(addresses, key=lambda one: one == self._latest)  # it has just failed
 
@@ -289,7 +286,9 @@ class KazooZooKeeper:
             return
         raise CannotConnect(
             f"No ZooKeeper session at {self._settings.hosts}.",
-            why=f"no response within {self._settings.connect_timeout_ms} ms",
+            why="; ".join(
+                [f"no response within {self._settings.connect_timeout_ms} ms", *self._client.servers.problems]
+            ),
             remedy="check the addresses, that the servers run, and whether they require TLS or authentication",
         )
 
@@ -361,7 +360,7 @@ class KazooZooKeeper:
             raise ZooKeeperError(ErrorCode.OPERATION_TIMEOUT, "")
 
     async def close(self) -> None:
-        await trio.to_thread.run_sync(self._stop)
+        await run_blocking(self._stop)
 
     def _stop(self) -> None:
         with contextlib.suppress(WriterNotClosedException):  # a server hangs; the thread ends at its timeout
@@ -393,15 +392,15 @@ class KazooZooKeeper:
         self._listeners.append(listener)
 
     async def get(self, path: str, watch: Watcher | None = None) -> Znode:
-        data, stat = await self._call(path, self._client.get_async, path, self._watcher(watch))
+        data, stat = await self._read(path, self._client.get_async, path, self._watcher(watch))
         return Znode(path, data, Stat(*stat))
 
     async def exists(self, path: str, watch: Watcher | None = None) -> Stat | None:
-        stat = await self._call(path, self._client.exists_async, path, self._watcher(watch))
+        stat = await self._read(path, self._client.exists_async, path, self._watcher(watch))
         return None if stat is None else Stat(*stat)
 
     async def children(self, path: str, watch: Watcher | None = None) -> list[str]:
-        names: list[str] = await self._call(path, self._client.get_children_async, path, self._watcher(watch))
+        names: list[str] = await self._read(path, self._client.get_children_async, path, self._watcher(watch))
         return names
 
     async def get_many(self, paths: Sequence[str]) -> list[Znode | None]:
@@ -438,19 +437,18 @@ class KazooZooKeeper:
             transaction.add(op, acl)
         results = await self._call("", transaction.commit_async)
         return [
-            self._result(op, result) for op, result in zip(ops, _raise_first_error(ops, results), strict=True)
+            self._result(op, result) for op, result in zip(ops, raise_first_error(ops, results), strict=True)
         ]
 
     async def sync(self, path: str = "/") -> None:
-        await self._call(path, self._client.sync_async, path)
+        await self._read(path, self._client.sync_async, path)
 
     async def acls_many(self, paths: Sequence[str]) -> list[tuple[Acl, ...] | None]:
         """None: no such znode."""
-        found = [
-            one
-            for batch in batches(paths)
-            for one in await self._pipelined(self._client.get_acls_async, batch)
-        ]
+        found: list[Any] = []
+        with reading():
+            for batch in batches(paths):
+                found += await self._pipelined(self._client.get_acls_async, batch)
         return [None if one is None else _our_acl(one[0]) for one in found]
 
     async def set_acls(self, acls: Mapping[str, tuple[Acl, ...]]) -> None:
@@ -487,28 +485,46 @@ class KazooZooKeeper:
             await trio.lowlevel.checkpoint()
             raise ZooKeeperError(ErrorCode.CONNECTION_LOSS, path)
         ended = trio.Event()
-        with _translated(path):
+        with translated(path):
             pending = start(*args, **kwargs)
         pending.rawlink(partial(self._run_in_loop, ended.set))
         await ended.wait()
-        with _translated(path):
+        with translated(path):
             return pending.get_nowait()
 
+    async def _read(self, path: str, start: Callable[..., Any], *args: Any) -> Any:
+        with reading():
+            return await self._call(path, start, *args)
+
     async def _many(self, kind: int, start: Callable[[str], Any], paths: Sequence[str]) -> list[Any]:
-        """In order; None: no such znode. Uses multi-reads if the ensemble supports them (since 3.6), otherwise
-        pipelined single reads."""
+        """In order; None: no such znode. The sizes are asked for first, to bound what the server holds at once."""
         found: list[Any] = []
-        for batch in batches(paths):
-            if self._multi_reads:
-                try:
-                    found += await self._multi_read(kind, batch)
-                    continue
-                except ZooKeeperError as e:
-                    if e.code is not ErrorCode.UNIMPLEMENTED:
-                        raise
-                    self._multi_reads = False
-            found += await self._pipelined(start, batch)
+        with reading():
+            for batch in batches(paths):
+                stats = await self._stats(paths_to_measure(batch))
+                for part in split_by_response_size(kind, batch, stats):
+                    found += await self._read_at_once(kind, start, part)
         return found
+
+    async def _stats(self, paths: Sequence[str]) -> dict[str, Stat]:
+        """Missing znodes are left out. A multi-read cannot ask for a stat without the data."""
+
+        def start(path: str) -> Any:
+            return self._client.call_async(Exists(self._client.prefixed(path), None))
+
+        found = await self._pipelined(start, paths) if paths else []
+        return {path: Stat(*stat) for path, stat in zip(paths, found, strict=True) if stat is not None}
+
+    async def _read_at_once(self, kind: int, start: Callable[[str], Any], paths: Sequence[str]) -> list[Any]:
+        """Uses a multi-read if the ensemble supports them (since 3.6), otherwise pipelined single reads."""
+        if self._multi_reads:
+            try:
+                return await self._multi_read(kind, paths)
+            except ZooKeeperError as error:
+                if error.code is not ErrorCode.UNIMPLEMENTED:
+                    raise
+                self._multi_reads = False
+        return await self._pipelined(start, paths)
 
     async def _multi_read(self, kind: int, paths: Sequence[str]) -> list[Any]:
         request = MultiRead(kind, [self._client.prefixed(path) for path in paths])
@@ -516,7 +532,7 @@ class KazooZooKeeper:
         results = await self._call(paths[0], self._client.call_async, request)
         for path, result in zip(paths, results, strict=True):
             if isinstance(result, int) and result != ErrorCode.NO_NODE:
-                raise ZooKeeperError(_known(result), path)
+                raise ZooKeeperError(known_code(result), path)
             found.append(None if isinstance(result, int) else result)
         return found
 
@@ -526,7 +542,7 @@ class KazooZooKeeper:
         ended = trio.Event()
         pending = []
         for path in paths:
-            with _translated(path):
+            with translated(path):
                 pending.append(start(path))
         # responses arrive in order: after the last one all are complete
         pending[-1].rawlink(partial(self._run_in_loop, ended.set))
@@ -534,7 +550,7 @@ class KazooZooKeeper:
         found: list[Any] = []
         for path, one in zip(paths, pending, strict=True):
             try:
-                with _translated(path):
+                with translated(path):
                     found.append(one.get_nowait())
             except ZooKeeperError as e:
                 if e.code is not ErrorCode.NO_NODE:
@@ -590,46 +606,6 @@ def _kazoo_acl(acl: tuple[Acl, ...]) -> list[ACL]:
 
 def _our_acl(acl: list[ACL]) -> tuple[Acl, ...]:
     return tuple(Acl(one.perms, one.id.scheme, one.id.id) for one in acl)
-
-
-def _raise_first_error(ops: Sequence[Op], results: list[Any]) -> list[Any]:
-    """kazoo returns errors as results.
-
-    Raises:
-        MultiFailed
-    """
-    for index, result in enumerate(results):
-        if isinstance(result, Exception) and not isinstance(result, RolledBackError | RuntimeInconsistency):
-            raise MultiFailed(_code(result), ops[index].path, index)
-    if any(isinstance(result, Exception) for result in results):
-        raise MultiFailed(ErrorCode.RUNTIME_INCONSISTENCY, ops[0].path, 0)
-    return results
-
-
-@contextlib.contextmanager
-def _translated(path: str) -> Any:
-    try:
-        yield
-    except KazooTimeoutError:
-        raise ZooKeeperError(ErrorCode.OPERATION_TIMEOUT, path) from None
-    except (ZookeeperError, NoNodeError) as e:
-        raise ZooKeeperError(_code(e), path) from None
-    except ValueError:  # kazoo's validation of paths
-        raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, path) from None
-
-
-def _code(error: Exception) -> ErrorCode:
-    code = getattr(error, "code", 0)
-    if isinstance(error, ConnectionClosedError) or code == _UNKNOWN_SESSION:
-        return ErrorCode.SESSION_EXPIRED
-    return _known(code)
-
-
-def _known(code: int) -> ErrorCode:
-    try:
-        return ErrorCode(code)
-    except ValueError:
-        return ErrorCode.RUNTIME_INCONSISTENCY
 
 
 def _run_callback(callback: Callable[[], None]) -> None:

@@ -1,6 +1,11 @@
-"""Many reads in one request, which kazoo lacks."""
+"""Many reads in one request, which kazoo lacks.
 
-from collections.abc import Iterator, Sequence
+Apache's server builds a response of any size in its heap, and runs out of memory if it is asked for too much. So the
+client bounds both its requests and their responses.
+"""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from kazoo.protocol.serialization import (
@@ -14,9 +19,17 @@ from kazoo.protocol.serialization import (
 )
 
 from quorate.metadata.zookeeper.interface import READS_PER_REQUEST
-from quorate.metadata.zookeeper.znodes import path_bytes
+from quorate.metadata.zookeeper.znodes import Stat, path_bytes
 
 _PATH_BYTES_PER_REQUEST: Final = 500_000
+RESPONSE_BYTES: Final = 2 * 1024 * 1024
+"""Reads are split so that their responses stay below this size. A larger znode is read alone."""
+_CHILD_BYTES: Final = 256
+"""The assumed size of a child's name: a stat has only the number of children."""
+_FEW_READS: Final = 4
+"""The server's limit of a znode's size is bound enough for so few reads."""
+_KAFKA_PARTITION: Final = re.compile(r"/brokers/topics/[^/]+/partitions/\d+(/state)?$")
+"""These znodes are tiny, and make up most of Kafka's tree. Measuring them would prolong a controller's failover."""
 
 
 class MultiRead(NamedTuple):
@@ -65,3 +78,27 @@ def batches(paths: Sequence[str]) -> Iterator[list[str]]:
         size += path_bytes(path)
     if batch:
         yield batch
+
+
+def paths_to_measure(batch: Sequence[str]) -> list[str]:
+    """The znodes whose size must be known before the batch is read."""
+    unknown = [path for path in batch if not _KAFKA_PARTITION.search(path)]
+    return unknown if len(unknown) > _FEW_READS else []
+
+
+def split_by_response_size(kind: int, batch: Sequence[str], stats: Mapping[str, Stat]) -> Iterator[list[str]]:
+    part: list[str] = []
+    part_bytes = 0
+    for path in batch:
+        size = _response_bytes(kind, stats[path]) if path in stats else 0
+        if part and part_bytes + size > RESPONSE_BYTES:
+            yield part
+            part, part_bytes = [], 0
+        part.append(path)
+        part_bytes += size
+    if part:
+        yield part
+
+
+def _response_bytes(kind: int, stat: Stat) -> int:
+    return stat.data_length if kind == GetData.type else stat.num_children * _CHILD_BYTES

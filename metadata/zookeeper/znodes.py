@@ -161,6 +161,10 @@ class ZooKeeperError(Exception):
         )
 
 
+class ReadFailed(ZooKeeperError):
+    """A request that changes nothing got no response."""
+
+
 class MultiFailed(ZooKeeperError):
     """A multi of which nothing was applied; `code`, `path` and `index` are those of the failed op."""
 

@@ -22,6 +22,9 @@ def read(tmp_path, monkeypatch):
     (tmp_path / "data").mkdir()
 
     def read(text, myid="2\n", *, head="dataDir=data\nclientPort=2181\n", **overrides):
+        monkeypatch.delenv(
+            "PYTEST_CURRENT_TEST", raising=False
+        )  # it repeats the flags in a test's parameters
         if myid is not None:
             (tmp_path / "data" / "myid").write_bytes(myid.encode())
         (tmp_path / "zoo.cfg").write_bytes((head + text).encode())
@@ -353,6 +356,7 @@ def test_flags_in_a_script_beside_the_file_are_keys(read, tmp_path, name, script
         'JVMFLAGS="$(cat flags)"',
         'JVMFLAGS="-Dzookeeper.superUser=sesame',
         ". /etc/default/zookeeper",
+        "[ -r more ] && . more",
         "A=sesame\n" + 'A="$A$A"\n' * 60,
         "\0",
         "JVMFLAGS=-Dzookeeper.skipACL=yes",
@@ -388,3 +392,43 @@ def test_flags_in_the_environment_require_a_login_unless_the_file_overrides_them
     config, (warning,) = read("sessionRequireClientSASLAuth=false")
     assert config.settings.required_schemes == frozenset()
     assert warning.why.endswith("zoo.cfg:3 has another value")
+
+
+@pytest.mark.parametrize("name", ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"])
+def test_flags_that_every_jvm_reads_are_keys(read, monkeypatch, name):
+    monkeypatch.setenv(name, "-Djute.maxbuffer=2000")
+
+    config, warnings = read("")
+
+    assert (config.settings.limits.request_bytes, warnings) == (2000, [])
+
+
+@pytest.mark.parametrize("script", [None, "java.env", "environment"])
+@pytest.mark.parametrize(
+    ("name", "flags"),
+    [
+        ("KAFKA_OPTS", "-Dzookeeper.superUser=sesame"),
+        ("ANY_NAME", "-Xmx1g -Dzookeeper.superUser=sesame"),
+        ("JAVA_OPTS", "@sesame"),
+        ("JVMFLAGS", "-XX:VMOptionsFile=sesame"),
+        ("JVMFLAGS", "-Djava.security.properties=sesame"),
+    ],
+)
+def test_flags_in_any_other_place_get_a_warning(read, tmp_path, monkeypatch, script, name, flags):
+    if script is None:
+        monkeypatch.setenv(name, flags)
+    else:
+        (tmp_path / script).write_text(f'{name}="{flags}"')
+
+    config, (warning,) = read("")
+
+    assert config.settings.super_users == frozenset()
+    assert (script or name) in warning.origin
+    assert "sesame" not in warning.key + warning.why
+
+
+def test_a_refusal_shows_the_warning_that_explains_it(read, tmp_path):
+    (tmp_path / "java.env").write_text(f"JVMFLAGS=-D{JAAS_FILE}=$ZOOBINDIR/jaas")
+
+    with pytest.raises(InvalidSettings, match="the variable ZOOBINDIR is not set"):
+        read("sessionRequireClientSASLAuth=true")

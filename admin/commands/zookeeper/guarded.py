@@ -16,6 +16,7 @@ import trio
 from quorate.admin.cli.errors import Refused
 from quorate.admin.commands.zookeeper import guard
 from quorate.metadata import system
+from quorate.metadata.network.workers import run_blocking
 
 
 class Guarded:
@@ -51,7 +52,7 @@ class Guarded:
 
     async def forward(self, number: int, *, group_has_it: bool) -> None:
         """To the command, and to those descendants that have not made a process group of their own."""
-        found = await trio.to_thread.run_sync(self._descendants.find)
+        found = await run_blocking(self._descendants.find)
         if (command := self._descendants.command) is None:
             return
         ours, groups = os.getpgrp(), {one.pid: one.group for one in found if one.pid != self._process.pid}
@@ -79,7 +80,7 @@ class Guarded:
         if guard.DONE in self._told:
             self._descendants.command = None
             return code
-        await trio.to_thread.run_sync(self._descendants.kill, lambda: time.monotonic() < self._allowed_until)
+        await run_blocking(partial(self._descendants.kill, lambda: time.monotonic() < self._allowed_until))
         how = f"got signal {-code}" if code < 0 else f"exited with {code}"
         raise Refused("The command was killed.", why=f"the process that guards it {how}")
 

@@ -1,5 +1,6 @@
 """`quorate zookeeper start`: a member of a ZooKeeper ensemble, or a standalone server."""
 
+import os
 import pathlib
 from collections.abc import Sequence
 from functools import partial
@@ -17,8 +18,7 @@ from quorate.ensemble.config import MemberConfig, standalone_config
 from quorate.ensemble.main import Running, run_member
 from quorate.ensemble.zoo_cfg import read_zoo_cfg
 from quorate.metadata.network.addresses import Address, parse_listeners
-from quorate.metadata.server.config.jvm_flags import read_jvm_flags
-from quorate.metadata.server.config.settings import SettingsWarning
+from quorate.metadata.server.config.jvm_flags import unused_jvm_flags
 from quorate.metadata.zookeeper.sessions import TICK_MS
 
 _LISTEN: Final = "127.0.0.1:2181"
@@ -76,7 +76,10 @@ def start(
     Every write is flushed to disk before it is acknowledged. Runs until SIGTERM or Ctrl-C. Prints one line when ready.
     """
     if zoo_cfg is None:
-        config, warnings = _from_flags(directory, listen, tick_ms, properties), _unused_jvm_flags()
+        config, warnings = (
+            _from_flags(directory, listen, tick_ms, properties),
+            unused_jvm_flags(os.environ, "The flags of a JVM are read only with a zoo.cfg"),
+        )
     elif (directory, listen, tick_ms) != (None, None, None):
         raise WrongUsage(
             "--directory, --listen and --tick-ms cannot be combined with ZOO_CFG.",
@@ -103,15 +106,6 @@ def _from_flags(
     except ValueError as error:
         raise WrongUsage("Invalid --listen.", where=listen, why=str(error)) from None
     return standalone_config(directory, Address(where.host, where.port), tick_ms or TICK_MS)
-
-
-def _unused_jvm_flags() -> list[SettingsWarning]:
-    flags, unread = read_jvm_flags(None)
-    why = "it is ignored: the flags of a JVM are read only with a zoo.cfg"
-    return [
-        *unread,
-        *[SettingsWarning(origin=one.origin, key=key[:200], why=why) for key, one in flags.items()],
-    ]
 
 
 def overrides(properties: Sequence[str]) -> dict[str, str]:

@@ -1,15 +1,15 @@
 """Checks that a member of an ensemble calls from a host that its certificate names, as ZooKeeper does (shell)."""
 
-import socket
 from collections.abc import Mapping
 from typing import Any, Final
 
 import trio
 
 from quorate.metadata.errors import RemoteProtocolError
+from quorate.metadata.network.lookups import name_of
 from quorate.metadata.network.security.host_names import caller_mismatch
 
-_LOOKUP_S: Final = 5.0
+_LOOKUP_MS: Final = 5_000
 
 
 async def check_caller(
@@ -28,22 +28,12 @@ async def check_caller(
     if caller_mismatch(certificate, address, None) is None:
         await trio.lowlevel.checkpoint()
         return
-    name = await _name_of(address) if reverse_dns else None
+    answer = await name_of(address, _LOOKUP_MS) if reverse_dns else None
+    name = answer.found[0] if answer is not None and answer.found else None
     if (why := caller_mismatch(certificate, address, name)) is not None:
+        if answer is not None and answer.problem is not None:
+            why += f" (reverse lookup of the address: {answer.problem})"
         raise RemoteProtocolError(
             f"TLS failed: a peer calls from {address}, and {why}. Add that address to the certificate, or set "
             "ssl.quorum.clientHostnameVerification=false"
         )
-
-
-async def _name_of(address: str) -> str | None:
-    """As in Java, a name counts only if it resolves to the address: its owner chooses the reverse entry."""
-    with trio.move_on_after(_LOOKUP_S):
-        try:
-            name, _ = await trio.socket.getnameinfo((address, 0), socket.NI_NAMEREQD)
-            found = await trio.socket.getaddrinfo(name, 0, type=socket.SOCK_STREAM)
-        except (OSError, UnicodeError):
-            return None
-        if any(one[4][0] == address for one in found):
-            return name
-    return None

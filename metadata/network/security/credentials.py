@@ -6,7 +6,6 @@ invalid once its removal is.
 
 import base64
 import hashlib
-import hmac
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import Final
@@ -14,7 +13,7 @@ from typing import Final
 import attrs
 
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.security import ScramCredential
+from quorate.metadata.image.security import ScramCredential, token_hmac
 from quorate.metadata.network.security.sasl_mechanisms import TokenLogin, scram_credential
 
 _TOKEN_ITERATIONS: Final = 4096
@@ -47,15 +46,6 @@ class CredentialStore:
             expires_ms=token.expiration_timestamp,
             credential=_token_credential(mechanism, token_id, password),
         )
-
-
-@lru_cache(maxsize=16_384)
-def token_hmac(token_id: str, secret: str) -> bytes:
-    """The HMAC of a delegation token, which the log does not contain (KIP-48).
-
-    Cached: a lookup by HMAC computes it for all tokens.
-    """
-    return hmac.new(secret.encode(), token_id.encode(), hashlib.sha512).digest()
 
 
 def token_password(token_id: str, secret: str) -> str:

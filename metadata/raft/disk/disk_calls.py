@@ -12,6 +12,7 @@ from typing import Final
 import trio
 
 from quorate.metadata.clock import now_ms
+from quorate.metadata.network.workers import run_blocking
 
 PATIENCE_S: Final = 0.25
 
@@ -44,7 +45,7 @@ class DiskCall:
         """Waits for its end, also when cancelled: the directory is closed afterwards."""
         if not self._ended.is_set():
             with trio.CancelScope(shield=True):
-                await trio.to_thread.run_sync(self._ended.wait)
+                await run_blocking(self._ended.wait)
 
     def _make(self) -> None:
         try:

@@ -19,6 +19,7 @@ from typing import Final
 import trio
 
 from quorate.metadata.errors import check
+from quorate.metadata.network.workers import run_blocking
 from quorate.metadata.raft.core.effects import Flush
 from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.raft.disk.histogram import Histogram
@@ -75,7 +76,7 @@ class FlushThread:
         finally:
             self._queue.put(None)
             with trio.CancelScope(shield=True):  # the log's files are closed after this
-                await trio.to_thread.run_sync(thread.join)
+                await run_blocking(thread.join)
         if self._error is not None:
             raise self._error
 

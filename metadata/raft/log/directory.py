@@ -162,9 +162,24 @@ def _already_formatted(plan: FormatPlan, known: MetaProperties) -> Formatted:
         f"This directory is already formatted, for node {known.node_id} of cluster {known.cluster_id}",
         where=where,
         why=f"formatting it for node {plan.node_id} of cluster {plan.cluster_id} would make its data unusable",
-        remedy="nothing, if that is what you want to start (--ignore-formatted makes this command succeed then);\n"
-        "otherwise name an empty directory, or move this one away",
+        remedy=f"{_how_to_keep(plan, known)};\notherwise name an empty directory, or move this one away",
     )
+
+
+def _how_to_keep(plan: FormatPlan, known: MetaProperties) -> str:
+    """--ignore-formatted helps only if both ids match."""
+    changes = []
+    if known.cluster_id != plan.cluster_id:
+        changes.append(f"give --cluster-id {known.cluster_id}")
+    if known.node_id != plan.node_id:
+        changes.append(f"set node.id to {known.node_id}")
+    if not changes:
+        return (
+            "nothing, if that is what you want to start (--ignore-formatted makes this command succeed then)"
+        )
+    if not plan.ignore_formatted:
+        changes.append("add --ignore-formatted")
+    return f"to keep its data, {' and '.join(changes)}"
 
 
 def _check_directory_id(plan: FormatPlan, known: MetaProperties, where: Path) -> None:

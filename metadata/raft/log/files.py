@@ -31,6 +31,8 @@ _FLAGS: Final[dict[Mode, int]] = {
 _MAX_BUFFERS: Final = 1024  # IOV_MAX
 _NOT_ALLOWED: Final = (errno.EACCES, errno.EPERM, errno.EROFS)
 _READ_AT_ONCE: Final = 4 * 1024 * 1024
+UNKNOWN_FREE_BYTES: Final = 2**63 - 1
+"""For a file system that reports no size, such as ramfs. It counts as full only when a write fails."""
 _LARGE_BYTES: Final = 32 * 1024 * 1024
 """The kernel frees a removed file in the call that closes it last. A thread frees a larger file."""
 _FREE_BYTES: Final = 4 * 1024 * 1024
@@ -217,6 +219,8 @@ class RealFiles:
 
     def free_bytes(self, directory: Path) -> int:
         found = os.statvfs(directory)
+        if found.f_blocks == 0 and found.f_bavail == 0:
+            return UNKNOWN_FREE_BYTES
         return found.f_bavail * found.f_frsize
 
 

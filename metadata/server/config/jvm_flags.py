@@ -1,9 +1,13 @@
 """The system properties that ZooKeeper's zkServer.sh would give its server (shell).
 
-They come from two variables, which two scripts beside zoo.cfg may set. The scripts are never run: only their plain
-assignments are read, and whatever else may set a property gets a warning. No warning shows a value.
+They come from the variables of that script and of the JVM itself, which two scripts beside zoo.cfg may set. The scripts
+are never run: only their plain assignments are read, and whatever else may set a property gets a warning.
+
+Other launchers have other variables, such as KAFKA_OPTS. Those may be meant for another program, so they are not used.
+But every variable is searched, and each property in it that is not in effect gets a warning. No warning shows a value.
 """
 
+import itertools
 import os
 import pathlib
 import re
@@ -13,12 +17,21 @@ from typing import Final
 from quorate.metadata.server.config import files
 from quorate.metadata.server.config.settings import InvalidSettings, SettingsWarning, Text
 
-_VARIABLES: Final = ("SERVER_JVMFLAGS", "JVMFLAGS")
+_VARIABLES: Final = ("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "SERVER_JVMFLAGS", "JVMFLAGS", "_JAVA_OPTIONS")
 """The later one wins."""
 _SCRIPTS: Final = ("zookeeper-env.sh", "java.env")
+_DEBIAN_SCRIPT: Final = "environment"
+"""Only the launchers of Debian's package read it, so it is searched but not used."""
 _MAX_CHARACTERS: Final = 256 * 1024
 """Of a script, and of all that it assigns."""
 _PROPERTY: Final = re.compile(r"-D(zookeeper\.|jute\.maxbuffer|java\.security\.auth\.login\.config)")
+_SAFEGUARD: Final = re.compile(
+    r"-D(?P<key>(?:zookeeper\.|jute\.maxbuffer|java\.security\.(?:auth\.login\.config|properties)"
+    r"|jdk\.tls\.|com\.sun\.net\.ssl\.|org\.apache\.kafka\.)[\w.-]*)=?(?P<value>\S*)"
+)
+"""Besides ZooKeeper's properties, it matches those that restrict Java's TLS and Kafka's plugins."""
+_HOLDS_FLAGS: Final = re.compile(r"JVM_?FLAGS|(JAVA|JVM|KAFKA)\w*_OPT|EXTRA_ARGS")
+_FILE_OF_FLAGS: Final = re.compile(r"(^|\s)(@|-XX:VMOptionsFile=)\S")
 _QUOTED: Final = r"""'[^']*'|"(?:\\.|[^"\\])*"|\\."""
 _TOKEN: Final = re.compile(
     rf"""(?P<end>[;\n])|\s|\\\n|#[^\n]*|(?P<word>(?:{_QUOTED}|[^\s;'"\\])+)|(?P<unclosed>.+)""", re.DOTALL
@@ -26,10 +39,14 @@ _TOKEN: Final = re.compile(
 _ASSIGNMENT: Final = re.compile(r"([A-Za-z_]\w*)(\+?)=(.*)", re.DOTALL)
 _PART: Final = re.compile(rf"""{_QUOTED}|[^'"\\]+""", re.DOTALL)
 _EXPANDED: Final = re.compile(r"""\\([\n"\\$`])|\$(\w+)|\$\{(\w+)(?::?-([^{}$]*))?\}""")
+_BEFORE_COMMAND: Final = ("", "&&", "||", "then", "else", "do", "{")
 _DEPTH: Final = {
     **dict.fromkeys(("if", "case", "for", "while", "until", "{"), 1),
     **dict.fromkeys(("fi", "esac", "done", "}"), -1),
 }
+_NOT_FOR_SERVERS: Final = ("CLIENT_JVMFLAGS", "SUDO_COMMAND")
+"""The second repeats the command line, whose -D options are used."""
+_MOVE_IT: Final = "If it is meant for this server, move the setting into zoo.cfg"
 _NOT_READ: Final = "it is ignored: {}. Put its security settings and jute.maxbuffer into zoo.cfg"
 
 
@@ -41,20 +58,66 @@ def read_jvm_flags(directory: pathlib.Path | None) -> tuple[dict[str, Text], lis
         variables["ZOOCFGDIR"] = Text(str(directory.absolute()), "ZOOCFGDIR")
         for path in [directory / name for name in _SCRIPTS if os.path.lexists(directory / name)]:
             warnings += _read_script(path, variables)
-    properties = {}
-    for text in [variables[name] for name in _VARIABLES]:
-        for flag in text.value.split():
-            if found := _PROPERTY.search(flag):
-                key, _, value = flag[found.start() + 2 :].partition("=")
-                if found.start() or re.search(r"\$[({]|^\$\w|`", value):
-                    why = _NOT_READ.format("only a shell can work out this flag")
-                    warnings.append(SettingsWarning(origin=text.origin, key=key[:200], why=why))
-                else:
-                    properties[key] = Text(value, text.origin)
-            elif flag.startswith(("$(", "`")):
-                why = _NOT_READ.format("a command is not run for its flags")
-                warnings.append(SettingsWarning(origin=text.origin, key="(a command)", why=why))
+    properties: dict[str, Text] = {}
+    for name in _VARIABLES:
+        warnings += _read_flags(variables[name], properties)
+    unused = list(_unused(variables, properties, _MOVE_IT))
+    if directory is not None and os.path.isfile(directory / _DEBIAN_SCRIPT):
+        warnings += _read_script(directory / _DEBIAN_SCRIPT, variables)
+        unused += _unused(variables, properties, _MOVE_IT)
+    explained = {warning.key for warning in warnings}
+    warnings += [warning for warning in dict.fromkeys(unused) if warning.key not in explained]
     return properties, warnings
+
+
+def unused_jvm_flags(environment: Mapping[str, str], remedy: str) -> list[SettingsWarning]:
+    """The warnings for a node that uses none of a JVM's flags."""
+    variables = {name: Text(value, name) for name, value in environment.items()}
+    return list(_unused(variables, {}, remedy))
+
+
+def _read_flags(text: Text, properties: dict[str, Text]) -> Iterator[SettingsWarning]:
+    """Assigns to `properties`."""
+    for flag in text.value.split():
+        if found := _PROPERTY.search(flag):
+            key, _, value = flag[found.start() + 2 :].partition("=")
+            if found.start() or re.search(r"\$[({]|^\$\w|`", value):
+                why = _NOT_READ.format(_why_unknown(value))
+                yield SettingsWarning(origin=text.origin, key=key[:200], why=why)
+            else:
+                properties[key] = Text(value, text.origin)
+        elif flag.startswith(("$(", "`")):
+            why = _NOT_READ.format("a command is not run for its flags")
+            yield SettingsWarning(origin=text.origin, key="(a command)", why=why)
+
+
+def _why_unknown(value: str) -> str:
+    """Only a variable at the start is named: a later `$` may be a part of a password."""
+    if variable := re.match(r"\$\{([A-Z_]{1,64})\}", value):
+        return f"the variable {variable[1]} is not set"
+    return "only a shell can work out this flag"
+
+
+def _unused(
+    variables: Mapping[str, Text], used: Mapping[str, Text], remedy: str
+) -> Iterator[SettingsWarning]:
+    for name, text in variables.items():
+        if name in _NOT_FOR_SERVERS:
+            continue
+        for flag in _SAFEGUARD.finditer(text.value):
+            key = flag["key"]
+            if key in used and (name in _VARIABLES or used[key].value == flag["value"]):
+                continue
+            if _PROPERTY.match(flag[0]):
+                why = f"it is ignored: this flag in {name} is not read. {remedy}"
+            else:
+                why = (
+                    "it is ignored: only a JVM has this property. See docs/security.md for the settings here"
+                )
+            yield SettingsWarning(origin=text.origin, key=key[:200], why=why)
+        if _HOLDS_FLAGS.search(name) and _FILE_OF_FLAGS.search(text.value):
+            why = f"it is ignored: the file that {name} names is not read. {remedy}"
+            yield SettingsWarning(origin=text.origin, key="(a file of flags)", why=why)
 
 
 def _read_script(path: pathlib.Path, variables: dict[str, Text]) -> Iterator[SettingsWarning]:
@@ -74,15 +137,20 @@ def _read_script(path: pathlib.Path, variables: dict[str, Text]) -> Iterator[Set
                 for name, appends, word in (one.groups() for one in assignments):
                     value = _value(f"${{{name}}}{word}" if appends else word, variables, room)
                     variables[name], room = Text(value, origin), room - len(value)
-            elif words[0] in (".", "source") or any(
-                "JVMFLAGS" in one or _PROPERTY.search(one) for one in words
-            ):
+            elif _may_set_flags(words):
                 why = _NOT_READ.format("only plain assignments outside of conditions are read")
                 yield SettingsWarning(origin=origin, key="(this line)", why=why)
     except (InvalidSettings, ValueError) as error:
         why = error.problems[0].why if isinstance(error, InvalidSettings) else str(error)
         why = _NOT_READ.format(why[0].lower() + why[1:].removesuffix("."))
         yield SettingsWarning(origin=str(path), key="(the rest of the file)", why=why)
+
+
+def _may_set_flags(words: list[str]) -> bool:
+    commands = [word for before, word in itertools.pairwise(["", *words]) if before in _BEFORE_COMMAND]
+    if "." in commands or "source" in commands:
+        return True
+    return any(_HOLDS_FLAGS.search(word) or _SAFEGUARD.search(word) for word in words)
 
 
 def _statements(script: str) -> Iterator[tuple[int, list[str]]]:

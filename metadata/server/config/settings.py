@@ -47,14 +47,17 @@ class Problem:
 
 
 class InvalidSettings(Exception):
-    """The configuration cannot be used; `problems` has all the reasons."""
+    """The configuration cannot be used; `problems` has all the reasons.
 
-    def __init__(self, problems: Iterable[Problem]) -> None:
+    The text has the warnings too, because a setting that was ignored may be the cause of a problem.
+    """
+
+    def __init__(self, problems: Iterable[Problem], warnings: Iterable["SettingsWarning"] = ()) -> None:
         self.problems = tuple(problems)
         count = "1 problem" if len(self.problems) == 1 else f"{len(self.problems)} problems"
-        super().__init__(
-            "\n".join([f"This configuration cannot be used ({count}):", *map(str, self.problems)])
-        )
+        lines = [f"This configuration cannot be used ({count}):", *map(str, self.problems)]
+        lines += [f"warning: {warning}" for warning in warnings]
+        super().__init__("\n".join(lines))
 
 
 @attrs.frozen(kw_only=True)

@@ -6,8 +6,7 @@ It includes the HMACs, so a client that may describe a token can also log in wit
 from quorate.metadata.acls.permissions import Permits
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.security import DelegationToken
-from quorate.metadata.network.security.credentials import token_hmac
+from quorate.metadata.image.security import DelegationToken, token_hmac
 from quorate.metadata.protocol.tokens import (
     DescribedDelegationToken,
     DescribeDelegationTokenRequest,

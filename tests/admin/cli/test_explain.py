@@ -13,6 +13,7 @@ from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.network.connection import ConnectFailed, FailureKind
 from quorate.metadata.raft.log.errors import NotFormatted
 from quorate.metadata.server.config.settings import InvalidSettings, Problem
+from quorate.metadata.zookeeper import znodes
 
 _SILENT = NoResponse(
     "Metadata: no response within 5 ms", {Address("a", 1): "refused", Address("b", 2): "refused"}
@@ -32,6 +33,12 @@ _SILENT = NoResponse(
         (NotFormatted("Empty.", where="/d", why="nothing", remedy="format it"), 1, "what to do: format it"),
         (InvalidSettings([Problem(origin="f", key="node.id", why="It is missing.")]), 1, "f: node.id"),
         (OSError(errno.ENOSPC, "No space left on device", "/d/x"), 1, "what to do: free space on that disk"),
+        (RuntimeError("can't start new thread"), 1, "ulimit -u"),
+        (RuntimeError("x"), 1, "this is a bug in quorate"),
+        (MemoryError(), 1, "out of memory"),
+        (OSError(errno.EDQUOT, "Exceeded"), 1, "disk quota"),
+        (znodes.ZooKeeperError(znodes.ErrorCode.QUOTA_EXCEEDED), 1, "quorate.free.space.floor.bytes"),
+        (znodes.ReadFailed(znodes.ErrorCode.CONNECTION_LOSS), 3, "a read got no response"),
         (KeyboardInterrupt(), 130, ""),
         (ZeroDivisionError("x"), 1, "this is a bug in quorate"),
     ],

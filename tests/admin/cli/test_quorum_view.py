@@ -5,8 +5,10 @@ import uuid
 import attrs
 import pytest
 
+from quorate.admin.cli.command import Session
 from quorate.admin.cli.quorum_health import LAGGING_MS, QuorumView, Replica
 from quorate.admin.cli.quorum_view import (
+    quorum_view,
     remarks,
     replicas_of,
     unreachable_reason,
@@ -17,8 +19,15 @@ from quorate.admin.cli.quorum_view import (
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC, NodeId, ReplicaKey
 from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.network.connection import Failure, FailureKind
-from quorate.metadata.protocol.cluster import ApiVersion, ApiVersionsResponse
+from quorate.metadata.protocol.cluster import (
+    ApiVersion,
+    ApiVersionsResponse,
+    MetadataRequest,
+    MetadataResponse,
+    MetadataResponseBroker,
+)
 from quorate.metadata.protocol.configs import (
     DescribeConfigsResourceResult,
     DescribeConfigsResponse,
@@ -28,6 +37,7 @@ from quorate.metadata.protocol.ensemble import DescribeMemberRequest
 from quorate.metadata.protocol.raft import (
     DescribeQuorumNode,
     DescribeQuorumReplicaState,
+    DescribeQuorumRequest,
     DescribeQuorumResponse,
     DescribeQuorumResponsePartitionData,
     DescribeQuorumResponseTopicData,
@@ -35,6 +45,9 @@ from quorate.metadata.protocol.raft import (
 )
 from quorate.metadata.raft.disk.disk_speed import OBSERVED_FLUSH, SLOW_FLUSH
 from quorate.metadata.server.reported_quorums import ReportedQuorum
+from tests.metadata.network.names import NAME, Stub, names
+
+__all__ = ["names"]
 
 _DIRECTORY = uuid.UUID(int=500)
 _NOW = 1_000_000
@@ -375,3 +388,35 @@ def test_a_slow_disk_is_reported_with_its_flush_time(taken, slow, problems):
 
     assert _view([leader, replica]).problems() == problems
     assert replica.document()["flush_median_ms"] == (int(taken) if taken else None)
+
+
+async def test_slow_dns_is_not_reported_as_a_quorum_without_a_leader(names, autojump_clock):
+    voter = DescribeQuorumReplicaState(replica_id=1, log_end_offset=5)
+    partition = DescribeQuorumResponsePartitionData(
+        partition_index=0,
+        leader_id=1,
+        leader_epoch=1,
+        high_watermark=5,
+        current_voters=(voter,),
+        observers=(),
+    )
+    listener = Listener(name="CONTROLLER", host="leader.test", port=9093)
+    leader = MetadataResponseBroker(node_id=1, host=listener.host, port=listener.port)
+    responses = {
+        MetadataRequest: MetadataResponse(brokers=(leader,), controller_id=1),
+        DescribeQuorumRequest: DescribeQuorumResponse(
+            topics=(DescribeQuorumResponseTopicData(topic_name=METADATA_TOPIC, partitions=(partition,)),),
+            nodes=(DescribeQuorumNode(node_id=1, listeners=(listener,)),),
+        ),
+    }
+    names.serve(Stub(lambda request: responses.get(type(request))))
+    names.lookup_s = 5
+    servers = (Address(NAME, 9093),)
+
+    async with open_client(servers) as client:
+        session = Session(
+            servers=servers, timeout_ms=10_000, client_id="test", security=None, client=client, printer=None
+        )
+        view = await quorum_view(session)
+
+    assert view.leader_id == 1

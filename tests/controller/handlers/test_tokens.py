@@ -11,8 +11,7 @@ from quorate.controller.handlers.tokens import MAX_REMOVED_AT_ONCE, remove_expir
 from quorate.metadata.acls.permissions import Operation, Permission, Resource
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY, RespelledPrincipal
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.image.security import DelegationToken
-from quorate.metadata.network.security.credentials import token_hmac
+from quorate.metadata.image.security import DelegationToken, token_hmac
 from quorate.metadata.protocol.tokens import (
     CreateDelegationTokenRequest,
     ExpireDelegationTokenRequest,

@@ -46,6 +46,9 @@ class Names(trio.abc.HostnameResolver):
         self.listeners: dict[str, tuple[Listener, MemorySource]] = {}
         self.bytes_per_s: int | None = None
         """Of responses, on each connection."""
+        self.lookups = 0
+        self.lookup_s = 0.0
+        self.lookup_error: OSError | None = None
         self._nursery = nursery
         monkeypatch.setattr(trio, "open_tcp_stream", self._open)
 
@@ -55,11 +58,15 @@ class Names(trio.abc.HostnameResolver):
         self.hosts = {f"10.0.0.{number}": one for number, one in enumerate(hosts, 1)}
 
     async def getaddrinfo(self, host: Any, port: Any, *_: Any, **__: Any) -> Any:
-        await trio.lowlevel.checkpoint()
+        self.lookups += 1
+        await trio.sleep(self.lookup_s)
+        if self.lookup_error is not None:
+            raise self.lookup_error
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (one, port)) for one in self.hosts]
 
     async def getnameinfo(self, *_: Any, **__: Any) -> Any:
-        raise NotImplementedError
+        await trio.sleep(self.lookup_s)
+        return NAME, "0"
 
     async def _open(self, host: str, port: int) -> Any:
         self.dialled.append(host)

@@ -122,7 +122,7 @@ class Cluster:
             nursery.start_soon(Listener("X", node).serve, [node.source])
 
     async def connect(
-        self, address: Address, *, timeout_ms: int, client_id: str, security: Any
+        self, address: Address, *, timeout_ms: int, lookup_ms: int, client_id: str, security: Any
     ) -> Connection:
         await trio.lowlevel.checkpoint()
         node = next((node for node in self.nodes.values() if node.address == address), None)

@@ -57,6 +57,7 @@ def test_a_scrape_does_not_visit_topics_or_partitions() -> None:
             cluster.add_topic(f"t{number}", *[[1]] * partitions)
         return lines_executed(lambda: list(image_samples(cluster.image)))
 
+    work(1, 1)  # the first call fills caches of the interpreter
     assert work(100, 20) == work(1, 1)
 
 

@@ -16,7 +16,7 @@ import trustme
 from kazoo.security import make_digest_acl
 
 from quorate.ensemble.main import running_server
-from quorate.metadata.zookeeper import messages
+from quorate.metadata.zookeeper import messages, multi_read
 from quorate.metadata.zookeeper.acls import Acl
 from quorate.metadata.zookeeper.client import CannotConnect, _Handler, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
@@ -25,6 +25,7 @@ from quorate.metadata.zookeeper.tree_loading import Ephemerals, load_tree, read_
 from quorate.metadata.zookeeper.znodes import (
     Create,
     ErrorCode,
+    ReadFailed,
     SessionState,
     SetData,
     WatchEvent,
@@ -350,3 +351,35 @@ async def test_a_silent_address_of_a_name_leaves_time_for_the_others(
             monkeypatch.setattr(random, "shuffle", lambda _: None)
             async with connected(ConnectSettings(hosts="all.test:2181")) as zookeeper:
                 assert await zookeeper.create("/a", b"") == "/a"
+
+
+async def test_a_dump_bounds_the_bytes_of_each_response(tmp_path, monkeypatch):
+    sizes = []
+    deserialize = multi_read.MultiRead.deserialize
+
+    def measured(request, data, offset):
+        sizes.append(len(data))
+        return deserialize(request, data, offset)
+
+    monkeypatch.setattr(multi_read.MultiRead, "deserialize", measured)
+    monkeypatch.setattr(multi_read, "RESPONSE_BYTES", 10_000)
+    creates = [Create(f"/{parent}", bytes(4_000)) for parent in range(12)]
+    creates += [Create(f"/{parent}/{child:0200}") for parent in range(12) for child in range(8)]
+    async with running_server(tmp_path) as running, connected(settings(running.address.port)) as zookeeper:
+        await zookeeper.multi(creates)
+        tree = await read_tree(zookeeper)
+
+    assert all(tree[one.path].data == one.data for one in creates)
+    assert 8_000 < max(sizes) <= 10_000
+
+
+async def test_a_lost_read_is_told_from_a_lost_write(tmp_path):
+    async with running_server(tmp_path) as running, connected(settings(running.address.port)) as zookeeper:
+        pass
+
+    for read in (zookeeper.get_many, zookeeper.acls_many):
+        with pytest.raises(ReadFailed):
+            await read(["/"])
+    with pytest.raises(ZooKeeperError) as caught:
+        await zookeeper.set("/", b"")
+    assert not isinstance(caught.value, ReadFailed)

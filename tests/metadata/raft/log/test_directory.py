@@ -172,8 +172,10 @@ def test_ignore_formatted_still_fails_for_another_node_or_cluster(
 ) -> None:
     formatted(tmp_path)
     wanted = attrs.evolve(plan(tmp_path), ignore_formatted=True, **other)
-    with pytest.raises(AlreadyFormatted):
+    advice = "set node.id to 1" if "node_id" in other else f"give --cluster-id {CLUSTER}"
+    with pytest.raises(AlreadyFormatted, match=advice) as caught:
         format_directory(wanted, random.Random(1))
+    assert "--ignore-formatted" not in caught.value.remedy
 
 
 @pytest.mark.parametrize("quorum", list(Quorum))

@@ -6,7 +6,7 @@ from quorate.metadata.acls.permissions import Operation, Permits, Resource
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
-from quorate.metadata.network.security.credentials import token_hmac
+from quorate.metadata.image.security import token_hmac
 from quorate.metadata.protocol.tokens import DescribeDelegationTokenRequest, TokenPrincipal
 from quorate.metadata.records import DelegationTokenRecord
 from quorate.metadata.server.queries.tokens import describe_tokens_response

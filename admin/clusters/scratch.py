@@ -1,0 +1,24 @@
+"""The temporary directory of a local cluster (shell)."""
+
+import contextlib
+import pathlib
+import shutil
+import tempfile
+from collections.abc import Iterator
+
+from quorate.admin.cli.explain import translate
+
+
+@contextlib.contextmanager
+def scratch_directory(prefix: str) -> Iterator[pathlib.Path]:
+    """It is removed at the end, unless the block fails with an error that sends its reader there."""
+    directory = pathlib.Path(tempfile.mkdtemp(prefix=prefix))
+    is_named = False
+    try:
+        yield directory
+    except Exception as error:
+        is_named = directory.name in translate(error).text()
+        raise
+    finally:
+        if not is_named:
+            shutil.rmtree(directory, ignore_errors=True)

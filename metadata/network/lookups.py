@@ -1,0 +1,125 @@
+"""Runs DNS lookups in the background, by the rules of `address_cache.py` (shell).
+
+The system's resolver cannot be interrupted, and takes 5 s for each name server that is down. That is longer than the
+timeout of a connection. So a lookup outlives the attempt that began it, and the next attempt uses its answer.
+"""
+
+import ipaddress
+import socket
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, Generic, TypeVar
+
+import trio
+
+from quorate.metadata.network.address_cache import AddressCache, Answer
+from quorate.metadata.network.addresses import Address
+
+MAX_RUNNING: Final = 12
+"""Lookups of each direction that run at once. Each holds one of trio's 40 threads, which snapshots need too."""
+_NO_SUCH_NAME: Final = (socket.EAI_NONAME, socket.EAI_NODATA)
+
+Name = TypeVar("Name")
+Found = TypeVar("Found")
+
+
+async def addresses_of(address: Address, patience_ms: int) -> Answer[Address]:
+    """The IP addresses of a name, in the resolver's order. It waits for at most `patience_ms`."""
+    if is_ip_address(address.host):
+        await trio.lowlevel.checkpoint()
+        return Answer(found=(address,), problem=None)
+    return await _of_this_loop(_FORWARD, _resolve).ask(address, patience_ms)
+
+
+async def addresses_of_all(addresses: Sequence[Address], patience_ms: int) -> dict[Address, Answer[Address]]:
+    """Looks them up at the same time, so that their delays do not add up."""
+    answers: dict[Address, Answer[Address]] = {}
+
+    async def ask(address: Address) -> None:
+        answers[address] = await addresses_of(address, patience_ms)
+
+    async with trio.open_nursery() as nursery:
+        for address in addresses:
+            nursery.start_soon(ask, address)
+    return {address: answers[address] for address in addresses}
+
+
+async def name_of(ip_address: str, patience_ms: int) -> Answer[str]:
+    """The name of an address, by reverse DNS. It waits for at most `patience_ms`."""
+    return await _of_this_loop(_REVERSE, _resolve_in_reverse).ask(ip_address, patience_ms)
+
+
+def is_ip_address(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+class _Lookups(Generic[Name, Found]):
+    """The lookups of one direction."""
+
+    def __init__(self, resolve: Callable[[Name], Awaitable[tuple[Found, ...]]]) -> None:
+        self._resolve = resolve
+        self._cache = AddressCache[Name, Found]()
+        self._ended: dict[Name, trio.Event] = {}
+        self._running = trio.CapacityLimiter(MAX_RUNNING)
+
+    async def ask(self, name: Name, patience_ms: int) -> Answer[Found]:
+        await trio.lowlevel.checkpoint()
+        now_ms = round(trio.current_time() * 1000)
+        if self._cache.begin(name, now_ms):
+            self._ended[name] = trio.Event()
+            trio.lowlevel.spawn_system_task(self._look_up, name)
+        if wait_ms := self._cache.wait_ms(name, now_ms, patience_ms):
+            with trio.move_on_after(wait_ms / 1000):
+                await self._ended[name].wait()
+        return self._cache.answer(name)
+
+    async def _look_up(self, name: Name) -> None:
+        try:
+            async with self._running:
+                found = await self._resolve(name)
+        except OSError as error:
+            if isinstance(error, socket.gaierror) and error.errno in _NO_SUCH_NAME:
+                self._cache.on_found(name, ())
+            else:
+                self._cache.on_failed(name, error.strerror or str(error))
+        except Exception as error:  # noqa: BLE001  an invalid name or a lack of threads must not end the event loop
+            self._cache.on_failed(name, str(error))
+        else:
+            self._cache.on_found(name, found)
+        self._ended.pop(name).set()
+
+
+_FORWARD: Final = trio.lowlevel.RunVar[_Lookups[Address, Address]]("lookups of names")
+_REVERSE: Final = trio.lowlevel.RunVar[_Lookups[str, str]]("lookups of addresses")
+
+
+def _of_this_loop(
+    variable: trio.lowlevel.RunVar[_Lookups[Name, Found]],
+    resolve: Callable[[Name], Awaitable[tuple[Found, ...]]],
+) -> _Lookups[Name, Found]:
+    try:
+        return variable.get()
+    except LookupError:
+        variable.set(_Lookups(resolve))
+        return variable.get()
+
+
+async def _resolve(address: Address) -> tuple[Address, ...]:
+    found = await trio.socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
+    return tuple(Address(_host_in(where), int(where[1])) for *_, where in found)
+
+
+def _host_in(where: tuple[object, ...]) -> str:
+    """A link-local IPv6 address needs its interface."""
+    host = str(where[0])
+    return f"{host}%{where[3]}" if len(where) > 3 and where[3] and "%" not in host else host
+
+
+async def _resolve_in_reverse(ip_address: str) -> tuple[str, ...]:
+    """As in Java, a name counts only if it resolves to the address: its owner chooses the reverse entry."""
+    name, _ = await trio.socket.getnameinfo((ip_address, 0), socket.NI_NAMEREQD)
+    found = await trio.socket.getaddrinfo(name, 0, type=socket.SOCK_STREAM)
+    return (name,) if any(where[0] == ip_address for *_, where in found) else ()

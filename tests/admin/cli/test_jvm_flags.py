@@ -1,0 +1,17 @@
+"""Controllers and brokers say that they ignore a JVM's security flags."""
+
+import pytest
+
+from quorate.admin.cli.node_files import load_either
+from quorate.metadata.server.config.settings import InvalidSettings
+
+
+def test_an_ignored_jaas_file_is_reported_even_if_the_node_is_refused(tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("KAFKA_OPTS", "-Xmx1g -Djava.security.auth.login.config=jaas.conf")
+    path = tmp_path / "controller.properties"
+    path.write_text("process.roles=controller\n")
+
+    with pytest.raises(InvalidSettings):
+        load_either(path)
+
+    assert "KAFKA_OPTS: java.security.auth.login.config: it is ignored" in capsys.readouterr().err
