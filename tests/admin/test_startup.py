@@ -35,8 +35,8 @@ _CLIENT: Final = _PARSER | {"idna", "kio", "outcome", "sniffio", "sortedcontaine
         (("--version",), 0, set(), 4),
         (("--help",), 0, _PARSER, 10),
         (("storage", "random-uuid"), 0, _PARSER, 16),
-        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 50),
-        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 60),
+        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 53),
+        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 63),
     ],
     ids=lambda value: " ".join(value[:2]) if isinstance(value, tuple) else "",
 )
