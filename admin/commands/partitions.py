@@ -28,6 +28,7 @@ from quorate.admin.cli.partition_files import (
     read_topics,
 )
 from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
+from quorate.admin.offline_migration import running_brokers
 from quorate.controller.handlers.placement import Candidate, Placer
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import (
@@ -145,6 +146,13 @@ async def execute(
             "--disallow-replication-factor-change", help="Do not allow a change of the replication factor."
         ),
     ] = False,
+    allow_rejected_configs: Annotated[
+        bool,
+        typer.Option(
+            "--allow-rejected-configs",
+            help="Give replicas even to a broker that has rejected its dynamic configs.",
+        ),
+    ] = False,
 ) -> None:
     """Starts a reassignment. Prints the current assignment, for a rollback."""
     wanted = read_assignments(reassignment_json_file)
@@ -157,6 +165,7 @@ async def execute(
         )
     found = await _described(session, {topic for topic, _ in wanted})
     current = _replicas(found)
+    await _check_receivers(session, wanted, current, allow_rejected_configs)
     errors = await _alter(session, wanted, may_resize=not disallow_replication_factor_change)
     before = assignments_document({one: current[one] for one in wanted if one in current})
     done = len(wanted) - len(_failed(errors))
@@ -170,6 +179,24 @@ async def execute(
     session.printer.warn(offline_replica_warnings(moving, found))
     session.printer.warn(dropped_replica_warnings(moving, current, ongoing))
     check_items("moved", _failed(errors), len(wanted))
+
+
+async def _check_receivers(
+    session: Session, wanted: Assignments, current: Assignments, is_allowed: bool
+) -> None:
+    """Raises: Refused: a broker that would get a new replica does not apply the cluster's configs."""
+    receivers = {
+        id for place in wanted.keys() & current.keys() for id in wanted[place] if id not in current[place]
+    }
+    found = await running_brokers.check_brokers(session, receivers)
+    session.printer.warn(found.unasked)
+    if found.rejections and not is_allowed:
+        raise Refused(
+            "Nothing was changed: a broker with another retention can delete messages on all replicas.",
+            why="\n".join(found.rejections),
+            remedy=f"{running_brokers.REMEDY}; or add --allow-rejected-configs",
+        )
+    session.printer.warn(found.rejections)
 
 
 @reassign.command("verify")

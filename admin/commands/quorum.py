@@ -20,6 +20,7 @@ from quorate.admin.cli.quorum_health import SHOWN_WORDS, QuorumView, Replica
 from quorate.admin.cli.quorum_view import describe_quorum, quorum_view, recovery_id, replicas_of
 from quorate.admin.cli.quorum_voters import check_stopped
 from quorate.admin.cli.results import check_response, error_document
+from quorate.admin.offline_migration.running_brokers import with_broker_findings
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, uuid_from_text, uuid_to_text
 from quorate.metadata.network import cluster_client
@@ -33,7 +34,7 @@ app = command_group("Show quorum status; add, remove and replace voters.")
 @cluster_command
 async def status(session: Session) -> None:
     """Shows the quorum's status. Exit code 10 if it is unhealthy, 3 if no node responds."""
-    view = await quorum_view(session)
+    view = await with_broker_findings(session, await quorum_view(session))
     lines: list[str | Table] = [_headline(view), Table(_TITLES, [_row(one) for one in view.replicas])]
     not_asked = [str(one.id) for one in view.replicas if one.not_asked]
     if not_asked:

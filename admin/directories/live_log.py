@@ -11,10 +11,11 @@ import trio
 
 from quorate.admin.cli.command import Session
 from quorate.admin.cli.errors import Refused
-from quorate.admin.directories.image import LoadedSnapshot
+from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
 from quorate.admin.directories.log_leader import Leader, LeaderMoved, find_leader
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import LOG_START, Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.records.batch import RecordBatch
 
@@ -119,6 +120,17 @@ class LiveLog:
             self._oldest = False  # the leader has deleted it; the next Fetch names the newest one
         else:
             self._at = id
+
+
+async def committed_image(session: Session) -> MetadataImage:
+    """The metadata at the leader's high watermark. Raises as `LiveLog.next`."""
+    builder, log = ImageBuilder(), LiveLog(session)
+    while (piece := await log.next(wait=False)) is not None:
+        if isinstance(piece, LoadedSnapshot):
+            builder.load_snapshot(piece.id, piece.batches)
+        else:
+            builder.add(piece)
+    return builder.image()
 
 
 async def _oldest_snapshot(leader: Leader, log_start: Offset, newest: OffsetAndEpoch) -> OffsetAndEpoch:

@@ -5,6 +5,7 @@
     prepare   each broker host   manifest                   -> identity files, a KRaft server.properties
     verify    once               manifest and new cluster   -> differences
     undelete  each broker host   if retention has differed  -> the segments that it has removed
+    repair    each broker host   after an early start       -> the replicas that it has emptied
     revert    the way back
 
 `formats` has the files that travel between hosts. No step writes to a segment, and every step can be repeated.

@@ -15,7 +15,15 @@ from quorate.admin.offline_migration.controller_config import (
     TOKEN_SECRET,
     principals,
 )
-from quorate.admin.offline_migration.effective import CHOSEN, HOLD, HOLD_MS, LISTENER_KEYS, Configs, known
+from quorate.admin.offline_migration.effective import (
+    CHOSEN,
+    HOLD,
+    HOLD_MS,
+    LISTENER_KEYS,
+    ONLY_DYNAMIC,
+    Configs,
+    known,
+)
 from quorate.admin.offline_migration.formats import BrokerPlan, Manifest
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.effective import NodeConfigs, effective_topic_value
@@ -55,7 +63,8 @@ class BrokerCheck:
         )
         self._node = NodeConfigs(static=known(self._wanted))
         chosen = (key.removeprefix(CHOSEN) for key in running.values if key.startswith(CHOSEN))
-        self._skipped = {*accepted, *chosen, *self.held, *_OF_KRAFT}
+        # Throttles are in no file. The comparison of the stored configs covers them.
+        self._skipped = {*accepted, *chosen, *self.held, *_OF_KRAFT, *ONLY_DYNAMIC}
         self._skipped.update(
             key
             for key, value in self._wanted.items()

@@ -8,7 +8,7 @@ import hashlib
 import hmac
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -46,6 +46,7 @@ LISTENER_NAMES: Final = "controller.listener.names"
 DIRECTORY: Final = "/var/lib/quorate"
 INCOMPLETE: Final = ("controller-secret", "controller-login")
 """The codes of blockers that concern only these files. An operator may have files of their own."""
+JAVA_STORE: Final = "controller-store"
 
 TOKEN_SECRET: Final = "delegation.token.secret.key"
 _BUILDER: Final = "principal.builder.class"
@@ -59,6 +60,7 @@ _MAP: Final = "listener.security.protocol.map"
 _MECHANISM: Final = "sasl.mechanism.controller.protocol"
 _ANONYMOUS: Final = "User:ANONYMOUS"
 _USERNAME: Final = re.compile(r'\busername\s*=\s*"?([^"\s;]+)')
+_JAVA_STORES: Final = ("JKS", "JCEKS")
 _WHERE: Final = "the controllers' files"
 _GIVE_FILE: Final = "Add --server-properties with a copy of a broker's file, or --controller-set KEY=VALUE"
 
@@ -144,6 +146,41 @@ def controller_settings(
         settings = providers | settings
     _check_complete(settings, of, issues)
     return {key: value for key, value in settings.items() if value != "" or key.endswith(".algorithm")}
+
+
+def check_stores(
+    settings: Configs,
+    choices: ControllerChoices,
+    is_java_store: Callable[[str], bool | None],
+    issues: IssueCollector,
+) -> None:
+    """Quorate's controllers do not start with JKS or JCEKS. `is_java_store` reads a file; None: it is not at hand.
+
+    Java reads PKCS12 under the type JKS too, so the type and the name count only without the file.
+    """
+    listener, _, protocol = (settings.get(_MAP) or "").partition(":")
+    prefix = f"listener.name.{listener.lower()}."
+    for store in ("ssl.keystore", "ssl.truststore") if "SSL" in protocol else ():
+        path_key, type_key = (
+            prefix + key if prefix + key in settings else key
+            for key in (f"{store}.location", f"{store}.type")
+        )
+        path, kind = settings.get(path_key), (settings.get(type_key) or "").upper()
+        if not path or (type_key in choices.settings and kind not in _JAVA_STORES):
+            continue  # the operator puts a store of that type on the controllers' hosts
+        is_java = is_java_store(path)
+        if is_java is None:
+            by_name = path.rpartition(".")[2].upper()
+            is_java = (by_name if path_key in choices.settings else kind or by_name) in _JAVA_STORES
+        if is_java:
+            words = (
+                f"{path_key} is {path}, a JKS or JCEKS store, with which Quorate's controllers do not start"
+            )
+            remedy = (
+                "Convert it with `keytool -importkeystore -deststoretype PKCS12`, and add "
+                f"--controller-set {path_key}=FILE --controller-set {type_key}=PKCS12"
+            )
+            issues.block(Category.CLUSTER, _WHERE, JAVA_STORE, words, remedy)
 
 
 def shared(brokers: Sequence[Configs], issues: IssueCollector) -> dict[str, str | None]:
@@ -287,9 +324,7 @@ def _listener(
         if is_own and base.startswith(kinds) and (of is ControllersOf.KAFKA or base in SECURITY_KEYS):
             settings[key] = value
     if protocol.endswith("SSL"):
-        words = (
-            "They name a broker's keystore. Each controller needs one at that path, with its own host's name"
-        )
+        words = "They name a broker's stores. Each controller needs them at those paths, with a key for its own host"
         words += ", as PKCS12 or PEM" * (of is ControllersOf.QUORATE)
         issues.warn(Category.CLUSTER, _WHERE, "controller-tls", words, "Or name others with --controller-set")
     if protocol.startswith("SASL"):

@@ -4,7 +4,7 @@ The result depends on nothing else: every run gives the same bytes.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -18,7 +18,9 @@ from quorate.admin.offline_migration.broker_rules import (
 )
 from quorate.admin.offline_migration.controller_config import (
     INCOMPLETE,
+    JAVA_STORE,
     ControllerChoices,
+    check_stores,
     controller_settings,
     old_brokers,
 )
@@ -88,6 +90,8 @@ class Order:
     files: Sequence[Mapping[str, str]] = attrs.field(default=(), repr=False)
     """The brokers' server.properties that are at hand: inventories have no secrets."""
     choices: ControllerChoices = attrs.field(factory=ControllerChoices)
+    is_java_store: Callable[[str], bool | None] = lambda _: None
+    """As for `check_stores`."""
 
 
 @attrs.frozen(kw_only=True)
@@ -125,6 +129,8 @@ def convert(tree: Tree, order: Order) -> Conversion:
         issues,
         has_tokens=found.has_tokens,
     )
+    if order.controllers_of is ControllersOf.QUORATE:
+        check_stores(of_controllers, order.choices, order.is_java_store, issues)
     ordered = in_order(dict.fromkeys(map(_after_the_stop, issues.found)))
     if any(one.severity is Severity.BLOCKER for one in ordered):
         return Conversion(issues=ordered)
@@ -150,8 +156,9 @@ def convert(tree: Tree, order: Order) -> Conversion:
 
 
 def _after_the_stop(issue: Issue) -> Issue:
-    """The metadata can move without the controllers' files, so only those are withheld."""
-    return attrs.evolve(issue, severity=Severity.WARNING) if issue.code in INCOMPLETE else issue
+    """The metadata can move without the controllers' files, so their faults do not prolong the outage."""
+    is_of_files = issue.code in (*INCOMPLETE, JAVA_STORE)
+    return attrs.evolve(issue, severity=Severity.WARNING) if is_of_files else issue
 
 
 def _check_tree(
@@ -235,7 +242,8 @@ class _Converter:
     def _topic(self, topic: TopicRecord, records: Sequence[AnyDataRecord]) -> Iterator[AnyDataRecord]:
         yield topic
         yield from self._configs(TOPIC, topic.name)
-        id, plans, starts = uuid_to_text(topic.topic_id), [], []
+        id = uuid_to_text(topic.topic_id)
+        plans, starts, epochs = [], [], []
         for stored in records:
             if not isinstance(stored, PartitionRecord):
                 continue
@@ -249,13 +257,15 @@ class _Converter:
             starts.append(max((copies[one].start for one in choice.isr if one in copies), default=0))
             if len(choice.isr) == 1:
                 self._sole[choice.isr[0]] += 1
+            epochs.append(
+                max([state.leader_epoch, *(one.replica.leader_epoch for one in copies.values())]) + 1
+            )
             # A leader that never registers has no session that could expire.
             yield attrs.evolve(
                 state,
                 leader=NO_LEADER,
                 isr=choice.isr,
-                leader_epoch=max([state.leader_epoch, *(one.replica.leader_epoch for one in copies.values())])
-                + 1,
+                leader_epoch=epochs[-1],
                 partition_epoch=state.partition_epoch + 1,
             )
         configs = self._found.configs.get((TOPIC, topic.name), {})
@@ -264,6 +274,7 @@ class _Converter:
             partitions=tuple(plans),
             configs=configs,
             start_offsets=tuple(starts) if self._knows_starts else None,
+            leader_epochs=tuple(epochs) if self._knows_starts else None,
         )
 
     def _without_lost(self, key: tuple[str, int], state: PartitionRecord) -> PartitionRecord:

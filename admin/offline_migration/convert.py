@@ -26,6 +26,7 @@ from quorate.admin.offline_migration.formats import (
     write_manifest,
 )
 from quorate.metadata import system
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
@@ -74,9 +75,8 @@ def converted(
     made = conversion.convert(tree, order)
     if made.manifest is None or made.image is None:
         return Converted(issues=made.issues)
-    backup = backup_bytes(made.manifest.cluster_id, made.image, None)
-    manifest = attrs.evolve(
-        made.manifest, backup_sha256=hashlib.sha256(backup.partition(b"\n")[2]).hexdigest()
+    manifest, backup = _repeated(tree, made.manifest, made.image, directory) or _with_backup(
+        made.manifest, made.image
     )
     manifest = _earlier_form(directory / MANIFEST_FILE, manifest)
     if claim_in(tree) not in (None, Claim(content_digest(manifest))):
@@ -84,7 +84,8 @@ def converted(
             "Another conversion has claimed the cluster.",
             where=paths.CONTROLLER,
             why="it had other options, inventories or znodes, or its `revert` is unfinished",
-            remedy="undo it with `quorate migrate offline revert --zookeeper CONNECT --manifest FILE`; the manifest "
+            remedy="to repeat it, give the same inventories, and the --out that has its manifest and backup. Or "
+            "undo it with `quorate migrate offline revert --zookeeper CONNECT --manifest FILE`; the manifest "
             f"of an interrupted run is {MANIFEST_FILE}{_PENDING}",
         )
     if (path := directory / MANIFEST_FILE).exists() and read_manifest(path) != manifest:
@@ -111,13 +112,42 @@ def write_controller_files(files: Mapping[str, bytes], directory: pathlib.Path) 
     return edited
 
 
+def _with_backup(manifest: Manifest, image: MetadataImage) -> tuple[Manifest, bytes]:
+    backup = backup_bytes(manifest.cluster_id, image, None)
+    digest = hashlib.sha256(backup.partition(b"\n")[2]).hexdigest()
+    return attrs.evolve(manifest, backup_sha256=digest), backup
+
+
+def _repeated(
+    tree: Tree, manifest: Manifest, image: MetadataImage, directory: pathlib.Path
+) -> tuple[Manifest, bytes] | None:
+    """The claimed result in the directory, if only ZooKeeper's producer ids have changed since.
+
+    Before protocol 3.0, a broker that is started by mistake takes a block of them despite the claim. It leads no
+    partition, so no log has those ids.
+    """
+    claim = claim_in(tree)
+    if claim is None or not all((directory / name).exists() for name in (MANIFEST_FILE, BACKUP_FILE)):
+        return None
+    block = tree.get(paths.PRODUCER_IDS)
+    if block is None or block.stat.mzxid < tree[paths.CONTROLLER].stat.czxid:
+        return None
+    producer_ids = read_backup(directory / BACKUP_FILE).image.producer_ids
+    manifest, backup = _with_backup(manifest, attrs.evolve(image, producer_ids=producer_ids))
+    manifest = attrs.evolve(manifest, notices=read_manifest(directory / MANIFEST_FILE).notices)
+    manifest = _earlier_form(directory / MANIFEST_FILE, manifest)
+    return (manifest, backup) if content_digest(manifest) == claim.conversion else None
+
+
 def _earlier_form(path: pathlib.Path, manifest: Manifest) -> Manifest:
-    """An earlier release may have made this conversion, with other notices. Its manifest has the claim."""
+    """An earlier release may have made this conversion, with other notices and no epochs. That one is claimed."""
     if not path.exists():
         return manifest
     found = read_manifest(path)
-    is_earlier = all(one.config is None for one in found.brokers)
-    return found if is_earlier and attrs.evolve(found, notices=manifest.notices) == manifest else manifest
+    if any(topic.leader_epochs is not None for topic in found.topics.values()):
+        return manifest
+    topics = {name: attrs.evolve(topic, leader_epochs=None) for name, topic in manifest.topics.items()}
+    return found if attrs.evolve(manifest, topics=topics, notices=found.notices) == found else manifest
 
 
 def _controller_files(

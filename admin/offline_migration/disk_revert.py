@@ -37,10 +37,10 @@ from quorate.admin.offline_migration.coordinator_logs import (
     release_text,
 )
 from quorate.admin.offline_migration.effective import CHOSEN
-from quorate.admin.offline_migration.host_blockers import Blocker, raise_if_any
+from quorate.admin.offline_migration.host_blockers import REPAIR, Blocker, raise_if_any
 from quorate.admin.offline_migration.inspection import started_unprepared
 from quorate.admin.offline_migration.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
-from quorate.admin.offline_migration.log_dirs import META, METADATA_LOG, Broker, Progress
+from quorate.admin.offline_migration.log_dirs import META, METADATA_LOG, Broker, LogDir, Progress
 from quorate.admin.offline_migration.segments import TOPIC_ID_FILE, Unreadable
 from quorate.admin.offline_migration.way_back import compare_disks, report_reverted
 from quorate.admin.offline_migration.way_back_rules import OwnDisks, unfit
@@ -69,6 +69,8 @@ class Reversal:
     """The given one, or the oldest that can have written the directories."""
     renames: Mapping[str, str]
     """Strays that get their names back."""
+    unannounced_strays: tuple[str, ...]
+    """Strays that stay, and that `convert` did not foresee."""
     config_path: pathlib.Path
     kept_config: pathlib.Path | None
     """Where the new server.properties goes if it was edited, or has values of --set that were in force."""
@@ -153,8 +155,11 @@ def _decide(broker: Broker, given: Release | None, progress: Progress) -> Revers
     # A directory id may be the only trace of a start before `prepare`. A second `revert` may name an older release.
     if after_start or any(one.meta.directory_id or (given and one.reverted) for one in broker.directories):
         blockers += _lost_records(broker, release, given is not None, progress) if release < TOLERANT else ()
-        if release < _KNOWS_STRAYS:
-            renames = _stray_renames(broker, blockers)
+    is_repeated = given is None and not journals and broker.reverted_from is not None
+    if release < _KNOWS_STRAYS and not is_repeated:
+        renames = _stray_renames(broker, blockers)
+    else:
+        blockers += _emptied_replicas(broker)
     raise_if_any(broker.id, blockers)
     return Reversal(
         broker_id=broker.id,
@@ -162,6 +167,7 @@ def _decide(broker: Broker, given: Release | None, progress: Progress) -> Revers
         after_start=after_start,
         release=release,
         renames=renames,
+        unannounced_strays=tuple(_unannounced_strays(broker)),
         config_path=path,
         kept_config=_free_name(path) if has_config and _has_own_values(path, after_start) else None,
     )
@@ -218,14 +224,49 @@ def _upgrade(needed: Release) -> str:
     return f"return to Kafka {release_text(needed)} or newer in ZooKeeper mode, and name it: --release 3.9.2"
 
 
+def _announced(directory: LogDir) -> dict[str, str]:
+    """The replicas that `convert` expected to become strays, by what a stray's name has of them."""
+    journal = directory.journal or directory.reverted
+    return {log_dirs.name_in_stray(name): name for name in journal.strays} if journal else {}
+
+
+def _unannounced_strays(broker: Broker) -> Iterator[str]:
+    for one in broker.directories:
+        announced = _announced(one)
+        yield from (f"{one.path}/{name}" for name in one.strays if log_dirs.replica_of(name) not in announced)
+
+
+def _emptied_replicas(broker: Broker) -> Iterator[Blocker]:
+    """Only a start before `prepare` sets aside a log without a topic id, and begins another of its name."""
+
+    def end_of(path: str) -> int:
+        return segments.read_log_end(path, os.listdir(path), segments.LAST_SEGMENT).end_offset
+
+    replicas = {
+        log_dirs.name_in_stray(name): f"{one.path}/{name}"
+        for one in broker.directories
+        for name in one.replicas
+    }
+    for stray in _unannounced_strays(broker):
+        replica = replicas.get(log_dirs.replica_of(os.path.basename(stray)))
+        with contextlib.suppress(Unreadable):  # it still gets its warning
+            if replica and segments.read_topic_id(stray) is None and end_of(stray) > end_of(replica):
+                words = (
+                    f"it has messages that {replica} lacks: a broker in KRaft mode ran here before `prepare`"
+                )
+                remedy = f"{REPAIR}. If it is of a deleted topic, move it out of the log directory instead"
+                yield Blocker(code="stray", path=stray, words=words, remedy=remedy)
+
+
 def _stray_renames(broker: Broker, blockers: list[Blocker]) -> dict[str, str]:
     """An announced stray was a replica of the old broker, and becomes one again if its name is free."""
     taken, renames = {name for one in broker.directories for name in one.replicas}, {}
     for one in broker.directories:
-        announced = set(one.journal.strays if one.journal else ())
+        announced = _announced(one)
         for stray in one.strays:
-            name = log_dirs.replica_of(stray)
-            if name in announced and name not in taken:
+            cut_name = log_dirs.replica_of(stray)
+            name = announced.get(cut_name, cut_name)
+            if cut_name in announced and name not in taken:
                 taken.add(name)
                 renames[f"{one.path}/{stray}"] = f"{one.path}/{name}"
             else:
@@ -233,7 +274,7 @@ def _stray_renames(broker: Broker, blockers: list[Blocker]) -> dict[str, str]:
                 remedy = (
                     "move it out of the log directory and keep it, or name a newer release with --release. If a broker "
                     "in KRaft mode ran here before `prepare`, it may be the last copy of the messages: compare it with "
-                    f"{name} on every broker before any starts. Those may lack its messages, and have newer ones"
+                    f"{name} on every broker before any starts. `quorate migrate offline repair` does that"
                 )
                 blockers.append(Blocker(code="stray", path=f"{one.path}/{stray}", words=words, remedy=remedy))
     return renames
@@ -246,6 +287,7 @@ def _apply(broker: Broker, reversal: Reversal, progress: Progress) -> None:
         _remove_traces(broker, reversal, progress)
     else:
         _remove_topic_ids(reversal, progress)
+        _return_strays(broker, reversal, progress)
     for path, journal in reversal.journals.items():
         meta = f"{path}/{META}"
         host_files.replace_durably(meta, journal.old_meta.encode("latin-1"), os.stat(meta))
@@ -268,25 +310,20 @@ def _withdraw_config(reversal: Reversal) -> None:
 
 
 def _remove_traces(broker: Broker, reversal: Reversal, progress: Progress) -> None:
-    def write(directory: str, name: str, journal: Journal) -> None:
-        host_files.replace_durably(
-            f"{directory}/{name}", journal_bytes(journal), os.stat(f"{directory}/{META}")
-        )
-
     end = log_dirs.metadata_end(broker)
     journals = {
         path: attrs.evolve(one, started=broker.has_started, metadata_end=end)
         for path, one in reversal.journals.items()
     }
     for path, journal in journals.items():
-        write(path, JOURNAL, journal)
+        _write_journal(path, JOURNAL, journal)
     for stray, name in reversal.renames.items():
         os.rename(stray, name)
     for one in log_dirs.read_broker(broker.config, broker.settings).directories:
         # Without a start, only the logs' content has changed, and some may lack their topic ids.
         if one.path in journals and broker.has_started:
             fingerprint = log_dirs.fingerprint_of(one, progress)
-            write(
+            _write_journal(
                 one.path,
                 REVERTED,
                 attrs.evolve(journals[one.path], fingerprint=fingerprint, topic_id_files={}),
@@ -294,6 +331,27 @@ def _remove_traces(broker: Broker, reversal: Reversal, progress: Progress) -> No
         if one.has_metadata_log:
             shutil.rmtree(f"{one.path}/{METADATA_LOG}")
         host_files.flush(one.path)
+
+
+def _return_strays(broker: Broker, reversal: Reversal, progress: Progress) -> None:
+    """For a second `revert` that names an older release. `prepare` must still recognize the disks afterwards."""
+    for before in broker.directories:
+        renames = {old: new for old, new in reversal.renames.items() if os.path.dirname(old) == before.path}
+        if not renames:
+            continue
+        journal = before.reverted
+        was_unchanged = journal is not None and log_dirs.is_unchanged(before, journal.fingerprint, progress)
+        for stray, name in renames.items():
+            os.rename(stray, name)
+        host_files.flush(before.path)
+        if journal is not None and was_unchanged:
+            replicas = sorted([*before.replicas, *map(os.path.basename, renames.values())])
+            fingerprint = log_dirs.fingerprint_of(attrs.evolve(before, replicas=tuple(replicas)), progress)
+            _write_journal(before.path, REVERTED, attrs.evolve(journal, fingerprint=fingerprint))
+
+
+def _write_journal(directory: str, name: str, journal: Journal) -> None:
+    host_files.replace_durably(f"{directory}/{name}", journal_bytes(journal), os.stat(f"{directory}/{META}"))
 
 
 def _remove_topic_ids(reversal: Reversal, progress: Progress) -> None:

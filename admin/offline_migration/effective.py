@@ -41,7 +41,7 @@ _THREADS: Final = (
     "background.threads", "log.cleaner.threads", "num.io.threads", "num.network.threads",
     "num.recovery.threads.per.data.dir", "num.replica.fetchers",
 )  # fmt: skip
-_ONLY_DYNAMIC: Final = frozenset({
+ONLY_DYNAMIC: Final = frozenset({
     "follower.replication.throttled.rate", "leader.replication.throttled.rate",
     "replica.alter.log.dirs.io.max.bytes.per.second",
 })  # fmt: skip
@@ -74,7 +74,7 @@ class OldConfig:
 def ran_with(broker_id: int | None, file: Configs, stored: Mapping[str, Configs]) -> OldConfig:
     """`stored`: the dynamic configs by broker id; "" is the default of all. `broker_id` is None if it is unknown."""
     both = {**stored.get("", {}), **stored.get(str(broker_id), {})}
-    dynamic = {key: value for key, value in both.items() if key not in _ONLY_DYNAMIC}
+    dynamic = {key: value for key, value in both.items() if key not in ONLY_DYNAMIC}
     return OldConfig(file=file, defaults=stored.get("", {}), dynamic=dynamic, values={**file, **dynamic})
 
 

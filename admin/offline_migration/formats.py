@@ -1,10 +1,10 @@
-"""The files that travel between hosts: the inventory of a broker, and the manifest of a conversion.
+"""The files that travel between hosts: the inventory of a broker, the manifest of a conversion, the report of a repair.
 
 Each is one JSON object:
 
     {"quorate_inventory": 1, "sha256": …, "content": {…}}
 
-The SHA-256 covers the content, so a file that was damaged or edited is refused. Neither file has a password. Ids are in
+The SHA-256 covers the content, so a file that was damaged or edited is refused. No file has a password. Ids are in
 Kafka's text form. Equal values give equal bytes.
 """
 
@@ -222,6 +222,8 @@ class TopicPlan:
     configs: Mapping[str, str] = attrs.field(factory=dict)
     start_offsets: tuple[Int64, ...] | None = attrs.field(default=None, metadata=ADDED)
     """Of each partition: the highest among the brokers that may lead it."""
+    leader_epochs: tuple[Int32, ...] | None = attrs.field(default=None, metadata=ADDED)
+    """Of each partition: the first in KRaft mode. Every message of ZooKeeper mode has a lower one."""
 
 
 class Acl(NamedTuple):
@@ -302,6 +304,20 @@ class Manifest:
         )
 
 
+# --- the report of a repair
+
+
+@attrs.frozen(kw_only=True)
+class RepairReport:
+    """What `repair` tells the other hosts about one broker."""
+
+    manifest: str
+    """Its digest."""
+    lacks: tuple[FileName, ...]
+    supplies: Mapping[FileName, Mapping[FileName, Int64]]
+    """The replicas that it has copied for others, with the size of each file."""
+
+
 # --- files
 
 
@@ -313,6 +329,16 @@ def write_inventory(path: pathlib.Path, inventory: Inventory) -> None:
 def write_manifest(path: pathlib.Path, manifest: Manifest) -> None:
     """Replaces the file atomically."""
     replace_file(RealFiles(), path.absolute(), _encoded("manifest", manifest))
+
+
+def write_repair_report(path: pathlib.Path, report: RepairReport) -> None:
+    """Replaces the file atomically."""
+    replace_file(RealFiles(), path.absolute(), _encoded("report", report))
+
+
+def read_repair_report(path: pathlib.Path) -> RepairReport:
+    """Raises: Refused"""
+    return _read(path, "report", RepairReport, "repair")
 
 
 def read_inventory(path: pathlib.Path) -> Inventory:

@@ -8,6 +8,12 @@ import attrs
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.output import plural
 
+REPAIR: Final = (
+    "stop all brokers, and delete no TOPIC-N.HEX-stray: it may be the last copy of the messages. Then run "
+    "`quorate migrate offline repair SERVER_PROPERTIES --manifest FILE` for all brokers"
+)
+"""The remedy after a start before `prepare`."""
+
 _SHOWN: Final = 20
 
 

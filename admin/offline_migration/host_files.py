@@ -5,12 +5,22 @@ A process may be killed between any two calls. What it leaves has a fixed name, 
 
 import contextlib
 import os
+import shutil
 import stat
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from quorate.admin.offline_migration.host_blockers import Blocked, Blocker, raise_if_any
-from quorate.admin.offline_migration.log_dirs import LOCK, Broker, in_use, read_only, running
+from quorate.admin.offline_migration.log_dirs import (
+    LOCK,
+    META,
+    Broker,
+    LogDir,
+    checkpoint,
+    in_use,
+    read_only,
+    running,
+)
 from quorate.metadata import system
 
 _TEMPORARY: Final = ".quorate-tmp"
@@ -37,6 +47,30 @@ def replace_durably(path: str, data: bytes, like: os.stat_result) -> None:
     write_file(path + _TEMPORARY, data, like, durable=True)
     os.replace(path + _TEMPORARY, path)
     flush(os.path.dirname(path))
+
+
+def update_checkpoint(directory: LogDir, name: str, offsets: Mapping[str, int]) -> None:
+    """Sets the offsets of these replicas in one of Kafka's checkpoint files."""
+    updated = {**checkpoint(directory, name), **offsets}
+    rows = [f"{' '.join(replica.rsplit('-', 1))} {offset}\n" for replica, offset in updated.items()]
+    content = f"0\n{len(rows)}\n{''.join(rows)}".encode()
+    replace_durably(f"{directory.path}/{name}", content, os.stat(f"{directory.path}/{META}"))
+
+
+def copy_file(source: str, target: str, like: os.stat_result) -> None:
+    """The copy is durable. It keeps the file's time, by which Kafka dates messages of format v0."""
+    write_file(target, b"", like)
+    shutil.copyfile(source, target)
+    original = os.stat(source)
+    os.utime(target, ns=(original.st_atime_ns, original.st_mtime_ns))
+    flush(target)
+
+
+def make_directory(path: str, like: os.stat_result) -> None:
+    os.mkdir(path)
+    if os.geteuid() == 0:
+        os.chown(path, like.st_uid, like.st_gid)
+    os.chmod(path, stat.S_IMODE(like.st_mode))
 
 
 def remove_temporary(path: str) -> None:

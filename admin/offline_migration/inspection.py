@@ -21,7 +21,7 @@ from quorate.admin.offline_migration.formats import (
     content_digest,
     secret_mark,
 )
-from quorate.admin.offline_migration.host_blockers import Blocked, Blocker, raise_if_any
+from quorate.admin.offline_migration.host_blockers import REPAIR, Blocked, Blocker, raise_if_any
 from quorate.admin.offline_migration.log_dirs import Broker, Fingerprint, LogDir, Progress
 from quorate.admin.offline_migration.segments import Unreadable
 from quorate.metadata.ids import uuid_to_text
@@ -105,14 +105,8 @@ def relevant(settings: Mapping[str, str]) -> dict[str, str]:
 
 def started_unprepared(broker: Broker) -> list[Blocker]:
     words = "a broker in KRaft mode has run on this directory, and `prepare` has not"
-    remedy = (
-        "stop all brokers, and keep a copy of each TOPIC-N.HEX-stray: it may be the last one with the messages. Move "
-        f"each empty TOPIC-N and {log_dirs.METADATA_LOG} out of the log directory, give the strays their names back, "
-        "and run `prepare`. Where this broker led, the others have cut their logs: replace those with copies of "
-        "its own before any broker starts"
-    )
     return [
-        Blocker(code="started-unprepared", path=one.path, words=words, remedy=remedy)
+        Blocker(code="started-unprepared", path=one.path, words=words, remedy=REPAIR)
         for one in broker.directories
         if one.has_metadata_log and one.journal is None
     ]

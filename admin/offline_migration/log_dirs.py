@@ -37,6 +37,7 @@ LOCK: Final = ".lock"
 CLEAN_SHUTDOWN: Final = ".kafka_cleanshutdown"
 RECOVERY_POINTS: Final = "recovery-point-offset-checkpoint"
 START_OFFSETS: Final = "log-start-offset-checkpoint"
+HIGH_WATERMARKS: Final = "replication-offset-checkpoint"
 
 Progress = Callable[[str, int], contextlib.AbstractContextManager[Callable[[int], None]]]
 """Takes a title and a total; the block reports how much is done."""
@@ -44,6 +45,8 @@ Progress = Callable[[str, int], contextlib.AbstractContextManager[Callable[[int]
 _REPLICA: Final = re.compile(r"(.+)-(0|[1-9][0-9]{0,8})")
 _SET_ASIDE: Final = re.compile(r"[A-Za-z0-9._-]+-[0-9]+\.[0-9a-f]+-(future|delete|stray)")
 _NOT_REPLICAS: Final = (METADATA_LOG, "remote-log-index-cache")
+_LONGEST_NAME: Final = 255
+_STRAY_SUFFIX_LENGTH: Final = 39
 _NUMBER: Final = re.compile(r"[0-9]{1,10}")
 
 
@@ -248,6 +251,12 @@ def checkpoint(directory: LogDir, name: str) -> dict[str, int]:
 def replica_of(set_aside: str) -> str:
     """TOPIC-N of TOPIC-N.HEX-stray and the like."""
     return set_aside.rpartition(".")[0]
+
+
+def name_in_stray(replica: str) -> str:
+    """Kafka cuts the topic's name, so that the suffix fits."""
+    topic, dash, index = replica.rpartition("-")
+    return topic[: _LONGEST_NAME - _STRAY_SUFFIX_LENGTH - len(dash + index)] + dash + index
 
 
 class Fingerprint:

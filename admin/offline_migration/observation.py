@@ -9,7 +9,7 @@ import attrs
 
 from quorate.admin.cli.command import Session
 from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.node_client import RequestOptions
+from quorate.admin.cli.node_client import ACCEPTED_CONNECTION, RequestOptions
 from quorate.admin.cli.quorum_view import call_nodes
 from quorate.admin.cli.results import check_response
 from quorate.admin.offline_migration.config_checks import Running
@@ -84,6 +84,8 @@ class Controllers:
     configs: Mapping[int, Running]
     active_has_authorizer: bool | None = None
     """Asked through a broker, if a controller did not answer."""
+    running: frozenset[int] = frozenset()
+    """Those that accepted a connection, even if they then rejected this client."""
 
 
 async def observe_placement(
@@ -189,6 +191,7 @@ async def observe_controllers(
     """`ways`: how to connect to their listener; each is tried on those that have not answered."""
     has_authorizer: dict[int, bool] = {}
     configs: dict[int, Running] = {}
+    running: set[int] = set()
     for options in ways:
         left = {
             one.id: Address(one.host, one.port)
@@ -197,6 +200,8 @@ async def observe_controllers(
         }
         answers = await call_nodes({id: (address, _ALL_ACLS) for id, address in left.items()}, options)
         for id, answer in answers.items():
+            if not isinstance(answer, Failure) or answer.kind in ACCEPTED_CONNECTION:
+                running.add(id)
             if not isinstance(answer, Failure) and (has := _has_authorizer(answer.error_code)) is not None:
                 has_authorizer[id] = has
         requests = {
@@ -219,7 +224,12 @@ async def observe_controllers(
         )
         code = (await session.write(DeleteAclsRequest(filters=(nothing,)))).filter_results[0].error_code
         active = _has_authorizer(code)
-    return Controllers(has_authorizer=has_authorizer, configs=configs, active_has_authorizer=active)
+    return Controllers(
+        has_authorizer=has_authorizer,
+        configs=configs,
+        active_has_authorizer=active,
+        running=frozenset(running),
+    )
 
 
 def _has_authorizer(code: ErrorCode) -> bool | None:

@@ -26,7 +26,7 @@ from quorate.admin.offline_migration.formats import (
     Manifest,
     content_digest,
 )
-from quorate.admin.offline_migration.host_blockers import Blocked, Blocker, raise_if_any
+from quorate.admin.offline_migration.host_blockers import REPAIR, Blocked, Blocker, raise_if_any
 from quorate.admin.offline_migration.inspection import relevant, started_unprepared
 from quorate.admin.offline_migration.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
 from quorate.admin.offline_migration.log_dirs import META, Broker, LogDir, Progress
@@ -119,6 +119,26 @@ async def passwords_in_zookeeper(
     return survey(tree, manifest.target, secrets, ()).old_config(broker_id, {}).dynamic
 
 
+def raised_start_offsets(directory: LogDir, manifest: Manifest) -> dict[str, int]:
+    """The replicas whose checkpoint hides messages that the manifest expects, with the offset where those begin.
+
+    The fingerprint misses this, because the segments stay until the next check of the retention.
+    """
+    checkpoint, raised = log_dirs.checkpoint(directory, log_dirs.START_OFFSETS), {}
+    plan = manifest.broker(directory.meta.broker_id)
+    strays = {name for one in plan.directories for name in one.strays} if plan else set()
+    for name in sorted(set(directory.replicas).intersection(checkpoint).difference(strays)):
+        topic, _, index = name.rpartition("-")
+        planned = manifest.topics[topic].start_offsets if topic in manifest.topics else None
+        if planned is None or int(index) >= len(planned):
+            continue
+        first_segment = segments.numbered(os.listdir(f"{directory.path}/{name}"), ".log")[:1]
+        start = max([planned[int(index)], *first_segment])
+        if checkpoint[name] > start:
+            raised[name] = start
+    return raised
+
+
 def _decide(
     broker: Broker, manifest: Manifest, choices: Choices, passwords: Passwords, progress: Progress
 ) -> Preparation:
@@ -167,8 +187,16 @@ def _work(
     is_unchanged = log_dirs.is_unchanged(directory, fingerprint, progress, may_have_led=started_early)
     if not is_unchanged and not _is_complete(directory, fingerprint, manifest):
         words = f"the logs have changed since {'the inventory' if ran is None else '`revert`'}"
-        blockers.append(Blocker(code="changed", path=directory.path, words=words, remedy=_AGAIN))
+        has_new_strays = ran is None and not set(directory.strays) <= set(plan.earlier_strays)
+        remedy = REPAIR if has_new_strays else _AGAIN
+        blockers.append(Blocker(code="changed", path=directory.path, words=words, remedy=remedy))
         return None
+    for name, start in raised_start_offsets(directory, manifest).items() if ran is None else ():
+        words = f"its log start offset was raised above {start}: the new broker would delete the messages before it"
+        remedy = "stop all brokers, and set it back with `quorate migrate offline repair`"
+        blockers.append(
+            Blocker(code="start-raised", path=f"{directory.path}/{name}", words=words, remedy=remedy)
+        )
     # A broker that was started too early has drawn an id, and the controllers may know it.
     own_id = (ran and ran.directory_id) or directory.meta.directory_id or plan.directory_id
     contents, missing = ({}, {}) if ran else _topic_id_files(directory, plan, manifest, blockers, progress)

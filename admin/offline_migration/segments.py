@@ -28,6 +28,8 @@ from quorate.metadata.ids import uuid_from_text, uuid_to_text
 
 TOPIC_ID_FILE: Final = "partition.metadata"
 EPOCHS_FILE: Final = "leader-epoch-checkpoint"
+LAST_SEGMENT: Final = 2**63
+"""As a recovery point: only the newest segment may be torn."""
 
 _NUMBERED: Final = re.compile(r"[0-9]{20}\.(log|snapshot)")
 _TOPIC_ID: Final = re.compile(rb"version: +0\r?\ntopic_id: +([A-Za-z0-9_-]{22})[\r\n]*")

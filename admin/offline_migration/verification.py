@@ -15,6 +15,7 @@ from quorate.admin.offline_migration.config_checks import (
 )
 from quorate.admin.offline_migration.effective import Configs
 from quorate.admin.offline_migration.formats import Acl, DirectoryPlan, Manifest
+from quorate.admin.offline_migration.log_dirs import name_in_stray
 from quorate.admin.offline_migration.observation import Controllers, Entity, Placement, Settings
 from quorate.controller.migration.checks import Outcome
 from quorate.metadata.acls.permissions import Operation, Permission, Resource
@@ -23,8 +24,6 @@ from quorate.metadata.configs.keys import key_for
 from quorate.metadata.errors import ErrorCode
 
 _STRAY: Final = re.compile(r"(\.[0-9a-f]{32})?-stray$")
-_SUFFIX_LENGTH: Final = 39
-_LONGEST_NAME: Final = 255
 _STARTS: Final = "start offsets"
 _EARLIER: Final = "the inventories are of an earlier release of Quorate"
 
@@ -66,6 +65,15 @@ def holding(manifest: Manifest, settings: Settings) -> list[int]:
 def risks_messages(failed: Iterable[Finding]) -> bool:
     """Whether retention has removed what the old brokers kept, or may do so."""
     return any(one.about == _STARTS or any(map(is_about_retention, one.differences)) for one in failed)
+
+
+def suggests_early_start(manifest: Manifest, seen: Placement, strays: Strays) -> bool:
+    """Whether a log is shorter than at the stop, or a replica was set aside."""
+    return bool(_strays(manifest, strays).differences) or any(
+        _is_short(seen, name, index, plan.end_offset)
+        for name, topic in manifest.topics.items()
+        for index, plan in enumerate(topic.partitions)
+    )
 
 
 def findings(
@@ -140,7 +148,9 @@ def _start_offsets(
             words = f"{name}-{index} begins at offset {start} instead of {planned}"
             check = checks.get(seen.leaders.get((name, index), -1))
             if start < planned:
-                earlier.append(words)
+                # A log that was emptied begins earlier too, and the end offsets report that.
+                if not _is_short(seen, name, index, topic.partitions[index].end_offset):
+                    earlier.append(words)
             elif (
                 check
                 and check.may_delete(topic.configs)
@@ -154,7 +164,7 @@ def _start_offsets(
         unchecked = _EARLIER
     elif earlier:
         unchecked = (
-            f"nothing is lost, but {len(earlier):,} partitions serve deleted messages again: repeat "
+            f"{len(earlier):,} partitions serve deleted messages again: repeat "
             f"kafka-delete-records with the manifest's start_offsets; {earlier[0]}"
         )
     elif expired:
@@ -163,6 +173,11 @@ def _start_offsets(
             f"{len(expired):,} partitions, whose age can no longer be read; {expired[0]}"
         )
     return Finding(_STARTS, compared, tuple(differences), unchecked)
+
+
+def _is_short(seen: Placement, topic: str, index: int, planned_end: int) -> bool:
+    end = seen.end_offsets.get((topic, index))
+    return end is not None and not isinstance(end, ErrorCode) and end < planned_end
 
 
 def _changes_retention(
@@ -209,12 +224,17 @@ def _listeners(manifest: Manifest, checks: Mapping[int, BrokerCheck]) -> Finding
     )
 
 
-def _unasked(manifest: Manifest, answered: Collection[int]) -> str:
-    ids = ", ".join(str(one.id) for one in manifest.controllers if one.id not in answered)
-    return (
-        ids
-        and f"controllers {ids} did not answer: start them, or add --controller-config with a super user's login"
-    )
+def _unasked(manifest: Manifest, controllers: Controllers, answered: Collection[int]) -> str:
+    missing = [one.id for one in manifest.controllers if one.id not in answered]
+    reasons = []
+    if running := ", ".join(str(id) for id in missing if id in controllers.running):
+        reasons.append(
+            f"controllers {running} run, but rejected this client: add --controller-config with their listener's "
+            "TLS settings and a super user's login"
+        )
+    if silent := ", ".join(str(id) for id in missing if id not in controllers.running):
+        reasons.append(f"controllers {silent} did not answer: start them, or check the network to them")
+    return "; ".join(reasons)
 
 
 def _authorizers(manifest: Manifest, controllers: Controllers) -> Finding:
@@ -232,14 +252,14 @@ def _authorizers(manifest: Manifest, controllers: Controllers) -> Finding:
             f"{who} has no authorizer, so every client may delete topics: restart it with the file of `convert`"
             for who in lacking
         ),
-        _unasked(manifest, controllers.has_authorizer),
+        _unasked(manifest, controllers, controllers.has_authorizer),
     )
 
 
 def _controller_configs(manifest: Manifest, controllers: Controllers, accepted: Collection[str]) -> Finding:
     compared, differences = controller_differences(manifest, controllers.configs, accepted)
     unchecked = [_EARLIER if any(one.config is None for one in manifest.brokers) else ""]
-    unchecked.append(_unasked(manifest, controllers.configs))
+    unchecked.append(_unasked(manifest, controllers, controllers.configs))
     has_users = any((one.config or {}).get("super.users") for one in manifest.brokers)
     if any(
         (has_users and one.values.get("super.users") is None)
@@ -281,19 +301,13 @@ def _strays(manifest: Manifest, strays: Strays) -> Finding:
 
 
 def _unannounced(plan: DirectoryPlan, names: Iterable[str]) -> Iterator[str]:
-    announced, earlier = Counter(map(_shortened, plan.strays)), set(plan.earlier_strays)
+    announced, earlier = Counter(map(name_in_stray, plan.strays)), set(plan.earlier_strays)
     for name in names:
         if name not in earlier:
-            replica = _shortened(_STRAY.sub("", name))
+            replica = name_in_stray(_STRAY.sub("", name))
             announced[replica] -= 1
             if announced[replica] < 0:
                 yield name
-
-
-def _shortened(replica: str) -> str:
-    """Kafka cuts the topic's name, so that the suffix fits."""
-    topic, dash, index = replica.rpartition("-")
-    return topic[: _LONGEST_NAME - _SUFFIX_LENGTH - len(dash + index)] + dash + index
 
 
 def _configs(

@@ -7,8 +7,7 @@ from typing import Final
 from quorate.admin.cli.command import Session
 from quorate.admin.cli.node_client import RequestOptions, call_node
 from quorate.admin.cli.quorum_health import QuorumView
-from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
-from quorate.admin.directories.live_log import LiveLog
+from quorate.admin.directories.live_log import committed_image
 from quorate.admin.offline_migration.observation import offsets_request
 from quorate.admin.recovery.completion import (
     Expected,
@@ -35,21 +34,11 @@ async def recovery_problems(
     problems = view.problems()
     if view.leader_id is None or view.is_ensemble or len(view.quorums) > 1:
         return problems
-    image = await _committed_image(session)
+    image = await committed_image(session)
     problems += unfinished_steps(view, image, voters)
     if disks is not None:
         problems += await _compare_ends(image, expected_ends(image, disks), at_brokers)
     return problems
-
-
-async def _committed_image(session: Session) -> MetadataImage:
-    builder, log = ImageBuilder(), LiveLog(session)
-    while (piece := await log.next(wait=False)) is not None:
-        if isinstance(piece, LoadedSnapshot):
-            builder.load_snapshot(piece.id, piece.batches)
-        else:
-            builder.add(piece)
-    return builder.image()
 
 
 async def _compare_ends(

@@ -36,7 +36,7 @@ _CLIENT: Final = _PARSER | {"idna", "kio", "outcome", "sniffio", "sortedcontaine
         (("--help",), 0, _PARSER, 10),
         (("storage", "random-uuid"), 0, _PARSER, 16),
         (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 53),
-        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 63),
+        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 72),
     ],
     ids=lambda value: " ".join(value[:2]) if isinstance(value, tuple) else "",
 )

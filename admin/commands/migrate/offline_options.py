@@ -1,5 +1,6 @@
 """The options that `migrate plan --to` and the steps of `migrate offline` share."""
 
+import contextlib
 import pathlib
 from collections.abc import Sequence
 from typing import Annotated
@@ -10,7 +11,9 @@ from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.parsing import one_pair_each
 from quorate.admin.offline_migration.controller_config import OWN_KEYS, ControllerChoices
 from quorate.admin.offline_migration.formats import ControllersOf
+from quorate.admin.offline_migration.segments import Unreadable, read_small
 from quorate.admin.offline_migration.server_properties import Protocol
+from quorate.metadata.network.security import store_formats
 
 ManifestOption = Annotated[
     pathlib.Path, typer.Option("--manifest", metavar="FILE", help="The manifest that `convert` wrote.")
@@ -53,3 +56,11 @@ def controller_choices(security: Protocol | None, pairs: Sequence[str] | None) -
             remedy="use --controllers and --metadata-dir of `convert`, or edit the files",
         )
     return ControllerChoices(security=security, settings=settings)
+
+
+def is_java_store(path: str) -> bool | None:
+    """None: the file cannot be read on this host."""
+    with contextlib.suppress(OSError, ValueError, Unreadable):
+        if content := read_small(path):
+            return store_formats.is_java_store(content)
+    return None

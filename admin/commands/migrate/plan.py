@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Annotated
 
+import attrs
 import typer
 
 from quorate.admin.cli.errors import WrongUsage
@@ -18,6 +19,7 @@ from quorate.admin.commands.migrate.offline_options import (
     ControllersOfOption,
     LostBrokerOption,
     controller_choices,
+    is_java_store,
 )
 from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes, tree_command
 from quorate.admin.offline_migration import log_dirs, server_properties
@@ -26,6 +28,7 @@ from quorate.admin.offline_migration.brokers_zookeeper import secrets_of
 from quorate.admin.offline_migration.controller_config import (
     ControllerChoices,
     OldBroker,
+    check_stores,
     controller_settings,
 )
 from quorate.admin.offline_migration.effective import UNSEEN
@@ -34,6 +37,7 @@ from quorate.admin.offline_migration.issue_text import issue_lines, issues_docum
 from quorate.admin.offline_migration.lost_brokers import check_absent, check_lost
 from quorate.admin.offline_migration.survey import Survey, forecast, survey
 from quorate.controller.migration.plan import Estimate, Plan, PlanOptions, Sample, planned
+from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, IssueCollector, Severity, in_order
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
@@ -135,11 +139,10 @@ def _plan_offline(
     secrets = (*found.secrets, *(one for config in configs for one in secrets_of(config)))
     with found.printer.progress("Planning"):
         surveyed = survey(found.tree, target, secrets, controllers)
-    reading, issues = (
-        surveyed.reading,
-        in_order(
-            [*surveyed.issues, *_foreseen(surveyed, files, target, len(controllers), lost, of, choices)]
-        ),
+    reading = surveyed.reading
+    foreseen = _foreseen(surveyed, files, target, len(controllers), lost, of, choices)
+    issues = in_order(
+        [*(_with_brokers_zookeeper(one, files, found.source) for one in surveyed.issues), *foreseen]
     )
     records = Counter(type(record).__name__ for record in reading.records())
     brokers = sorted({*reading.brokers, *reading.assigned} - lost)
@@ -172,6 +175,18 @@ def _plan_offline(
     raise_blockers(issues)
 
 
+def _with_brokers_zookeeper(issue: Issue, files: Mapping[str, Mapping[str, str]], source: str) -> Issue:
+    """If the tree has no cluster, a broker's file tells where the cluster is."""
+    if (issue.code, issue.path) == ("no-znode", paths.CLUSTER_ID):
+        for path, settings in files.items():
+            connect = settings.get("zookeeper.connect", "").replace(" ", "")
+            if connect not in ("", source):
+                return attrs.evolve(
+                    issue, remedy=f"Use --zookeeper {connect}, which is the zookeeper.connect of {path}"
+                )
+    return issue
+
+
 def _read_file(config: pathlib.Path) -> dict[str, str]:
     """The file may be a copy from another host, so its log directories are not read."""
     settings = log_dirs.read_settings(config)
@@ -198,7 +213,11 @@ def _foreseen(
         check_settings(path, old, found.reading, issues)
         issues.found += server_properties.forecast(path, old, target)
     brokers = [OldBroker(where=path, config=old) for path, old in olds.items()]
-    controller_settings(brokers, target, of, choices, controllers or 3, issues, has_tokens=found.has_tokens)
+    settings = controller_settings(
+        brokers, target, of, choices, controllers or 3, issues, has_tokens=found.has_tokens
+    )
+    if of is ControllersOf.QUORATE:
+        check_stores(settings, choices, is_java_store, issues)
     if not files:
         words = "No broker's file was checked: plugins and values in them can block the move after the stop"
         issues.note(

@@ -77,6 +77,10 @@ def is_pkcs12(content: bytes) -> bool:
     return _PKCS12.match(content) is not None
 
 
+def is_java_store(content: bytes) -> bool:
+    return content[:4] in _JAVA_FORMATS
+
+
 def read_pem(content: bytes, file: str, *, with_key: bool) -> list[Block]:
     """The certificates of a store, and the key of a keystore. `file`: its name for the commands in an error.
 

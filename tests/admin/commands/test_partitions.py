@@ -66,3 +66,27 @@ def test_reassign_execute_warns_of_an_offline_replica_and_still_prints_its_json(
     assert ran.code == 0
     assert json.loads(ran.out)["partitions"] == [{"topic": "t", "partition": 0, "error": None}]
     assert ran.err.startswith("warning: broker 102 keeps its replica of t-0, which is offline")
+
+
+@pytest.mark.e2e
+@pytest.mark.slow
+def test_a_broker_that_cannot_be_asked_for_its_configs_is_only_a_warning(run, tmp_path):
+    spec = ClusterSpec(controllers=1, brokers=2, controller_settings={"broker.session.timeout.ms": "120000"})
+    plan = tmp_path / "plan.json"
+    plan.write_text(
+        json.dumps({"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [101, 102]}]})
+    )
+    with started(tmp_path / "cluster", spec) as cluster:
+        where = ("--bootstrap", cluster["bootstrap_controllers"], "--timeout", "60")
+        assert run("topics", "create", "--topic", "t", "--replica-assignment", "101", *where).code == 0
+        assert (
+            run("configs", "alter", "--broker-defaults", "--add-config", "log.retention.ms=-1", *where).code
+            == 0
+        )
+        os.kill(next(one["pid"] for one in cluster["brokers"] if one["id"] == 102), signal.SIGKILL)
+
+        status = run("quorum", "status", *where)
+        moved = run("partitions", "reassign", "execute", "--reassignment-json-file", str(plan), *where)
+
+    for ran in (status, moved):
+        assert (ran.code, "warning: broker 102 could not be asked" in ran.err) == (0, True)

@@ -2,6 +2,7 @@
 
 # ruff: noqa: F811  the fixtures are imported
 
+import attrs
 import pytest
 
 from tests.admin.offline_migration.hosts import FIRST, HEX, batch, id_of
@@ -78,3 +79,42 @@ def test_revert_checks_a_reverted_disk_against_an_older_release(host, manifest):
 
     assert host.blocked(host.revert, (2, 8, 2)).code == "stray"
     host.revert(None)
+
+
+def test_a_second_revert_gives_an_announced_stray_its_name_back(host, manifest):
+    host.prepare(manifest)
+    host.start_in_kraft_mode()
+    assert host.revert((3, 9, 2)).unannounced_strays == ()
+
+    host.revert((2, 8, 2))
+
+    assert [path.name for path in host.dirs[1].glob("doomed*")] == ["doomed-0"]
+    host.prepare(manifest)
+
+
+def test_revert_refuses_a_stray_on_a_prepared_disk_without_a_directory_id(host, manifest):
+    host.replica(f"orders-0.{HEX}-stray")
+    host.prepare(manifest)
+
+    assert host.blocked(host.revert, (2, 8, 2)).code == "stray"
+
+
+def test_revert_to_3_9_names_a_stray_and_refuses_if_its_replica_is_shorter(host, manifest):
+    host.prepare(manifest)
+    stray = host.replica(f"orders-0.{HEX}-stray")
+    assert host.revert((3, 9, 2), dry_run=True).unannounced_strays == (str(stray),)
+
+    host.replica("orders-0", {FIRST: b""})
+
+    assert "offline repair" in host.blocked(host.revert, (3, 9, 2)).remedy
+
+
+def test_prepare_refuses_a_start_offset_above_the_manifests(host, manifest):
+    def starting_at(offset):
+        orders = attrs.evolve(manifest.topics["orders"], start_offsets=(offset, 0, 0))
+        return attrs.evolve(manifest, topics={"orders": orders})
+
+    (host.dirs[0] / "log-start-offset-checkpoint").write_text("0\n1\norders 0 1\n")
+
+    assert host.blocked(host.prepare, starting_at(0)).code == "start-raised"
+    host.prepare(starting_at(1))

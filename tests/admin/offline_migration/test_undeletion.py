@@ -6,7 +6,7 @@ import attrs
 import pytest
 
 from quorate.admin.offline_migration.formats import PartitionPlan, write_manifest
-from quorate.admin.offline_migration.undeletion import undelete_broker
+from quorate.admin.offline_migration.repairs.undeletion import undelete_broker
 from tests.admin.commands.test_documented_shapes import EXAMPLES, members
 from tests.admin.offline_migration.hosts import Host, batch, silent, tree
 

@@ -7,7 +7,13 @@ from quorate.admin.offline_migration.config_checks import Running
 from quorate.admin.offline_migration.effective import without_secrets
 from quorate.admin.offline_migration.formats import Acl, Quota, Replica
 from quorate.admin.offline_migration.observation import Controllers, Placement, Settings
-from quorate.admin.offline_migration.verification import findings, holding, is_serving, risks_messages
+from quorate.admin.offline_migration.verification import (
+    findings,
+    holding,
+    is_serving,
+    risks_messages,
+    suggests_early_start,
+)
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
 from tests.admin.offline_migration.stopped import (
@@ -268,3 +274,34 @@ def test_a_hidden_rule_of_the_controllers_authorizer_is_not_called_passed() -> N
     outcomes = unpassed(controllers=attrs.evolve(CONTROLLERS, configs={100: hiding}))
 
     assert outcomes == {"controller configs": "not checked"}
+
+
+@pytest.mark.parametrize(
+    "key", ["leader.replication.throttled.rate", "replica.alter.log.dirs.io.max.bytes.per.second"]
+)
+def test_a_throttle_passes_if_it_has_moved_and_fails_if_it_is_lost(key: str) -> None:
+    stored = {"1": {"log.cleaner.min.cleanable.ratio": "0.5", key: "1024"}}
+    manifest = attrs.evolve(MANIFEST, broker_configs=stored)
+    moved = attrs.evolve(first_runs_with({key: "1024"}), broker_configs=stored)
+
+    assert unpassed(manifest=manifest, settings=moved) == {}
+    assert unpassed(manifest=manifest) == {"broker configs": "failed"}
+
+
+def test_an_emptied_log_suggests_an_early_start_and_not_a_new_deletion() -> None:
+    orders = attrs.evolve(MANIFEST.topics["orders"], start_offsets=(10,))
+    manifest = attrs.evolve(MANIFEST, topics={"orders": orders})
+    emptied = attrs.evolve(PLACEMENT, end_offsets={("orders", 0): 0})
+
+    assert unpassed(emptied, manifest=manifest) == {"end offsets": "failed"}
+    assert suggests_early_start(manifest, emptied, STRAYS)
+    assert not suggests_early_start(manifest, PLACEMENT, STRAYS)
+
+
+@pytest.mark.parametrize(("up", "words"), [((), "start them"), ((100,), "rejected this client")])
+def test_a_controller_that_rejects_the_client_is_told_from_a_stopped_one(up, words: str) -> None:
+    controllers = Controllers(has_authorizer={}, configs={}, running=frozenset(up))
+
+    found = {one.about: one for one in findings(MANIFEST, PLACEMENT, SETTINGS, controllers, STRAYS)}
+
+    assert words in found["authorization"].unchecked

@@ -1,9 +1,7 @@
 """An operator moves a drawn cluster by docs/offline-migration.md, and Kafka's clients judge each stage."""
 
-import contextlib
 import pathlib
 import re
-import shutil
 from collections.abc import Callable, Iterable
 from typing import Final
 
@@ -189,30 +187,18 @@ class Move:
         await cluster.stop([broker])
         prepare = ("migrate offline prepare", broker.config, f"--manifest {MANIFEST}")
         await self._refuses("`prepare` has not", *prepare)
-        aside = site.directory / "aside"
-        aside.mkdir()
-        for path in (copy, disk / "__cluster_metadata-0"):
-            shutil.move(path, aside)
-        for stray in list(disk.glob("*-stray")):
-            replica = disk / stray.name.rpartition(".")[0]
-            with contextlib.suppress(FileNotFoundError):
-                replica.rename(aside / replica.name)
-            stray.rename(replica)
-        if any(aside.glob("[!_]*-[0-9]")):  # Kafka has not closed the strays
-            await self._refuses("was not closed", *prepare)
-            (disk / ".kafka_cleanshutdown").unlink()
+        copy.unlink()
+        configs = [one.config for one in cluster.brokers]
+        await site.quorate("migrate offline repair", *configs, f"--manifest {MANIFEST}")
 
     async def _verify(self) -> None:
         try:
-            output = await self._site.quorate(
+            await self._site.quorate(
                 f"migrate offline verify --manifest {MANIFEST} --bootstrap {self._cluster.bootstrap}",
                 "--command-config admin.properties --wait 300 --timeout 120",
             )
         except Refused as error:
             self._faults.append(error.text())
-            return
-        if self._drawn.mishap is Mishap.UNPREPARED and "repeat kafka-delete-records" in output:
-            await self._site.facts("delete-records", "orders", self._drawn.deleted_orders)
 
     async def _go_on(self, before: View) -> View:
         """Clients write, commit and create. Returns their view."""

@@ -3,7 +3,7 @@
 import json
 from typing import Any, Final
 
-from quorate.admin.clusters.moving_kafka import initial_controllers
+from quorate.admin.clusters.moving_kafka import ServerFiles, initial_controllers
 from quorate.admin.offline_migration.formats import BACKUP_FILE, MANIFEST_FILE, read_manifest
 from tests.e2e.offline.site import Site, release
 
@@ -30,8 +30,12 @@ async def convert_and_prepare(site: Site, version: str, controllers_of: str = "q
         _inventories(site),
     )
     for broker in cluster.brokers:
-        await site.quorate("migrate offline prepare", broker.config, f"--manifest {MANIFEST} {_EAGER}")
+        await prepare(site, broker)
     return initial_controllers(converted)
+
+
+async def prepare(site: Site, broker: ServerFiles) -> None:
+    await site.quorate("migrate offline prepare", broker.config, f"--manifest {MANIFEST} {_EAGER}")
 
 
 async def start(site: Site, version: str, voters: str, controllers_of: str = "quorate") -> dict[str, Any]:

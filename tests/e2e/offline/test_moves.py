@@ -1,15 +1,17 @@
 """Real clusters leave ZooKeeper, and return. Clients see the same before and after."""
 
+import json
 import pathlib
 import random
 
 import pytest
+import trio
 from kazoo.exceptions import NoAuthError
 
 from quorate.admin.cli.errors import Refused
 from tests.e2e.conftest import needs
 from tests.e2e.offline import steps
-from tests.e2e.offline.site import PASSWORD, Site, new_site
+from tests.e2e.offline.site import PASSWORD, Site, new_site, release
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
@@ -109,6 +111,35 @@ async def test_move_to_4_4_keeps_what_clients_see(
         assert checks["controller configs"]["compared"]
         assert await site.ask("delete-as-alice", PASSWORD, "orders") == ["denied"]
         await check_clients_go_on(site, read)
+        if variant == "plain":
+            await check_lasting_guards(site)
+
+
+async def check_lasting_guards(site: Site) -> None:
+    """Broker 2 gets a number of fetchers that it rejects. Only a controller stores that without asking it."""
+    login = f"--command-config {site.admin_config.name} --timeout 120"
+    at_brokers = f"--bootstrap {site.cluster.bootstrap} {login}"
+    at_controller = f"--bootstrap {site.cluster.controllers[0].address} {login}"
+    await site.quorate(f"configs alter --broker 2 --add-config num.replica.fetchers=64 {at_controller}")
+    await site.quorate(f"topics create --topic single --replica-assignment 1 {at_brokers}")
+    rejected = "broker 2 has rejected its dynamic configs: num.replica.fetchers is 4 instead of 64"
+    status = ""
+    with trio.fail_after(300):
+        while rejected not in status:  # the broker may not have the change yet
+            try:
+                await site.quorate(f"quorum status {at_brokers}")
+            except Refused as error:
+                status = error.text()
+    assert "broker 1 has rejected" not in status
+    assert "brokers 1, 2 still have the hold" in status
+
+    plan = {"version": 1, "partitions": [{"topic": "single", "partition": 0, "replicas": [1, 2]}]}
+    (site.directory / "plan.json").write_text(json.dumps(plan))
+    execute = f"partitions reassign execute --reassignment-json-file plan.json {at_controller}"
+    with pytest.raises(Refused) as refused:
+        await site.quorate(execute)
+    assert rejected in refused.value.text()
+    assert '"replicas":[1]' in await site.quorate(execute, "--allow-rejected-configs")
 
 
 @_FULL
@@ -154,6 +185,41 @@ async def test_a_cluster_with_protected_znodes_needs_the_login_and_stays_protect
             for secret in ("/config/users/alice", "/config/brokers/1", "/delegation_token/tokens"):
                 with pytest.raises(NoAuthError):
                     client.get(secret)
+
+
+@_FULL
+async def test_repair_on_each_host_brings_back_what_an_early_start_has_cut(tmp_path: pathlib.Path) -> None:
+    async with new_site(tmp_path, "2.4.1", random.Random()) as site:  # its replicas have no topic ids
+        before, read = await stopped(site, kill=True)  # both stay in sync, so the first to start leads
+        cluster, new = site.cluster, release("4.4.0")
+        early, other = cluster.brokers
+        voters = await steps.convert_and_prepare(site, "4.4.0")
+        new_config = early.config.with_suffix(".kraft.properties")
+        settings = new_config.read_bytes()
+        await site.quorate("migrate offline revert", early.config)
+        new_config.write_bytes(settings)
+        await steps.start_controllers(site, "4.4.0", voters, "quorate")
+        for broker in (early, other):
+            await cluster.start_kafka(new, [broker], kraft=True)
+        await site.ask("brokers", 2)
+        await site.ask("in-sync")
+        with pytest.raises(Refused):
+            await steps.verify(site)
+        await cluster.stop(cluster.brokers)
+
+        repair = f"migrate offline repair --manifest {steps.MANIFEST} --exchange exchange"
+        for broker in (other, early):
+            with pytest.raises(Refused) as refused:
+                await site.quorate(repair, broker.config)
+            assert "The repair is not finished" in refused.value.text()
+        assert "exchange/broker-1/orders-" in await site.quorate(repair, other.config)
+
+        new_config.unlink()
+        await steps.prepare(site, early)
+        await cluster.start_kafka(new, cluster.brokers, kraft=True)
+        await steps.verify(site)
+        await check_view(site, before)
+        await check_clients_go_on(site, read)
 
 
 async def there_and_back(site: Site, before: list[str], read: list[str]) -> None:

@@ -24,6 +24,11 @@ app = lazy_group(
             "migrate.offline.undelete:undelete",
         ),
         Entry(
+            "repair",
+            "Repairs all brokers after one was started before `prepare`.",
+            "migrate.offline.repair:repair",
+        ),
+        Entry(
             "revert",
             "Returns a broker's disks, or the metadata, to ZooKeeper.",
             "migrate.offline.revert:revert",

@@ -6,7 +6,7 @@ import pathlib
 import shlex
 import socket
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 import trio
 import typer
@@ -24,6 +24,7 @@ from quorate.admin.commands.migrate.offline_options import (
     DryRunOption,
     LostBrokerOption,
     controller_choices,
+    is_java_store,
 )
 from quorate.admin.directories.zookeeper_trees import (
     ZooKeeperConfigOption,
@@ -36,6 +37,7 @@ from quorate.admin.offline_migration.conversion import Order
 from quorate.admin.offline_migration.convert import (
     EXPORT_DIRECTORY,
     EXPORT_FILE,
+    WITHHELD,
     Converted,
     converted,
     publish,
@@ -59,6 +61,9 @@ from quorate.metadata.server.config.settings import InvalidSettings
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 
+_COMPLETE_FILES: Final = (
+    f"the controllers' files end in {WITHHELD}: follow the remedies above, and run `convert` again"
+)
 _FilesOption = Annotated[
     list[pathlib.Path] | None,
     typer.Option(
@@ -127,6 +132,7 @@ def convert(
         zookeeper=zookeeper,
         secrets=(*encoder_secrets(zookeeper_config), *(one for path in files for one in secrets_of(path))),
         files=list(files.values()),
+        is_java_store=is_java_store,
         choices=controller_choices(controller_security, controller_settings),
     )
     settings = load_zookeeper_settings(zookeeper, zookeeper_config, timeout)
@@ -138,10 +144,7 @@ def convert(
         return
     steps = [] if dry_run else list(_next_steps(done.manifest, order, out, os.path.abspath(metadata_dir)))
     if done.suffix and not dry_run:
-        steps.insert(
-            0,
-            f"the controllers' files end in {done.suffix}: follow the remedies above, and run `convert` again",
-        )
+        steps.insert(0, _COMPLETE_FILES)
     printer.show(
         document | _document(done.manifest, out, done.suffix) | {"next": steps},
         *_summary(done.manifest),

@@ -46,6 +46,14 @@ _BackupOption = Annotated[
         help="With --zookeeper, after the first start: what `quorate snapshot save` wrote with all brokers stopped.",
     ),
 ]
+_ControllerConfigOption = Annotated[
+    pathlib.Path | None,
+    typer.Option(
+        "--controller-config",
+        metavar="FILE",
+        help="With --backup: client settings for the controllers' listener, to compare the backup with them.",
+    ),
+]
 
 
 @offline_command
@@ -64,6 +72,7 @@ def revert(
     configs: _FilesOption = None,
     lost: LostBrokerOption = None,
     zookeeper_config: ZooKeeperConfigOption = None,
+    controller_config: _ControllerConfigOption = None,
     release: ReleaseOption = None,
     dry_run: DryRunOption = False,
     timeout: TimeoutOption = None,
@@ -77,7 +86,9 @@ def revert(
     """
     with option_value("--release"):
         parsed = None if release is None else parse_release(release)
-    if server_properties is not None and not any((manifest, backup, inventories, configs, lost)):
+    if server_properties is not None and not any(
+        (manifest, backup, inventories, configs, lost, controller_config)
+    ):
         config = pathlib.Path(os.path.abspath(server_properties))
         ensemble = BrokersZooKeeper(printer, config, zookeeper, zookeeper_config, timeout)
         revert_disks(printer, config, ensemble, parsed, dry_run=dry_run)
@@ -96,6 +107,7 @@ def revert(
         lost=lost or (),
         backup=backup,
         zookeeper_config=zookeeper_config,
+        controller_config=controller_config,
         release=parsed,
         dry_run=dry_run,
         timeout=timeout,

@@ -57,6 +57,11 @@ def revert_disks(
         "next": following,
     }
     printer.show(document, *_report(done, dry_run), f"Next: {following}.")
+    printer.warn(
+        f"{path} was set aside, and no broker serves it. If a broker was started before `prepare`, it may be the last "
+        "copy of its messages: run `quorate migrate offline repair` before any broker starts"
+        for path in done.unannounced_strays
+    )
 
 
 def _following(done: Reversal, config: pathlib.Path, dry_run: bool) -> str:
@@ -82,8 +87,14 @@ def _following(done: Reversal, config: pathlib.Path, dry_run: bool) -> str:
 
 
 def _report(done: Reversal, dry_run: bool) -> Iterator[str]:
+    strays = [
+        f"  {name}: a stray with its old name. The broker is not its replica: remove it when it is not needed"
+        for name in done.renames.values()
+    ]
     if not done.journals:
-        yield f"Broker {done.broker_id} is not prepared: there is nothing to undo."
+        work = "only its strays change" if strays else "there is nothing to undo"
+        yield f"Broker {done.broker_id} is not prepared: {work}."
+        yield from strays
         return
     state = "can return to ZooKeeper mode; nothing was written" if dry_run else "is back in ZooKeeper mode"
     yield f"Broker {done.broker_id} {state}."
@@ -92,8 +103,7 @@ def _report(done: Reversal, dry_run: bool) -> Iterator[str]:
         yield f"  {directories}: the old meta.properties, no metadata log, and the replicas as KRaft mode left them"
     else:
         yield f"  {directories}: exactly as before `prepare`"
-    for name in done.renames.values():
-        yield f"  {name}: a stray with its old name. The broker is not its replica: remove it when it is not needed"
+    yield from strays
     if done.kept_config is None:
         yield f"  {done.config_path}: removed"
     else:

@@ -11,11 +11,14 @@ import attrs
 import trio
 
 from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.node_client import ACCEPTED_CONNECTION, RequestOptions
 from quorate.admin.cli.output import Printer, Table, plural
-from quorate.admin.cli.quorum_view import IDENTITY_REQUEST, call_nodes
 from quorate.admin.cli.zookeeper_option import check_hosts
 from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.commands.migrate.offline.newer_quorum import (
+    QuorumAccess,
+    require_newest,
+    running_controllers,
+)
 from quorate.admin.directories.backup import read_backup
 from quorate.admin.directories.zookeeper_trees import encoder_secrets, read_with_progress
 from quorate.admin.offline_migration import log_dirs
@@ -28,12 +31,9 @@ from quorate.admin.offline_migration.issue_text import issue_lines, issues_docum
 from quorate.admin.offline_migration.way_back import Return, WayBack, go_back, plan_way_back, read_claim
 from quorate.admin.offline_migration.way_back_rules import Disks
 from quorate.metadata.clock import wall_ms
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import Failure
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 
-_PROBE_MS: Final = 2000
 _SAVE: Final = "stop the brokers, run `quorate snapshot save`, and add --backup FILE"
 
 
@@ -47,6 +47,7 @@ def revert_zookeeper(
     lost: Sequence[int],
     backup: pathlib.Path | None,
     zookeeper_config: pathlib.Path | None,
+    controller_config: pathlib.Path | None,
     release: Release | None,
     dry_run: bool,
     timeout: float | None,
@@ -64,8 +65,9 @@ def revert_zookeeper(
         own_secrets={id: each[0] for id, each in of_files if id is not None and each},
         entropy=os.urandom,
     )
+    access = QuorumAccess(folder=manifest.parent, client_config=controller_config, timeout_s=timeout)
     way, waits_for = trio.run(
-        _run, printer, load_zookeeper_settings(zookeeper, zookeeper_config, timeout), asked, dry_run
+        _run, printer, load_zookeeper_settings(zookeeper, zookeeper_config, timeout), asked, access, dry_run
     )
     document = {
         "dry_run": dry_run,
@@ -110,7 +112,7 @@ def _disks(printer: Printer, manifest: Manifest, paths: Sequence[pathlib.Path], 
 
 
 async def _run(
-    printer: Printer, settings: ConnectSettings, asked: Return, dry_run: bool
+    printer: Printer, settings: ConnectSettings, asked: Return, access: QuorumAccess, dry_run: bool
 ) -> tuple[WayBack, Sequence[int]]:
     """With the brokers that the claim waits for."""
     async with connected(settings) as session:
@@ -119,6 +121,8 @@ async def _run(
             way = plan_way_back(tree, asked)
         if asked.backup is None and not way.is_done:
             await _require_unstarted(asked.manifest)
+        if asked.backup is not None and not way.is_done and not way.is_blocked:
+            await require_newest(printer, asked.manifest, asked.backup, access)
         if dry_run or way.is_blocked:
             return way, attrs.evolve(claim_in(tree) or Claim(""), wait=way.wait).waits_for
         with printer.progress("Writing ZooKeeper", len(way.writes)) as progress:
@@ -127,14 +131,12 @@ async def _run(
 
 async def _require_unstarted(manifest: Manifest) -> None:
     """A running controller would let a broker start after its disks were read."""
-    requests = {one: (Address(one.host, one.port), IDENTITY_REQUEST) for one in manifest.controllers}
-    for controller, response in (await call_nodes(requests, RequestOptions(timeout_ms=_PROBE_MS))).items():
-        if not isinstance(response, Failure) or response.kind in ACCEPTED_CONNECTION:
-            raise Refused(
-                f"Controller {controller.id} is running, so ZooKeeper's metadata may be outdated.",
-                where=controller.address,
-                remedy=f"if a broker has started in KRaft mode: {_SAVE}. Otherwise stop the controllers",
-            )
+    for controller in await running_controllers(manifest):
+        raise Refused(
+            f"Controller {controller.id} is running, so ZooKeeper's metadata may be outdated.",
+            where=controller.address,
+            remedy=f"if a broker has started in KRaft mode: {_SAVE}. Otherwise stop the controllers",
+        )
 
 
 def _lines(way: WayBack, waits_for: Sequence[int], dry_run: bool) -> Iterator[str | Table]:

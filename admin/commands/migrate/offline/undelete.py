@@ -11,7 +11,7 @@ from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Printer, Table, plural
 from quorate.admin.commands.migrate.offline_options import DryRunOption, ManifestOption
 from quorate.admin.offline_migration.formats import read_manifest
-from quorate.admin.offline_migration.undeletion import undelete_broker
+from quorate.admin.offline_migration.repairs.undeletion import undelete_broker
 
 
 @offline_command

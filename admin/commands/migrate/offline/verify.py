@@ -32,6 +32,7 @@ from quorate.admin.offline_migration.verification import (
     holding,
     is_serving,
     risks_messages,
+    suggests_early_start,
 )
 from quorate.controller.migration.checks import Outcome
 
@@ -42,11 +43,18 @@ _UNSEEN: Final = (
     f"{UNSEEN}; passwords, secrets, keys of plugins and values from config providers; keys given with --set or "
     "--accept; further super users"
 )
+_MEND: Final = (
+    "Mend what differs, and verify again; --accept KEY allows a change, and `quorate migrate offline revert` "
+    "is the way back"
+)
 _UNDELETE: Final = """Retention may have removed messages, and they can be brought back:
 1. Stop all brokers now. Removed segments stay for an hour, and a start deletes them: do not restart one.
 2. On each broker host: quorate migrate offline undelete SERVER_PROPERTIES --manifest {manifest}
 3. Mend the retention in the brokers' files, or with `quorate configs alter` at the controllers.
 4. Start the brokers, and verify again."""
+_REPAIR: Final = """Stop all brokers now: followers cut their logs to those of the leaders.
+If a broker was started before `prepare`: quorate migrate offline repair SERVER_PROPERTIES… --manifest {manifest}
+Otherwise check that the controllers were restored from this attempt's backup."""
 _ControllerConfigOption = Annotated[
     pathlib.Path | None,
     typer.Option(
@@ -101,9 +109,8 @@ async def verify(
     with session.printer.progress("Reading configs, ACLs, users and quotas"):
         settings = await observe_settings(session, manifest, placement)
         controllers = await observe_controllers(session, manifest, ways)
-    found = findings(
-        manifest, placement, settings, controllers, {**_local_strays(manifest), **reported}, accepted or ()
-    )
+    strays = {**_local_strays(manifest), **reported}
+    found = findings(manifest, placement, settings, controllers, strays, accepted or ())
     held = holding(manifest, settings)
     failed = [one for one in found if one.differences]
     document = {
@@ -116,12 +123,12 @@ async def verify(
     }
     session.printer.show(document, *_lines(manifest, found, held))
     if failed:
-        remedy = (
-            "Mend what differs, and verify again; --accept KEY allows a change, and `quorate migrate offline revert` "
-            "is the way back"
-        )
+        steps = []
+        if suggests_early_start(manifest, placement, strays):
+            steps.append(_REPAIR)
         if risks_messages(failed):
-            remedy = _UNDELETE.format(manifest=shlex.quote(str(manifest_path)))
+            steps.append(_UNDELETE)
+        remedy = "\n".join(steps or [_MEND]).format(manifest=shlex.quote(str(manifest_path)))
         raise Unhealthy(
             f"{plural(len(failed), 'check')} failed.",
             why=failed[0].differences[0],

@@ -3,6 +3,7 @@
 import json
 import re
 import socket
+import subprocess
 import threading
 
 import attrs
@@ -10,15 +11,19 @@ import pytest
 import trio
 
 from benchmarks.zookeeper import server
+from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.directories.backup import backup_bytes, read_backup
 from quorate.admin.entry import main
+from quorate.admin.offline_migration.claims import Claim
 from quorate.admin.offline_migration.formats import (
     Acl,
     BrokerPlan,
     Controller,
     Quota,
+    content_digest,
     read_inventory,
+    read_manifest,
     write_inventory,
     write_manifest,
 )
@@ -338,7 +343,7 @@ def test_convert_withholds_controllers_files_that_lack_a_secret(run, convert, tm
 
 def test_every_command_that_a_remedy_names_exists(run):
     sources = [
-        *(ROOT / "admin" / "offline_migration").glob("*.py"),
+        *(ROOT / "admin" / "offline_migration").rglob("*.py"),
         *(ROOT / "admin/commands/migrate/offline").glob("*.py"),
     ]
     pattern = r"\bquorate ((?:migrate offline|[a-z]+) [a-z][a-z-]+)"
@@ -457,3 +462,97 @@ def test_each_broker_may_have_its_own_secret(run, convert, zookeeper, tmp_path):
     assert "wrong-secret" in run(f"{back} --zookeeper-config file-1").out
     done = json.loads(run(f"{back}{files} --output json").out)
     assert (done["troubles"], "broker configs" in done["writes"]) == ([], False)
+
+
+@pytest.mark.parametrize("store", ["ssl.keystore", "ssl.truststore"])
+def test_plan_blocks_on_a_store_that_only_java_reads(run, tmp_path, store):
+    (tmp_path / "dump").write_text("".join(f"{line}\n" for line in dump_lines(Dump(tree()))))
+    settings = (
+        f"log.dirs=/data\nlisteners=SSL://:9093\nsecurity.inter.broker.protocol=SSL\n{store}.location=store\n"
+    )
+    (tmp_path / "file").write_text(f"{settings}{store}.type=JKS\n")
+    plan = "migrate plan --dump dump --to 4.4 --server-properties file"
+
+    blocked = run(plan)
+
+    assert (blocked.code, "controller-store" in blocked.out) == (10, True)
+    remedy = " ".join(re.findall(r"--controller-set \S+=\w+", blocked.out))
+    assert run(f"{plan} {remedy}").code == run(f"{plan} --controllers-of kafka").code == 0
+    (tmp_path / "store").write_bytes(b"\x30\x82\x01\x00")  # PKCS12
+    assert run(plan).code == 0
+    (tmp_path / "file").write_text(settings)
+    (tmp_path / "store").write_bytes(b"\xfe\xed\xfe\xed")
+    assert run(plan).code == 10
+
+
+def test_plan_names_the_brokers_chroot_if_the_tree_has_no_cluster(run, tmp_path):
+    (tmp_path / "dump").write_text(
+        "".join(f"{line}\n" for line in dump_lines(Dump(tree(None, "/cluster/id"))))
+    )
+    (tmp_path / "file").write_text("log.dirs=/data\nzookeeper.connect=zk:2181/kafka\n")
+
+    assert (
+        "--zookeeper zk:2181/kafka" in run("migrate plan --dump dump --to 4.4 --server-properties file").out
+    )
+
+
+def test_convert_can_be_repeated_after_an_old_broker_took_producer_ids(run, convert, zookeeper, tmp_path):
+    run(f"{convert} 1.json 2.json")
+    manifest = (tmp_path / "move" / "manifest.json").read_bytes()
+    block = b'{"version":1,"broker":1,"block_start":"6000","block_end":"6999"}'
+    trio.run(store, zookeeper, SetData("/latest_producer_id_block", block))
+
+    assert run(f"{convert} 1.json 2.json --controller-set num.partitions=7").code == 0
+
+    assert "num.partitions=7" in (tmp_path / "move" / "controller-100.properties").read_text()
+    assert (tmp_path / "move" / "manifest.json").read_bytes() == manifest
+    trio.run(store, zookeeper, SetData(CONFIG, config({"retention.ms": "5"}).encode()))
+    assert "Another conversion" in run(f"{convert} 1.json 2.json").err
+
+
+@pytest.mark.slow
+def test_revert_refuses_a_backup_that_is_older_than_a_running_or_stopped_controller(
+    run, convert, zookeeper, controller
+):
+    address = f"127.0.0.1:{controller.getsockname()[1]}"
+    there, file = f"--bootstrap {address} --timeout 120", "move/controller-100.properties"
+    revert = (
+        f"migrate offline revert --zookeeper {zookeeper} --manifest move/manifest.json --dry-run --backup"
+    )
+    run(f"{convert} 1.json 2.json --metadata-dir here")
+    run(f"storage restore move/metadata.backup {file}")
+    controller.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # the port stays the test's
+
+    def set_quota(rate):
+        assert run(f"quotas alter --user a --add-config producer_byte_rate={rate} {there}").code == 0
+
+    with subprocess.Popen([*QUORATE, "controller", "start", file], stderr=subprocess.DEVNULL) as process:
+        try:
+            for rate in (1, 2):
+                set_quota(rate)
+                assert run(f"snapshot save rate-{rate} {there}").code == 0
+            set_quota(1)
+            running = run(f"{revert} rate-2")
+            assert run(f"{revert} rate-1").code == 0  # later records, and the same metadata
+        finally:
+            process.kill()
+    stopped = run(f"{revert} rate-2")
+
+    assert (running.code, stopped.code, run(f"{revert} rate-1").code) == (1, 1, 0)
+    assert all(words in running.err for words in ("older than the controllers", address, "quotas"))
+    assert "here/controller-100" in stopped.err
+
+
+def test_convert_repeats_a_conversion_whose_manifest_has_no_leader_epochs(run, convert, zookeeper, tmp_path):
+    """As release 0.3.0 wrote it."""
+    run(f"{convert} 1.json 2.json")
+    path = tmp_path / "move" / "manifest.json"
+    manifest = read_manifest(path)
+    earlier = attrs.evolve(
+        manifest, topics={"orders": attrs.evolve(manifest.topics["orders"], leader_epochs=None)}
+    )
+    write_manifest(path, earlier)
+    trio.run(store, zookeeper, SetData("/controller", Claim(content_digest(earlier)).encode(100)))
+
+    assert run(f"{convert} 1.json 2.json").code == 0
+    assert read_manifest(path) == earlier

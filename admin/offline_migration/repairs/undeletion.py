@@ -17,7 +17,7 @@ import attrs
 from quorate.admin.offline_migration import host_files, log_dirs, segments
 from quorate.admin.offline_migration.formats import Manifest, content_digest
 from quorate.admin.offline_migration.host_blockers import Blocker, raise_if_any
-from quorate.admin.offline_migration.log_dirs import META, START_OFFSETS, LogDir, Progress
+from quorate.admin.offline_migration.log_dirs import START_OFFSETS, LogDir, Progress
 from quorate.admin.offline_migration.segments import Batch, Unreadable
 
 _DELETED: Final = ".deleted"
@@ -70,7 +70,7 @@ def undelete_broker(
             starts = log_dirs.checkpoint(directory, START_OFFSETS)
             found = list(_decide(directory, manifest, starts, policy, progress))
             if found and not dry_run:
-                _apply(directory, found, starts)
+                _apply(directory, found)
             replicas += found
     return Undeletion(broker_id=broker.id, replicas=tuple(replicas))
 
@@ -122,14 +122,9 @@ def _end_of(path: str, base: int) -> int:
         return base
 
 
-def _apply(directory: LogDir, found: list[Undeleted], starts: Mapping[str, int]) -> None:
-    lowered = {**starts, **{os.path.basename(one.path): one.start_offset for one in found}}
-    rows = [f"{' '.join(name.rsplit('-', 1))} {offset}\n" for name, offset in lowered.items()]
-    host_files.replace_durably(
-        f"{directory.path}/{START_OFFSETS}",
-        f"0\n{len(rows)}\n{''.join(rows)}".encode(),
-        os.stat(f"{directory.path}/{META}"),
-    )
+def _apply(directory: LogDir, found: list[Undeleted]) -> None:
+    starts = {os.path.basename(one.path): one.start_offset for one in found}
+    host_files.update_checkpoint(directory, START_OFFSETS, starts)
     for one in found:
         for base in one.bases:
             for name in (f"{one.path}/{base:020}{kind}" for kind in _OF_A_SEGMENT):

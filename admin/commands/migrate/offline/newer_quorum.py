@@ -1,0 +1,130 @@
+"""Compares the backup of `revert` with the controllers that this host can see, running or stopped.
+
+The brokers' disks show only the changes that a broker has fetched. A password that was revoked, or a retention that was
+raised, while the brokers were stopped is known to the controllers alone.
+"""
+
+import pathlib
+from collections.abc import Iterator
+from typing import Final
+
+import attrs
+
+from quorate.admin.cli.command import open_session
+from quorate.admin.cli.errors import Fault, Refused
+from quorate.admin.cli.explain import translate
+from quorate.admin.cli.node_client import ACCEPTED_CONNECTION, RequestOptions
+from quorate.admin.cli.output import Printer
+from quorate.admin.cli.quorum_view import IDENTITY_REQUEST, call_nodes
+from quorate.admin.directories.backup import Backup
+from quorate.admin.directories.live_log import committed_image
+from quorate.admin.directories.salvage import salvage
+from quorate.admin.offline_migration import controller_config, log_dirs
+from quorate.admin.offline_migration.formats import Controller, Manifest
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.connection import Failure
+from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.metadata.server.config.settings import InvalidSettings
+
+_PROBE_MS: Final = 2000
+_NOT_COMPARED: Final = "The backup was not compared with"
+
+
+@attrs.frozen(kw_only=True)
+class QuorumAccess:
+    """How to find the controllers."""
+
+    folder: pathlib.Path
+    """That of the manifest. The controllers' files in it name their directories."""
+    client_config: pathlib.Path | None
+    timeout_s: float | None
+
+
+async def running_controllers(manifest: Manifest) -> list[Controller]:
+    """Also those that reject this client."""
+    requests = {one: (Address(one.host, one.port), IDENTITY_REQUEST) for one in manifest.controllers}
+    responses = await call_nodes(requests, RequestOptions(timeout_ms=_PROBE_MS))
+    return [
+        controller
+        for controller, response in responses.items()
+        if not isinstance(response, Failure) or response.kind in ACCEPTED_CONNECTION
+    ]
+
+
+async def require_newest(printer: Printer, manifest: Manifest, backup: Backup, access: QuorumAccess) -> None:
+    """The way back must stay open when the controllers are broken, so one that cannot be read is only a warning.
+
+    Raises:
+        Refused: the controllers have changes that the backup lacks.
+    """
+    servers = ",".join(one.address for one in await running_controllers(manifest))
+    if servers and (image := await _live_image(printer, servers, manifest, access)) is not None:
+        _compare(backup, image, servers)
+        return
+    for directory, image in _local_images(printer, manifest, access.folder):
+        _compare(backup, image, str(directory))
+
+
+def _compare(backup: Backup, image: MetadataImage, where: str) -> None:
+    """Offsets alone do not tell: elections and idle controllers append records too."""
+    is_of_other_attempt = image.recoveries[:1] != backup.image.recoveries[:1]
+    if is_of_other_attempt or image.offset <= backup.image.offset:
+        return
+    saved = _parts(backup.image)
+    if changed := [name for name, part in _parts(image).items() if part != saved[name]]:
+        raise Refused(
+            "The backup is older than the controllers' metadata.",
+            where=where,
+            why=f"these have changed after its offset {backup.image.offset}: {', '.join(changed)}",
+            remedy="with the controllers running and all brokers stopped, write a new file with "
+            "`quorate snapshot save`, and give it with --backup",
+        )
+
+
+def _parts(image: MetadataImage) -> dict[str, object]:
+    """What ZooKeeper gets, or what closes the way back."""
+    return {
+        "topics": image.topics,
+        "configs": image.configs,
+        "ACLs": image.acls,
+        "users": image.credentials,
+        "quotas": image.quotas,
+        "tokens": image.tokens,
+        "producer ids": image.producer_ids,
+        "feature levels": image.features.levels,
+    }
+
+
+async def _live_image(
+    printer: Printer, servers: str, manifest: Manifest, access: QuorumAccess
+) -> MetadataImage | None:
+    options = {"bootstrap": servers, "command_config": access.client_config, "timeout": access.timeout_s}
+    try:
+        async with open_session(printer, options) as session:
+            if await session.cluster_id() == manifest.cluster_id:
+                return await committed_image(session)
+    except Exception as error:
+        explained = translate(error)
+        if isinstance(error, InvalidSettings) or isinstance(explained, Fault):
+            raise
+        remedy = "If they need TLS or a login, add --controller-config"
+        printer.warn([f"{_NOT_COMPARED} the running controllers: {explained.what} {remedy}"])
+    return None
+
+
+def _local_images(
+    printer: Printer, manifest: Manifest, folder: pathlib.Path
+) -> Iterator[tuple[pathlib.Path, MetadataImage]]:
+    for controller in manifest.controllers:
+        config = folder / controller_config.file_name(controller)
+        try:
+            path = log_dirs.read_settings(config).get("metadata.log.dir") if config.exists() else None
+            if path and (directory := pathlib.Path(path)).is_dir():
+                found = salvage(directory)
+                if found.info.meta.cluster_id == manifest.cluster_id:
+                    yield directory, found.built().image()
+        except (InvalidSettings, StorageRefused, OSError) as error:
+            printer.warn(
+                [f"{_NOT_COMPARED} the directory of controller {controller.id}: {translate(error).what}"]
+            )

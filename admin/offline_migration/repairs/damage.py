@@ -1,0 +1,149 @@
+"""What an early start has done to one broker's replicas. Nothing is written.
+
+A log is *whole* if it reaches the manifest's end offset with messages of ZooKeeper mode. Its length alone does not
+tell, because clients may have filled an emptied log again. Their messages have a leader epoch of KRaft mode.
+"""
+
+import os
+import zlib
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from quorate.admin.offline_migration import log_dirs, segments
+from quorate.admin.offline_migration.formats import BrokerPlan, Manifest
+from quorate.admin.offline_migration.log_dirs import Broker, Progress
+from quorate.metadata.ids import uuid_to_text
+
+LEAVING: Final = ".quorate-leaving"
+"""Ends the name of a directory on its way out. Kafka does not start with it, so half a repair serves nothing."""
+
+_KEPT_OF_NAME: Final = 220
+
+
+@attrs.frozen(kw_only=True)
+class Expected:
+    """A partition at the stop."""
+
+    topic_id: str
+    start_offset: int
+    end_offset: int
+    first_kraft_epoch: int
+
+
+@attrs.frozen(kw_only=True)
+class Log:
+    """A replica, a stray, or a copy of either."""
+
+    path: str
+    old_end: int
+    """Where the messages of ZooKeeper mode end."""
+    new_messages: int
+    """The number of offsets after that."""
+
+
+@attrs.frozen(kw_only=True)
+class Holding:
+    """What one broker has of a partition that the manifest assigns to it."""
+
+    name: str
+    expected: Expected
+    directory: str
+    """The log directory that had it at the stop."""
+    replica: Log | None
+    strays: tuple[Log, ...]
+
+    @property
+    def is_whole(self) -> bool:
+        return self.replica is not None and self.replica.old_end >= self.expected.end_offset
+
+    @property
+    def source(self) -> Log | None:
+        """A log that can replace a short one. A longer one has messages that the old leader never had."""
+        logs = filter(None, (self.replica, *self.strays))
+        return next((log for log in logs if log.old_end == self.expected.end_offset), None)
+
+
+def read_log(path: str, expected: Expected, recovery_point: int | None) -> Log:
+    """Raises: Unreadable"""
+    end = segments.read_log_end(path, os.listdir(path), recovery_point).end_offset
+    new_starts = [start for epoch, start in segments.read_epochs(path) if epoch >= expected.first_kraft_epoch]
+    old_end = min([end, *new_starts])
+    return Log(path=path, old_end=old_end, new_messages=end - old_end)
+
+
+def read_holdings(
+    broker: Broker,
+    plan: BrokerPlan,
+    manifest: Manifest,
+    epochs: Mapping[str, Sequence[int]],
+    progress: Progress,
+) -> Iterator[Holding]:
+    """Leaves out the partitions that were deleted or reassigned in KRaft mode.
+
+    Raises:
+        Unreadable
+    """
+    homes = {name: one for one in broker.directories for name in one.replicas}
+    strays = _new_strays(broker, plan)
+    leaving = {name for one in broker.directories for name in one.unknown}
+    with progress(f"Reading broker {broker.id}", broker.replicas) as advance:
+        for done, (directory, name, expected) in enumerate(_assigned(plan, manifest, epochs)):
+            advance(done)
+            replica = None
+            if (home := homes.get(name)) is not None:
+                if not _is_of_topic(f"{home.path}/{name}", expected):
+                    continue
+                recovery_point = None if home.clean_shutdown else segments.LAST_SEGMENT
+                replica = read_log(f"{home.path}/{name}", expected, recovery_point)
+            own_strays = tuple(
+                read_log(path, expected, segments.LAST_SEGMENT)
+                for path in strays.get(log_dirs.name_in_stray(name), ())
+                if _is_of_topic(path, expected)
+            )
+            if replica is not None or own_strays or leaving_name(name) in leaving:
+                yield Holding(
+                    name=name, expected=expected, directory=directory, replica=replica, strays=own_strays
+                )
+
+
+def leaving_name(name: str) -> str:
+    """A name that leaves no room for the suffix is cut, and a checksum tells it from others."""
+    if len(name) > _KEPT_OF_NAME:
+        name = f"{name[:_KEPT_OF_NAME]}.{zlib.crc32(name.encode()):08x}"
+    return name + LEAVING
+
+
+def _assigned(
+    plan: BrokerPlan, manifest: Manifest, epochs: Mapping[str, Sequence[int]]
+) -> Iterator[tuple[str, str, Expected]]:
+    """The log directory and the name of each replica."""
+    for directory in plan.directories:
+        for name, indexes in directory.replicas.items():
+            topic = manifest.topics[name]
+            for index in indexes:
+                expected = Expected(
+                    topic_id=topic.id,
+                    start_offset=0 if topic.start_offsets is None else topic.start_offsets[index],
+                    end_offset=topic.partitions[index].end_offset,
+                    first_kraft_epoch=epochs[name][index],
+                )
+                yield directory.path, f"{name}-{index}", expected
+
+
+def _new_strays(broker: Broker, plan: BrokerPlan) -> Mapping[str, Sequence[str]]:
+    """The paths of the strays that the inventory did not have, by the replica in their name."""
+    earlier = {name for one in plan.directories for name in one.earlier_strays}
+    found: defaultdict[str, list[str]] = defaultdict(list)
+    for directory in broker.directories:
+        for name in directory.strays:
+            if name not in earlier:
+                found[log_dirs.replica_of(name)].append(f"{directory.path}/{name}")
+    return found
+
+
+def _is_of_topic(path: str, expected: Expected) -> bool:
+    topic_id = segments.read_topic_id(path)
+    return topic_id is None or uuid_to_text(topic_id) == expected.topic_id

@@ -1,0 +1,303 @@
+"""`repair`: undoes the damage of a broker that ran in KRaft mode before `prepare`. It checks before it writes.
+
+That broker has set aside its replicas as strays, and begun empty ones. Where it led, the other brokers have cut their
+logs too. The controllers may count any of these as in sync, so every short replica is replaced: by the broker's own
+stray, or by a copy from another broker. A whole replica stays, because it may have newer messages than its stray.
+
+An unprepared broker ends as `revert` leaves one that has run. From there `prepare` leads on, and so does the way back.
+"""
+
+import contextlib
+import os
+import pathlib
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+
+import attrs
+
+from quorate.admin.cli.errors import Refused, WrongUsage
+from quorate.admin.cli.output import plural
+from quorate.admin.directories.backup import read_backup
+from quorate.admin.offline_migration import host_files, log_dirs, segments
+from quorate.admin.offline_migration.formats import BACKUP_FILE, BrokerPlan, Manifest, content_digest
+from quorate.admin.offline_migration.host_blockers import Blocked, Blocker, raise_if_any
+from quorate.admin.offline_migration.journal import REVERTED, Journal, journal_bytes
+from quorate.admin.offline_migration.log_dirs import META, METADATA_LOG, Broker, LogDir, Progress
+from quorate.admin.offline_migration.preparation import raised_start_offsets
+from quorate.admin.offline_migration.repairs import replacement
+from quorate.admin.offline_migration.repairs.damage import Holding, Log, read_holdings
+from quorate.admin.offline_migration.repairs.exchange import Exchange
+from quorate.admin.offline_migration.repairs.replacement import Replacement
+from quorate.admin.offline_migration.segments import Unreadable
+
+
+@attrs.frozen(kw_only=True)
+class RepairOrder:
+    """What the operator asks for."""
+
+    configs: Sequence[pathlib.Path]
+    """The old server.properties of each broker on this host."""
+    manifest: Manifest
+    epochs: Mapping[str, Sequence[int]]
+    """The result of `first_kraft_epochs`."""
+    exchange: pathlib.Path | None = None
+    aside: pathlib.Path | None = None
+    lost: Collection[int] = ()
+    sets_aside_new_messages: bool = False
+
+    def aside_of(self, log_dir: str) -> str:
+        """Where the things go that leave a log directory."""
+        return f"{log_dir}.before-repair" if self.aside is None else f"{self.aside}{log_dir}"
+
+
+@attrs.frozen(kw_only=True)
+class BrokerRepair:
+    broker: Broker
+    plan: BrokerPlan
+    holdings: Sequence[Holding]
+    has_run: bool
+    """It has run in KRaft mode. Otherwise its replicas are as `convert` saw them, and a short one is in no ISR."""
+    replacements: Sequence[Replacement] = ()
+    lacks: Sequence[str] = ()
+    """The short replicas for which no whole log is at hand."""
+
+    @property
+    def needs_prepare(self) -> bool:
+        return any(one.journal is None for one in self.broker.directories)
+
+
+@attrs.frozen(kw_only=True)
+class Repair:
+    brokers: Sequence[BrokerRepair]
+    waits_for: Sequence[int]
+    """The brokers, on any host, that lack a replica or have not been looked at."""
+
+
+def first_kraft_epochs(manifest: Manifest, backup: pathlib.Path) -> Mapping[str, Sequence[int]]:
+    """By topic and partition. Before release 0.4.0 only the backup had them.
+
+    Raises:
+        Refused
+    """
+    if all(topic.leader_epochs is not None for topic in manifest.topics.values()):
+        return {name: topic.leader_epochs or () for name, topic in manifest.topics.items()}
+    read = read_backup(backup) if backup.exists() else None
+    if read is None or read.sha256 != manifest.backup_sha256:
+        raise Refused(
+            "The manifest is of an earlier release, and lacks the leader epochs.",
+            where=str(backup),
+            remedy=f"copy the {BACKUP_FILE} of the same `convert` there, and delete it afterwards",
+        )
+    epochs = {}
+    for name, plan in manifest.topics.items():
+        topic = read.image.topics.by_name(name)
+        assert topic is not None
+        states = map(topic.partition, range(len(plan.partitions)))
+        epochs[name] = [state.leader_epoch for state in states if state is not None]
+    return epochs
+
+
+def repair_brokers(order: RepairOrder, *, dry_run: bool, progress: Progress) -> Repair:
+    """Raises: Blocked, InvalidSettings, Refused, WrongUsage"""
+    brokers = [_read_broker(config) for config in order.configs]
+    _check_order(order, brokers)
+    exchange = None if order.exchange is None else Exchange(order.exchange, order.manifest)
+    with contextlib.ExitStack() as locks:
+        for broker in brokers:
+            locks.enter_context(host_files.locked(broker, dry_run=dry_run))
+        try:
+            repairs = _decide(order, exchange, progress)
+        except Unreadable as error:
+            remedy = "put the directory back from the disk's snapshot, or copy it again"
+            blocker = Blocker(code="unreadable", path=error.path, words=error.why, remedy=remedy)
+            raise Blocked(None, [blocker]) from None
+        if not dry_run:
+            _apply(repairs, order, exchange, progress)
+    lacks: dict[int, Sequence[str]] = {}
+    if exchange is not None:
+        lacks |= {id: report.lacks for id, report in exchange.reports.items()}
+    lacks |= {one.broker.id: one.lacks for one in repairs}
+    finished = {id for id, names in lacks.items() if not names}.union(order.lost)
+    return Repair(
+        brokers=repairs, waits_for=[one.id for one in order.manifest.brokers if one.id not in finished]
+    )
+
+
+def _read_broker(config: pathlib.Path) -> Broker:
+    settings = log_dirs.read_settings(config)
+    log_dirs.require_old_config(config, settings)
+    return log_dirs.read_broker(config, settings)
+
+
+def _check_order(order: RepairOrder, brokers: Sequence[Broker]) -> None:
+    named = Counter([*(one.id for one in brokers), *set(order.lost)])
+    if twice := [id for id, count in named.items() if count > 1]:
+        raise WrongUsage(f"Broker {twice[0]} is named twice.")
+    others = [str(one.id) for one in order.manifest.brokers if one.id not in named]
+    if others and order.exchange is None:
+        raise WrongUsage(
+            f"The repair needs brokers {', '.join(others)} too.",
+            why="they may have cut their logs to follow an empty leader",
+            remedy="name their server.properties too. If they are on other hosts, add --exchange DIRECTORY",
+        )
+    paths = [os.path.realpath(one.path) for broker in brokers for one in broker.directories]
+    for folder in filter(None, (order.exchange, order.aside)):
+        if any(folder.resolve().is_relative_to(path) for path in paths):
+            raise WrongUsage(f"{folder} is in a log directory.", why="Kafka would not start with it")
+
+
+def _decide(order: RepairOrder, exchange: Exchange | None, progress: Progress) -> list[BrokerRepair]:
+    examined = [_examine(_read_broker(config), order, progress) for config in order.configs]
+    local = {one.name: one.source for each in examined for one in each.holdings if one.source is not None}
+    repairs = [_with_sources(one, local, exchange) if one.has_run else one for one in examined]
+    for one in repairs:
+        raise_if_any(one.broker.id, _obstacles(one, order))
+    return repairs
+
+
+def _examine(broker: Broker, order: RepairOrder, progress: Progress) -> BrokerRepair:
+    plan, digest = order.manifest.broker(broker.id), content_digest(order.manifest)
+    if (
+        plan is None
+        or broker.cluster_id not in (None, order.manifest.cluster_id)
+        or {one.path for one in plan.directories} != {one.path for one in broker.directories}
+        or any(one.journal is not None and one.journal.manifest != digest for one in broker.directories)
+    ):
+        blocker = Blocker(
+            code="other-manifest",
+            path=str(broker.config),
+            words="the manifest is not for this broker with these log directories",
+            remedy="give the manifest of the last `convert`, and the file that `inspect` had",
+        )
+        raise Blocked(broker.id, [blocker])
+    unexpected = [
+        one
+        for one in log_dirs.unexpected_directories(broker)
+        if one.code != "not-closed" and not replacement.is_own_directory(os.path.basename(one.path))
+    ]
+    raise_if_any(broker.id, unexpected)
+    holdings = list(read_holdings(broker, plan, order.manifest, order.epochs, progress))
+    was_interrupted = any(one.unknown for one in broker.directories)
+    has_strays = any(one.strays for one in holdings)
+    has_run = broker.has_started or broker.reverted_from == digest or has_strays or was_interrupted
+    return BrokerRepair(broker=broker, plan=plan, holdings=holdings, has_run=has_run)
+
+
+def _with_sources(repair: BrokerRepair, local: Mapping[str, Log], exchange: Exchange | None) -> BrokerRepair:
+    replacements, lacks = [], []
+    for holding in repair.holdings:
+        if holding.is_whole:
+            continue
+        source = holding.source or local.get(holding.name)
+        if source is None and exchange is not None:
+            source = exchange.source_of(holding)
+        if source is None:
+            lacks.append(holding.name)
+        else:
+            replacements.append(Replacement(holding=holding, source=source))
+    return attrs.evolve(repair, replacements=replacements, lacks=lacks)
+
+
+def _obstacles(repair: BrokerRepair, order: RepairOrder) -> Iterator[Blocker]:
+    for one in repair.replacements:
+        if one.new_messages and not order.sets_aside_new_messages:
+            yield Blocker(
+                code="new-messages",
+                path=one.path,
+                words=f"clients have written {plural(one.new_messages, 'message')} at the offsets of the old ones",
+                remedy="add --set-aside-new-messages: their files are kept, but no broker serves them",
+            )
+    owners = Counter(stray.path for one in repair.holdings for stray in one.strays)
+    for path in (path for path, count in owners.items() if count > 1):
+        words = "Kafka has cut its name, which now fits several topics"
+        remedy = "move its topic's empty replica out of the log directory, and give this directory that name"
+        yield Blocker(code="ambiguous-stray", path=path, words=words, remedy=remedy)
+    for directory in repair.broker.directories if repair.has_run else ():
+        aside = pathlib.Path(order.aside_of(directory.path))
+        existing = next(path for path in (aside, *aside.parents) if path.exists())
+        if not existing.is_dir() or not os.access(existing, os.W_OK):
+            words = "this folder for the replaced replicas cannot be written"
+            yield Blocker(code="owner", path=str(aside), words=words, remedy="name another with --aside")
+
+
+def _apply(
+    repairs: Sequence[BrokerRepair], order: RepairOrder, exchange: Exchange | None, progress: Progress
+) -> None:
+    # A stray may be the source of another broker's copy, so it keeps its name until all copies are made.
+    for repair in repairs:
+        _replace(repair.broker, [one for one in repair.replacements if not one.is_own_stray], order, progress)
+    for repair in repairs:
+        _replace(repair.broker, [one for one in repair.replacements if one.is_own_stray], order, progress)
+        _lower_start_offsets(repair.broker, order.manifest)
+        if repair.has_run and not repair.lacks:
+            _finish(repair, order, progress)
+        if exchange is not None:
+            with progress("Copying replicas for other hosts", 0):
+                exchange.publish(repair.broker.id, repair.lacks, _sources_afterwards(repair))
+
+
+def _replace(
+    broker: Broker, replacements: Sequence[Replacement], order: RepairOrder, progress: Progress
+) -> None:
+    for directory in broker.directories:
+        if here := [one for one in replacements if one.directory == directory.path]:
+            with progress(f"Replacing replicas in {directory.path}", len(here)):
+                replacement.replace(directory, here, order.aside_of(directory.path))
+
+
+def _sources_afterwards(repair: BrokerRepair) -> dict[str, str]:
+    kept = {
+        one.name: one.replica.path for one in repair.holdings if one.replica and one.replica == one.source
+    }
+    return kept | {one.holding.name: one.path for one in repair.replacements}
+
+
+def _lower_start_offsets(broker: Broker, manifest: Manifest) -> None:
+    """On a broker that ran prepared, clients may have deleted those records on purpose."""
+    if broker.reverted_from == content_digest(manifest):
+        return
+    for directory in _read_broker(broker.config).directories:
+        if directory.journal is not None and broker.has_started:
+            continue
+        if starts := raised_start_offsets(directory, manifest):
+            host_files.update_checkpoint(directory, log_dirs.START_OFFSETS, starts)
+
+
+def _finish(repair: BrokerRepair, order: RepairOrder, progress: Progress) -> None:
+    """The metadata log of an unprepared broker leaves last: `prepare` refuses as long as it is there."""
+    broker = _read_broker(repair.broker.config)
+    for directory in broker.directories:
+        replacement.write_topic_ids(directory, repair.holdings)
+        unclosed = [
+            name for name in directory.replicas if segments.has_untrimmed_index(f"{directory.path}/{name}")
+        ]
+        if unclosed and directory.clean_shutdown:  # they were put here by hand
+            replacement.force_recovery(directory, unclosed, order.aside_of(directory.path))
+        if directory.journal is None:
+            _record_start(broker, directory, repair.plan, order.manifest, progress)
+    for stray in (stray for holding in repair.holdings for stray in holding.strays):
+        if os.path.exists(stray.path):
+            replacement.mark_leaving(stray.path)
+    for directory in broker.directories:
+        if directory.journal is None and directory.has_metadata_log:
+            replacement.mark_leaving(f"{directory.path}/{METADATA_LOG}")
+        replacement.move_out_leaving(directory.path, order.aside_of(directory.path))
+
+
+def _record_start(
+    broker: Broker, directory: LogDir, plan: BrokerPlan, manifest: Manifest, progress: Progress
+) -> None:
+    meta, digest = pathlib.Path(directory.path, META), content_digest(manifest)
+    earlier = directory.reverted if broker.reverted_from == digest else None
+    journal = Journal(
+        manifest=digest,
+        fingerprint=log_dirs.fingerprint_of(directory, progress),
+        kraft_config=str(log_dirs.kraft_config_path(broker.config)),
+        old_meta=meta.read_bytes().decode("latin-1"),
+        topic_id_files={},
+        strays=next(one.strays for one in plan.directories if one.path == directory.path),
+        started=True,
+        directory_id=None if earlier is None else earlier.directory_id,
+        metadata_end=log_dirs.metadata_end(broker),
+    )
+    host_files.replace_durably(f"{directory.path}/{REVERTED}", journal_bytes(journal), meta.stat())

@@ -1,0 +1,149 @@
+"""The guards that outlast a migration: `quorum status` and `reassign execute` ask the brokers what they run with.
+
+A KRaft broker rejects all dynamic configs together if one is too far from its file (see `effective`), and says so only
+in its own log. It then applies the retention of its file, and as a leader makes its followers delete too. `prepare`
+prevents that for the brokers of the move, but not for one that is added later, or whose file is written anew.
+"""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from quorate.admin.cli.command import Session
+from quorate.admin.cli.quorum_health import QuorumView
+from quorate.admin.cli.quorum_view import call_nodes
+from quorate.admin.offline_migration.effective import HOLD, HOLD_MS
+from quorate.metadata.configs.codes import ConfigSource, ResourceType
+from quorate.metadata.configs.keys import key_for
+from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.cluster_client import NoResponse
+from quorate.metadata.network.connection import CallFailed, Failure
+from quorate.metadata.protocol.configs import (
+    DescribeConfigsRequest,
+    DescribeConfigsResource,
+    DescribeConfigsResourceResult,
+)
+
+REMEDY: Final = "write the dynamic values into that broker's file, and restart it"
+
+_DYNAMIC: Final = (ConfigSource.DYNAMIC_BROKER, ConfigSource.DYNAMIC_DEFAULT_BROKER)
+_NO_ANSWER: Final = (NoResponse, CallFailed, RequestRejected)
+_AT_ONCE: Final = 100
+
+_Configs = Sequence[DescribeConfigsResourceResult]
+_Answers = dict[int, _Configs | str]
+"""By broker: its configs, or why it could not be asked."""
+
+
+@attrs.frozen(kw_only=True)
+class BrokerFindings:
+    """Sentences for the operator."""
+
+    rejections: tuple[str, ...]
+    unasked: tuple[str, ...]
+    holds: tuple[str, ...]
+
+
+async def with_broker_findings(session: Session, view: QuorumView) -> QuorumView:
+    """Asks only brokers that fetch from this quorum: the copy of a cluster has the original's registrations."""
+    observers = {one.id for one in view.replicas if one.role == "observer" and one.id is not None}
+    if view.is_ensemble or not observers:
+        return view
+    found = await check_brokers(session, observers)
+    return attrs.evolve(
+        view,
+        remarks=(*view.remarks, *(f"{words}; {REMEDY}" for words in found.rejections)),
+        warnings=(*view.warnings, *found.unasked, *found.holds),
+    )
+
+
+async def check_brokers(session: Session, ids: Collection[int]) -> BrokerFindings:
+    """Ignores the ids that are not of a registered broker."""
+    answers = await _ask(session, ids)
+    # A broker stores a change a moment before it applies it, so a difference must show twice.
+    answers |= await _ask(
+        session, [id for id, one in _described(answers).items() if any(rejected_values(one))]
+    )
+    rejections, holding = [], []
+    for id, configs in _described(answers).items():
+        if rejected := ", ".join(rejected_values(configs)):
+            rejections.append(f"broker {id} has rejected its dynamic configs: {rejected}")
+        if has_hold(configs):
+            holding.append(id)
+    unasked = tuple(
+        f"broker {id} could not be asked whether it applies the cluster's dynamic configs: {why}"
+        for id, why in answers.items()
+        if isinstance(why, str)
+    )
+    if unasked and not await _may_have_defaults(session):
+        unasked = ()
+    hold = (
+        f"brokers {', '.join(map(str, holding))} still have the hold of `migrate offline prepare`, which delays "
+        f"compaction and keeps removed segments: once `verify` has passed, remove {' and '.join(HOLD)} from their files"
+    )
+    return BrokerFindings(rejections=tuple(rejections), unasked=unasked, holds=(hold,) if holding else ())
+
+
+def rejected_values(configs: _Configs) -> Iterator[str]:
+    """Kafka describes the stored value as the first synonym, also while another one is in force."""
+    for config in configs:
+        key = key_for(ResourceType.BROKER, config.name)
+        if key is None or config.is_sensitive or not config.synonyms:
+            continue
+        stored = config.synonyms[0]
+        if stored.source not in _DYNAMIC or stored.name != config.name or stored.value is None:
+            continue
+        if key.canonical(config.value or "") != key.canonical(stored.value):
+            yield f"{config.name} is {config.value or 'not set'} instead of {stored.value}"
+
+
+def has_hold(configs: _Configs) -> bool:
+    in_file = {one.name: one.value for one in configs if one.config_source == ConfigSource.STATIC_BROKER}
+    return all(in_file.get(key) == str(HOLD_MS) for key in HOLD)
+
+
+def _described(answers: _Answers) -> Mapping[int, _Configs]:
+    return {id: one for id, one in answers.items() if not isinstance(one, str)}
+
+
+async def _ask(session: Session, ids: Collection[int]) -> _Answers:
+    if not ids:
+        return {}
+    try:
+        cluster, _ = await session.brokers()
+    except _NO_ANSWER:
+        cluster = None
+    if cluster is None or cluster.error_code is not ErrorCode.none:
+        return dict.fromkeys(sorted(ids), "its address is unknown; name a broker with --bootstrap")
+    brokers = [one for one in cluster.brokers if one.broker_id in ids]
+    answers: _Answers = {one.broker_id: "it is fenced" for one in brokers if one.is_fenced}
+    running = [one for one in brokers if not one.is_fenced]
+    for first in range(0, len(running), _AT_ONCE):
+        requests = {
+            one.broker_id: (Address(one.host, one.port), _request(str(one.broker_id)))
+            for one in running[first : first + _AT_ONCE]
+        }
+        for id, response in (await call_nodes(requests, session.request_options)).items():
+            if isinstance(response, Failure):
+                answers[id] = response.text
+                continue
+            for result in response.results:
+                is_described = result.error_code is ErrorCode.none
+                answers[id] = result.configs if is_described else result.error_code.name.upper()
+    return dict(sorted(answers.items()))
+
+
+async def _may_have_defaults(session: Session) -> bool:
+    """Without dynamic defaults, a new broker has nothing to reject."""
+    try:
+        response = await session.read(_request(""))
+    except _NO_ANSWER:
+        return True
+    return any(one.configs or one.error_code is not ErrorCode.none for one in response.results)
+
+
+def _request(broker: str) -> DescribeConfigsRequest:
+    resource = DescribeConfigsResource(resource_type=ResourceType.BROKER, resource_name=broker)
+    return DescribeConfigsRequest(resources=(resource,), include_synonyms=True)
