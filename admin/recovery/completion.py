@@ -53,8 +53,8 @@ def _missing_voters(view: QuorumView, image: MetadataImage, wanted: int | None) 
 
 def _absent_brokers(view: QuorumView, image: MetadataImage) -> list[int]:
     """A copied registration says "unfenced" until its session expires, so only a Fetch shows that a broker is there."""
-    fetching = {one.id for one in view.replicas if one.state == "in step"}
-    expected = {*image.cluster.brokers, *image.awaited_brokers}
+    fetching = {one.id for one in view.replicas if one.id is not None and one.state == "in step"}
+    expected: set[int] = {*image.cluster.brokers, *image.awaited_brokers}
     return sorted(one for one in expected if one not in fetching or not image.cluster.is_active(one))
 
 

@@ -11,6 +11,7 @@ import attrs
 
 from quorate.lab.sim import options
 from quorate.lab.sim.node import SimNode
+from quorate.lab.sim.slow_lookups import SlowLookups
 from quorate.metadata.raft.core.events import PeerFailure, ResignRequested
 
 if TYPE_CHECKING:
@@ -21,7 +22,7 @@ _NOTICED_WITHIN_MS: Final = 4_000
 """Check quorum ends a leadership within this time, so what is served afterwards is served despite the fault."""
 _LOOK_EVERY_MS: Final = 250
 _HAND_OVERS: Final = 3
-FAULTS: Final = ("leader_cannot_dial", "leader_cannot_be_dialled", "low_disk")
+FAULTS: Final = ("leader_cannot_dial", "leader_cannot_be_dialled", "low_disk", "slow_lookups")
 
 
 def draw_minority(seed: int) -> options.WorldOptions:
@@ -49,6 +50,7 @@ class LastingFault:
             "leader_cannot_dial": self._leader_cannot_dial,
             "leader_cannot_be_dialled": self._leader_cannot_be_dialled,
             "low_disk": self._low_disk,
+            "slow_lookups": self._slow_lookups,
         }
 
     def run(self, fault: str) -> None:
@@ -80,6 +82,12 @@ class LastingFault:
             successor = self._check_service("while one disk is low")
             successor.deliver(ResignRequested(successor.core.election.epoch, "the simulation wants it"))
         self._check_service("while one disk is low")
+
+    def _slow_lookups(self, leader: SimNode) -> None:
+        """The leader dies too, so the others need connections to names that they have never looked up."""
+        self._world.network.connect = SlowLookups(self._world.schedule).connect
+        leader.crash()
+        self._check_service("while name lookups are slow")
 
     def _other_voters(self, leader: SimNode) -> list[SimNode]:
         return [

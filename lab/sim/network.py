@@ -71,6 +71,8 @@ class Network:
         """Links on which requests fail immediately, as with a rejecting firewall."""
         self.undialable: set[tuple[NodeId, NodeId]] = set()
         """Links that drop requests but carry responses, as with a firewall that drops new connections."""
+        self.connect: Callable[[SimNode, SimNode, Callable[[], None]], None] | None = None
+        """If it is set, a request waits for a connection (`slow_lookups`)."""
         self.calls: dict[Token, Call] = {}
         self.loss, self.duplicate, self.damage = options.loss, options.duplicate, options.damage
         self.on_corruption: Callable[[], None] = lambda: None
@@ -96,7 +98,12 @@ class Network:
         target = self.nodes.get(message.peer.endpoint.port)
         if target is None:
             self._send_to_unused_port(source, message)
-            return
+        elif self.connect is None:
+            self._send(source, target, message)
+        else:
+            self.connect(source, target, partial(self._send, source, target, message))
+
+    def _send(self, source: "SimNode", target: "SimNode", message: SendRequest) -> None:
         copies = 2 if self.duplicate and self._rng.random() < self.duplicate else 1
         for _ in range(copies):
             self._last_token += 1
@@ -284,6 +291,7 @@ class Network:
         self.cut.clear()
         self.broken.clear()
         self.undialable.clear()
+        self.connect = None
         self.slow.clear()
         self.narrow.clear()
         self.loss = self.duplicate = self.damage = 0.0

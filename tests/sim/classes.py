@@ -317,7 +317,7 @@ CLASSES: Final = (
         33,
         "the lasting fault of a minority stops a healthy majority",
         "our own",
-        ("confirmation_needs_dialling", "space_of_voters_is_unknown"),
+        ("confirmation_needs_dialling", "space_of_voters_is_unknown", "late_lookup_is_dropped"),
     ),
 )
 

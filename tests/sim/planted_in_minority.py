@@ -5,6 +5,7 @@ from unittest.mock import patch
 import attrs
 
 from quorate.lab.sim import options
+from quorate.metadata.network.address_cache import AddressCache
 from quorate.metadata.raft.core import disk_health, replication
 from tests.sim.planted_bugs import planted
 
@@ -27,4 +28,14 @@ def confirmation_needs_dialling():
 @planted("A leader with a low disk does not learn that others have room.", within=2, worlds=one_low_member)
 def space_of_voters_is_unknown():
     with patch.object(disk_health, "on_begin_response", lambda core, voter_id, response: None):
+        yield
+
+
+def slow_resolver(seed):
+    return options.WorldOptions(lasting_fault="slow_lookups")
+
+
+@planted("The answer of a lookup is dropped if its connection has given up.", within=2, worlds=slow_resolver)
+def late_lookup_is_dropped():
+    with patch.object(AddressCache, "on_found", lambda cache, name, found: cache.on_failed(name, "too late")):
         yield
