@@ -21,12 +21,13 @@ from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.connection import CallFailed, ClientSecurity, ConnectFailed, Connection, connect
 from quorate.metadata.protocol.ensemble import DescribeMemberRequest, DescribeMemberResponse
 from quorate.metadata.raft.core.voters import VoterSet
+from quorate.metadata.zookeeper.lineage import replaces
 
 _ASK_EVERY_TIMEOUTS: Final = 5
 """Fetch timeouts between two questions of a running member to a peer."""
 _ASK_AGAIN_S: Final = 0.5
 """The pause instead, while its ensemble is not known to have a majority of the listed servers, or the peer
-to have this member's newest format."""
+to be a member of it with this member's newest format."""
 _NOT_ASKED: Final = "it has not asked the other members yet"
 
 Answers = Mapping[NodeId, DescribeMemberResponse | str]
@@ -35,7 +36,7 @@ Answers = Mapping[NodeId, DescribeMemberResponse | str]
 _log = structlog.get_logger("zookeeper")
 
 
-def describe_member(config: MemberConfig, cluster_id: str) -> DescribeMemberResponse:
+def describe_member(config: MemberConfig, cluster_id: str, rivals: "Rivals") -> DescribeMemberResponse:
     servers = config.settings.server_lines()
     return DescribeMemberResponse(
         member_id=config.member_id,
@@ -43,6 +44,8 @@ def describe_member(config: MemberConfig, cluster_id: str) -> DescribeMemberResp
         servers=servers,
         oldest_format=READ_FORMATS[0],
         newest_format=READ_FORMATS[-1],
+        successor_id=rivals.met_successor_id,
+        stands_down=rivals.stands_down,
     )
 
 
@@ -82,11 +85,11 @@ async def _describe(
     return response
 
 
-async def ask_peers(config: MemberConfig, security: ClientSecurity) -> Answers:
+async def ask_peers(config: MemberConfig, security: ClientSecurity, timeout_ms: int | None = None) -> Answers:
     answers: dict[NodeId, DescribeMemberResponse | str] = {}
 
     async def ask_one(peer: NodeId) -> None:
-        answers[peer] = await ask(config, peer, security, config.quorum.request_timeout_ms)
+        answers[peer] = await ask(config, peer, security, timeout_ms or config.quorum.request_timeout_ms)
 
     async with trio.open_nursery() as nursery:
         for peer in config.peers:
@@ -122,9 +125,15 @@ def strangers(config: MemberConfig, cluster_id: str, answers: Answers) -> Iterat
         elif one.cluster_id and not cluster_id:
             of_ensemble, cluster_id = peer, one.cluster_id
         elif one.cluster_id not in ("", cluster_id):
+            newer = ""
+            if replaces(one.cluster_id, cluster_id):
+                newer = f"; that of member {peer} is the successor"
+            elif replaces(cluster_id, one.cluster_id):
+                newer = f"; that of member {of_ensemble} is the successor"
             yield (
                 f"members {of_ensemble} and {peer} belong to different ensembles, {cluster_id} and "
-                f"{one.cluster_id:.40}: stop the member whose data is not wanted, and empty its directory but for myid"
+                f"{one.cluster_id:.40}{newer}: stop the member whose data is not wanted, and move its files away "
+                "except myid"
             )
 
 
@@ -173,7 +182,10 @@ def _roles(servers: Mapping[NodeId, Server]) -> str:
 class Rivals:
     """Which listed servers are of this member's ensemble, and which of another one.
 
-    A server keeps its last answer while it is silent: a rival that is cut off still has clients.
+    A member that knows of a successor (see `lineage`) stands down, whatever its majority. Any other ensemble is a rival,
+    and so is a predecessor that does not say that it stands down. Among rivals, only one with a majority serves.
+
+    A server keeps its last answer while it is silent: a rival or a successor that is cut off still has clients.
     Only participants count for a majority, so at most one ensemble has it, and observers may be down.
     """
 
@@ -182,17 +194,57 @@ class Rivals:
         self._own = {config.member_id}
         self._rivals: set[NodeId] = set()
         self._unasked = set(config.peers)
+        self._successors: dict[NodeId, str] = {}
+        """The cluster ids of the peers that belong to a successor."""
+        self._reported: dict[NodeId, str] = {}
+        """The successors that peers have met. These are not passed on, or two members would keep each other down."""
 
     def note(self, peer: NodeId, answer: DescribeMemberResponse | str) -> None:
         self._unasked.discard(peer)
+        self._reported.pop(peer, None)
         if isinstance(answer, str):
             return
         self._own.discard(peer)
         self._rivals.discard(peer)
-        if answer.cluster_id not in ("", self._cluster_id):
+        self._successors.pop(peer, None)
+        if not answer.cluster_id:
+            return
+        if answer.cluster_id == self._cluster_id:
+            if answer.member_id == peer:
+                self._own.add(peer)
+            if replaces(answer.successor_id, self._cluster_id):
+                self._reported[peer] = answer.successor_id
+        elif replaces(answer.cluster_id, self._cluster_id):
+            self._successors[peer] = answer.cluster_id
+        elif not (answer.stands_down and replaces(self._cluster_id, answer.cluster_id)):
             self._rivals.add(peer)
-        elif answer.cluster_id and answer.member_id == peer:
-            self._own.add(peer)
+
+    @property
+    def met_successor_id(self) -> str:
+        """It is empty if no peer belongs to a successor."""
+        return min(self._successors.values(), default="")
+
+    @property
+    def stands_down(self) -> bool:
+        """A peer that was not asked yet may belong to a successor."""
+        return bool(self._unasked or self._successors or self._reported)
+
+    @property
+    def why_replaced(self) -> str | None:
+        """It is None unless this member knows of a successor."""
+        if self._successors:
+            peer, successor = min(self._successors.items())
+            witness = f"which has answered at server.{peer}"
+        elif self._reported:
+            peer, successor = min(self._reported.items())
+            witness = f"which member {peer} has met"
+        else:
+            return None
+        return (
+            f"a recovery or a restore has replaced its ensemble with {successor}, {witness}. To keep the new tree, stop "
+            "the old members, move their files away except myid, and start them. To keep the old tree, do that with "
+            "the new members instead; if they are gone for good, restart the old ones. See docs/recovery.md"
+        )
 
     @property
     def has_majority(self) -> bool:
@@ -202,15 +254,15 @@ class Rivals:
     @property
     def found(self) -> str | None:
         """`why_not_serving`, once it has asked."""
-        return None if self._unasked else self.why_not_serving
+        return self.why_replaced if self._unasked else self.why_not_serving
 
     @property
     def why_not_serving(self) -> str | None:
         """None without rivals too: the new members of a server that grows are empty, or down."""
-        if self.has_majority or not (self._unasked or self._rivals):
+        if self.stands_down:
+            return self.why_replaced or _NOT_ASKED
+        if self.has_majority or not self._rivals:
             return None
-        if self._unasked:
-            return _NOT_ASKED
         voters, rivals = (
             self._config.settings.voters,
             ", ".join(f"server.{at}" for at in sorted(self._rivals)),
@@ -248,6 +300,12 @@ class Findings:
                 _log.warning(text, member=config.member_id)
         self._logged = set(found)
 
+    def _is_settled(self, answer: DescribeMemberResponse | str) -> bool:
+        """A silent peer may return as a successor, so it is asked often."""
+        if isinstance(answer, str) or answer.successor_id:
+            return False
+        return answer.cluster_id == self._cluster_id and answer.newest_format >= READ_FORMATS[-1]
+
     async def keep_asking(
         self,
         security: ClientSecurity,
@@ -275,8 +333,7 @@ class Findings:
                     )
                 due = trio.current_time() + _ASK_EVERY_TIMEOUTS * config.fetch_timeout_ms / 1000
                 await trio.sleep(_ASK_AGAIN_S)
-                is_current = formats.get(peer, 0) >= READ_FORMATS[-1]
-                while is_current and rivals.has_majority and trio.current_time() < due:  # noqa: ASYNC110
+                while self._is_settled(answer) and rivals.has_majority and trio.current_time() < due:  # noqa: ASYNC110
                     await trio.sleep(_ASK_AGAIN_S)
 
         async with trio.open_nursery() as nursery:

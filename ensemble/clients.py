@@ -65,6 +65,8 @@ class ClientPorts:
     def __init__(self, config: MemberConfig, warnings: RateLimitedWarnings, *, reserved: int = 0) -> None:
         """`reserved`: the connections of the process that clients do not get."""
         self.buffers: Final = BufferBudget(config.settings.limits, self._closed_for_buffers)
+        self.why_waiting: str | None = None
+        """The reason that `srvr` gives until `attach`."""
         self._config, self._warnings = config, warnings
         self._started: _Started | None = None
         self._ports = {"clientPort": -1, "secureClientPort": -1}
@@ -218,7 +220,7 @@ class ClientPorts:
 
     def _status(self) -> Status | NotServing:
         if self._started is None:
-            return NotServing()
+            return NotServing(self.why_waiting)
         config, (member, node, rivals) = self._config, self._started
         if (mode := self.mode) is None:
             return NotServing(rivals.found)

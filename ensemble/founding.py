@@ -5,6 +5,7 @@ vote (`raft.core.joining`). So does a member whose disk was wiped: an empty disk
 all voters answer that they are empty does the one with the lowest id found a quorum of one.
 
 A member whose own line has a wildcard address also learns from its peers under which name they reach it.
+A member whose ensemble was replaced waits here too, before it opens its log, so that its files stay as they are.
 """
 
 import random
@@ -17,6 +18,7 @@ import trio
 from quorate.ensemble.agreement import (
     Answers,
     Findings,
+    Rivals,
     ask_peers,
     other_members,
     responses,
@@ -49,11 +51,8 @@ async def wait_for_peers(
 
     `cluster_id`: that of its log, and then there is no plan; empty if it has none.
     """
-    service, findings, pause_s = (
-        WaitingService(config, cluster_id),
-        Findings(config, cluster_id),
-        _FIRST_PAUSE_S,
-    )
+    findings, pause_s = Findings(config, cluster_id), _FIRST_PAUSE_S
+    service = WaitingService(config, cluster_id, findings.rivals)
     async with background_tasks() as nursery:
         await nursery.start(security.listener(service).serve, sources)
         while True:
@@ -79,6 +78,39 @@ async def wait_for_peers(
     if known:
         return config, _plan(config, known[0], Quorum.NONE)
     return config, _plan(config, uuid_to_text(random_uuid(rng)), Quorum.STANDALONE)
+
+
+async def look_for_successor(
+    config: MemberConfig, rivals: Rivals, security: PeerSecurity, timeout_ms: int | None = None
+) -> None:
+    for peer, answer in (await ask_peers(config, security.login, timeout_ms)).items():
+        rivals.note(peer, answer)
+
+
+async def wait_while_replaced(
+    config: MemberConfig,
+    cluster_id: str,
+    rivals: Rivals,
+    sources: Sequence[trio.SocketListener],
+    security: PeerSecurity,
+) -> None:
+    """Returns when the operator has given up the successor. Closes the sources."""
+    service = WaitingService(config, cluster_id, rivals)
+    async with background_tasks() as nursery:
+        await nursery.start(security.listener(service).serve, sources)
+        while (why := rivals.why_replaced) is not None:
+            if why != service.why:
+                _log.warning(f"member {config.member_id} serves no clients: {why}", member=config.member_id)
+                service.why = why
+            await trio.sleep(_LONGEST_PAUSE_S)
+            await look_for_successor(config, rivals, security)
+    _log.info("its ensemble has no successor any more, so it starts", member=config.member_id)
+
+
+async def is_awaited(config: MemberConfig, security: PeerSecurity) -> bool:
+    """Whether a recovered or restored ensemble still lacks this member, which is then meant to be empty."""
+    answers = await ask_peers(config, security.login)
+    return any(one.awaits_sender for one in responses(answers).values())
 
 
 def with_reported_host(config: MemberConfig, answers: Answers) -> MemberConfig:

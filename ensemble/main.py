@@ -12,15 +12,21 @@ import attrs
 import structlog
 import trio
 
-from quorate.ensemble.agreement import Findings, ask, ask_peers
+from quorate.ensemble.agreement import Findings, Rivals, ask, ask_peers
 from quorate.ensemble.clients import ClientPorts, is_current
 from quorate.ensemble.config import NO_ENDPOINT, MemberConfig, standalone_config
-from quorate.ensemble.founding import wait_for_peers, with_reported_host
+from quorate.ensemble.founding import (
+    is_awaited,
+    look_for_successor,
+    wait_for_peers,
+    wait_while_replaced,
+    with_reported_host,
+)
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.member import REPLICA_LIMITS, Member
 from quorate.ensemble.peers import ForwardLinks, PeerSecurity, PeerService
 from quorate.ensemble.storage.conversion import prepare_directory
-from quorate.ensemble.storage.log_trace import leave_trace
+from quorate.ensemble.storage.log_trace import LogMissing, leave_trace
 from quorate.ensemble.storage.new_ensemble import has_empty_log, remove_log
 from quorate.metadata.network.accepting import RateLimitedWarnings
 from quorate.metadata.network.addresses import Address, is_wildcard
@@ -59,6 +65,8 @@ from quorate.metadata.zookeeper.sessions import TICK_MS
 
 _POLL_S: Final = 0.005
 _DUPLICATE_MS: Final = 500
+_SUCCESSOR_MS: Final = 500
+"""A silent peer delays Raft's start by this much. A slower successor is still found before any client is served."""
 _REJOIN: Final = "move the member's files away, except myid, and start it"
 
 _log = structlog.get_logger("zookeeper")
@@ -134,13 +142,15 @@ async def running_member(config: MemberConfig, *, files: Files | None = None) ->
         outer.enter_context(explaining_set_back(config.directory, _REJOIN))
         nursery = await outer.enter_async_context(background_tasks())
         with in_members_words():
-            converted = prepare_directory(config, files)
+            converted = await _prepare(config, files, security)
             with _locked(config, files or RealFiles()) as cluster_id:
                 await _refuse_duplicate(config, security)
                 address = await _serve_clients(stack, nursery, config, ports)
                 metrics = await _bind(stack, config.metrics_address, "metricsProvider.httpPort")
                 plan, rng = None, random.Random()
-                if not cluster_id:
+                if cluster_id:
+                    await _yield_to_successor(stack, config, cluster_id, security, ports, metrics)
+                else:
                     async with _probes_while_waiting(config, metrics):
                         sources = await _bind_for_peers(stack, config)
                         config, plan = await wait_for_peers(config, "", sources, security, rng)
@@ -165,6 +175,35 @@ async def running_member(config: MemberConfig, *, files: Files | None = None) ->
 
 
 # ---- the directory -----------------------------------------------------------------------------------
+
+
+async def _prepare(config: MemberConfig, files: Files | None, security: PeerSecurity) -> tuple[str, ...]:
+    try:
+        return prepare_directory(config, files)
+    except LogMissing:
+        if not await is_awaited(config, security):
+            raise
+    return prepare_directory(config, files, may_be_empty=True)
+
+
+async def _yield_to_successor(
+    stack: contextlib.AsyncExitStack,
+    config: MemberConfig,
+    cluster_id: str,
+    security: PeerSecurity,
+    ports: ClientPorts,
+    metrics: Sequence[trio.SocketListener],
+) -> None:
+    """Keeps the log closed while a successor has replaced this member's ensemble. All probes give the reason."""
+    rivals = Rivals(config, cluster_id)
+    await look_for_successor(config, rivals, security, _SUCCESSOR_MS)
+    if rivals.why_replaced is None:
+        return
+    ports.why_waiting = rivals.why_replaced
+    async with _probes_while_waiting(config, metrics, rivals.why_replaced):
+        sources = await _bind_for_peers(stack, config)
+        await wait_while_replaced(config, cluster_id, rivals, sources, security)
+    ports.why_waiting = None
 
 
 @contextlib.contextmanager
@@ -379,14 +418,14 @@ async def _serve_peers(
 
 @contextlib.asynccontextmanager
 async def _probes_while_waiting(
-    config: MemberConfig, sources: Sequence[trio.SocketListener]
+    config: MemberConfig, sources: Sequence[trio.SocketListener], why: str | None = None
 ) -> AsyncIterator[None]:
     """A member that waits for its peers is alive. The sources stay open, so no probe is refused afterwards."""
     async with background_tasks() as nursery:
         if sources:
             from quorate.metadata.server.metrics.endpoint import Endpoint
 
-            checks = {"quorum": f"member {config.member_id} waits for its peers"}
+            checks = {"quorum": why or f"member {config.member_id} waits for its peers"}
             copies = [trio.SocketListener(one.socket.dup()) for one in sources]
             await nursery.start(
                 Endpoint(bytes, readiness=lambda: checks, content_type="text/plain").serve, copies

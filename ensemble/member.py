@@ -303,7 +303,7 @@ class Member(StateMachine):
             raise InvariantViolated(
                 f"the committed batch at offset {batch.base_offset}, epoch {batch.epoch}, cannot be applied: "
                 f"{error!r}. A newer release wrote it, or this member's disk is damaged. Upgrade the member, "
-                "or give it an empty directory so that it fetches the log again."
+                "or move its files away except myid, so that it fetches the log again."
             ) from error
 
     def _apply(self, entry: Entry) -> Steps[None]:

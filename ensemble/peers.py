@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 import attrs
 
-from quorate.ensemble.agreement import Findings, describe_member
+from quorate.ensemble.agreement import Findings, Rivals, describe_member
 from quorate.ensemble.config import NO_ENDPOINT, MemberConfig
 from quorate.ensemble.forward import (
     Forward,
@@ -58,6 +58,7 @@ from quorate.metadata.protocol.configs import (
 )
 from quorate.metadata.protocol.ensemble import (
     DescribeMemberRequest,
+    DescribeMemberResponse,
     ForwardRequest,
     ForwardResponse,
 )
@@ -69,6 +70,7 @@ from quorate.metadata.raft.fetch_codec import RequestReader
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.server.queries.cluster import CONTROLLERS
 from quorate.metadata.server.quorum_service import QuorumService
+from quorate.metadata.zookeeper.lineage import is_successor
 
 MAX_CONNECTIONS: Final = 256
 """Of the peers' listener. A member makes five to another."""
@@ -115,15 +117,19 @@ class PeerSecurity:
 class WaitingService:
     """The `call.Service` of a member that waits for its peers. `cluster_id`: empty without a log."""
 
-    def __init__(self, config: MemberConfig, cluster_id: str) -> None:
+    def __init__(self, config: MemberConfig, cluster_id: str, rivals: Rivals) -> None:
         self.serves = frozenset(kind.api_key for kind in _DESCRIBING)
         self.why = "it asks its peers"
-        self._config, self._cluster_id = config, cluster_id
+        self._config, self._cluster_id, self._rivals = config, cluster_id, rivals
 
     def api_versions(
         self, listener_name: str, request: ApiVersionsRequest | None = None
     ) -> ApiVersionsResponse:
-        return ApiVersionsResponse(api_keys=offered((*self.serves, ApiVersionsRequest.api_key)))
+        return ApiVersionsResponse(
+            api_keys=offered((*self.serves, ApiVersionsRequest.api_key)),
+            # Without an id, `quorum status` takes the member's disk for lost.
+            replica_id=self._config.member_id if self._cluster_id else -1,
+        )
 
     def handle(self, call: Call) -> None:
         if isinstance(call.request, MetadataRequest):
@@ -132,7 +138,7 @@ class WaitingService:
             remark = f"member {self._config.member_id} waits: {self.why}"
             call.respond(DescribeQuorumResponse(error_code=ErrorCode.not_leader_or_follower, remarks=remark))
         else:
-            call.respond(describe_member(self._config, self._cluster_id))
+            call.respond(describe_member(self._config, self._cluster_id, self._rivals))
 
 
 class PeerService:
@@ -156,15 +162,34 @@ class PeerService:
         elif call.api_key in self._quorum.raft.serves:
             self._quorum.raft.handle(call)
         elif isinstance(request, DescribeMemberRequest):
-            call.respond(describe_member(self._config, self._node.config.cluster_id))
+            call.respond(self._describe_member(request))
         elif isinstance(request, DescribeQuorumRequest):
             response = self._quorum.describe_quorum(request)
             remarks = "\n".join([*response.remarks.splitlines(), *self._findings.problems, *self._low_disk()])
-            call.respond(attrs.evolve(response, remarks=remarks))
+            warnings = "\n".join([*response.warnings.splitlines(), *self._missing_votes()])
+            call.respond(attrs.evolve(response, remarks=remarks, warnings=warnings))
         elif isinstance(request, DescribeConfigsRequest):
             call.respond(self._describe_disk(request))
         else:
             call.respond(self._describe_members(request))
+
+    def _describe_member(self, request: DescribeMemberRequest) -> DescribeMemberResponse:
+        cluster_id, voters = self._node.config.cluster_id, self._node.voters.last.ids
+        # A member that does not vote yet may not know all voters.
+        is_missing = self._config.member_id in voters and request.member_id not in voters
+        response = describe_member(self._config, cluster_id, self._findings.rivals)
+        return attrs.evolve(response, awaits_sender=is_missing and is_successor(cluster_id))
+
+    def _missing_votes(self) -> list[str]:
+        """It is only a warning, because it is also a step of adding or removing a member."""
+        listed = self._config.settings.voters
+        missing = sorted(listed - set(self._node.voters.last.ids))
+        if not missing or not self._node.leads:
+            return []
+        return [
+            f"The voters include only {len(listed) - len(missing)} of the {len(listed)} listed participants, so writes "
+            f"reach fewer disks than the server lines say. Without a vote: member {', '.join(map(str, missing))}."
+        ]
 
     def _low_disk(self) -> list[str]:
         text = (

@@ -27,7 +27,7 @@ SHOWN_WORDS: Final = {
     "asked": "unknown",
 }
 """The roles and states that people see, where the JSON document keeps an older word."""
-EMPTY_MEMBER: Final = "empty its directory except for myid, and start it"
+EMPTY_MEMBER: Final = "move its files away except myid, and start it"
 """What a member of an ensemble needs where a controller is formatted again."""
 _SEVERAL_ENSEMBLES_REMEDY: Final = (
     f"keep one of them. On every member of the others: stop it, {EMPTY_MEMBER}. Changes that were written to the "
@@ -192,7 +192,7 @@ class QuorumView:
                 return f"if its former disk is lost, run `quorate quorum replace-controller {replaced[0]}`"
             return None
         if self._has_lost_majority and self.is_ensemble:
-            then = "then empty the other members' directories except for myid, and start all members"
+            then = "then move the other members' files away except myid, and start all members"
             return _RECOVER.format(nodes="members", then=then)
         if self._has_lost_majority:
             then = "then format the others with --no-initial-controllers, and add them as voters"

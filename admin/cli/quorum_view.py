@@ -216,7 +216,8 @@ def remarks(responses: Collection[Any]) -> tuple[str, ...]:
     texts = [one.remarks for one in responses if isinstance(one, DescribeQuorumResponse)]
     if has_members(responses):  # Raft words its remedies for controllers
         texts = [
-            re.sub(r"format (\w+ directory[\w ]*?) again", r"empty \1 except for myid", one) for one in texts
+            re.sub(r"format (\w+ directory[\w ]*?) again", r"move the files of \1 away except myid", one)
+            for one in texts
         ]
     return _distinct_lines(texts)
 

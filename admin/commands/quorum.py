@@ -116,6 +116,7 @@ async def check_recovery(
 
     The quorum must be healthy and have all its voters. Every broker must serve, and every partition must have a leader
     and its replicas in sync. With inventories, no partition may be shorter than it was on the disks.
+    In an ensemble, every member with a server line must have the new tree, and every participant must vote.
     """
     # The image and the readers of disks are slow to import, and no other command of this group needs them.
     from quorate.admin.recovery.completion_check import recovery_problems

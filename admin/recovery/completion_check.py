@@ -17,6 +17,7 @@ from quorate.admin.recovery.completion import (
     unfinished_steps,
 )
 from quorate.admin.recovery.disks import Disks
+from quorate.admin.recovery.member_completion import ensemble_problems
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
@@ -30,10 +31,12 @@ _PARTITIONS_PER_REQUEST: Final = 5_000
 async def recovery_problems(
     session: Session, view: QuorumView, *, voters: int | None, disks: Disks | None, at_brokers: RequestOptions
 ) -> list[str]:
-    """Returns nothing if the recovery is finished. For an ensemble, its status says all."""
+    """Returns nothing if the recovery is finished."""
     problems = view.problems()
-    if view.leader_id is None or view.is_ensemble or len(view.quorums) > 1:
+    if view.leader_id is None or len(view.quorums) > 1:
         return problems
+    if view.is_ensemble:
+        return problems + await ensemble_problems(session, view, voters)
     image = await committed_image(session)
     problems += unfinished_steps(view, image, voters)
     if disks is not None:

@@ -2,6 +2,7 @@
 
 import contextlib
 import pathlib
+import random
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -18,13 +19,13 @@ from quorate.admin.directories.backup_file import (
 )
 from quorate.admin.directories.member_log import TreeBuilder, replay_tree
 from quorate.admin.directories.new_directory import check_is_empty
-from quorate.admin.directories.salvage import salvage
+from quorate.admin.directories.salvage import UNKNOWN_CLUSTER, salvage
 from quorate.admin.recovery.new_quorum import SourceChanged
 from quorate.ensemble.agreement import ask_peers, responses
 from quorate.ensemble.config import NO_ENDPOINT, MemberConfig
 from quorate.ensemble.peers import PeerSecurity
 from quorate.ensemble.storage.conversion import found_ensemble, import_tree, snapshot_batches
-from quorate.ensemble.storage.new_ensemble import end_sessions, first_zxid, replace_log, source_of_recovery
+from quorate.ensemble.storage.new_ensemble import first_zxid, replace_log, source_of_recovery, take_over
 from quorate.ensemble.storage.source import Source
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.ids import NodeId
@@ -33,6 +34,7 @@ from quorate.metadata.raft.log.files import RealFiles, copy_file, failing_storag
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, DirectoryLock, MetaProperties, read_meta
 from quorate.metadata.raft.log.ownership import copy_access
 from quorate.metadata.records import SnapshotHeaderRecord
+from quorate.metadata.zookeeper.lineage import successor_id
 from quorate.metadata.zookeeper.state import ServerState
 
 _MYID: Final = "myid"
@@ -135,6 +137,8 @@ class Founded:
     """The directory of the first voter of a new ensemble."""
 
     directory: pathlib.Path
+    source_id: str
+    """The cluster id of the copy."""
     meta: MetaProperties
     zxid: int
     """All later zxids are above it."""
@@ -151,15 +155,24 @@ class Founded:
 
     def lines(self) -> list[str]:
         member = f"member {self.meta.node_id}"
+        succession = f"Members of ensemble {self.source_id} stop serving when they reach it."
+        if self.source_id == UNKNOWN_CLUSTER:
+            succession = (
+                "The old cluster id is unknown, so a majority of old members would still serve the old tree."
+            )
         return [
             "",
             f"Created ensemble {self.meta.cluster_id} with {member} as its only voter, in {self.directory}.",
-            f"Its zxids are above {self.zxid:#x}. All sessions have ended, with their ephemeral znodes.",
+            f"Its zxids are above {self.zxid:#x}.",
+            "No session can be resumed. Each keeps its ephemeral znodes for its timeout after the start.",
+            succession,
             *([] if self.aside is None else [f"The old log is kept in {self.aside}."]),
             "",
             "Next:",
             "  stop every other member, and move its files away, except myid (those in dataLogDir too)",
+            "  wait until maxSessionTimeout has passed since the last old member stopped: the copy may lack held locks",
             f"  start {member}, then the others: they fetch the tree, and become voters by themselves",
+            "  unless it is a standalone server, run `quorate quorum check-recovery` on a peers' port until it passes",
         ]
 
 
@@ -167,16 +180,22 @@ def restore_member(
     backup: TreeBackup, state: ServerState[Any], config: MemberConfig, epoch_above: int
 ) -> Founded:
     """Raises: StorageRefused, StorageFailed: see `import_tree`."""
-    now_ms = wall_ms()
-    zxid = first_zxid([backup.snapshot_id.epoch, state.last_zxid >> 32, epoch_above], now_ms)
-    end_sessions(state, zxid, now_ms)
-    import_tree(config, lambda: Source(state=state, snapshot=None, replayed=0, notes=()))
+    zxid = first_zxid([backup.snapshot_id.epoch, state.last_zxid >> 32, epoch_above], wall_ms())
+    take_over(state, zxid)
+    cluster_id = _successor_of(backup.cluster_id)
+    import_tree(
+        config, lambda: Source(state=state, snapshot=None, replayed=0, notes=(), new_cluster_id=cluster_id)
+    )
     meta = read_meta(_FILES, config.directory, ENSEMBLE_FORMAT)
-    return Founded(directory=config.directory, meta=meta, zxid=zxid)
+    return Founded(directory=config.directory, source_id=backup.cluster_id, meta=meta, zxid=zxid)
+
+
+def _successor_of(source_id: str) -> str:
+    return successor_id(source_id, wall_ms(), random.SystemRandom())
 
 
 def peers_with_log(config: MemberConfig) -> list[NodeId]:
-    """The running ones. They would be rivals of a restored member, also if they have founded an empty ensemble."""
+    """The running ones. They would not join a restored member, also if they have founded an empty ensemble."""
     answers = trio.run(ask_peers, config, PeerSecurity(config).login)
     return [peer for peer, one in responses(answers).items() if one.cluster_id]
 
@@ -196,11 +215,13 @@ def recover_member(
     """
     member_id = info.meta.node_id
     endpoint = info.voters.endpoint(member_id) or NO_ENDPOINT
-    end_sessions(state, zxid, wall_ms())
+    take_over(state, zxid)
+    source_id = info.meta.cluster_id
+    cluster_id = _successor_of(source_id)
     with _unchanged(directory, info):
         if into is None:
-            meta, aside = replace_log(_FILES, directory, member_id, endpoint, state)
-            return Founded(directory=directory, meta=meta, zxid=zxid, aside=aside)
+            meta, aside = replace_log(_FILES, directory, member_id, endpoint, state, cluster_id)
+            return Founded(directory=directory, source_id=source_id, meta=meta, zxid=zxid, aside=aside)
         target = into.absolute()
         if target.resolve() == directory.resolve():
             raise Refused("--into names the source.", where=str(into), remedy="leave out --into")
@@ -210,8 +231,8 @@ def recover_member(
             copy_access(directory, target)
             if (directory / _MYID).is_file():
                 copy_file(_FILES, directory / _MYID, target / _MYID)
-            meta = found_ensemble(_FILES, target, member_id, endpoint, state)
-        return Founded(directory=target, meta=meta, zxid=zxid)
+            meta = found_ensemble(_FILES, target, member_id, endpoint, state, cluster_id=cluster_id)
+        return Founded(directory=target, source_id=source_id, meta=meta, zxid=zxid)
 
 
 @contextlib.contextmanager

@@ -69,15 +69,20 @@ MAX_ZXID: Final = 2**62
 """It leaves room for a billion elections."""
 
 
-def prepare_directory(config: MemberConfig, files: Files | None = None) -> tuple[str, ...]:
+def prepare_directory(
+    config: MemberConfig, files: Files | None = None, *, may_be_empty: bool = False
+) -> tuple[str, ...]:
     """Comes before each start. Converts the files of releases 0.1, and returns lines for the operator.
+
+    With `may_be_empty`, a member that has run before needs no log.
 
     Raises:
         StorageRefused: the member would serve an empty or an outdated tree. StorageFailed: an I/O error.
     """
     files, directory = files or RealFiles(), config.directory
     with failing_storage("Preparing the directory", directory):
-        check_trace(config, files, has_tree=_has_tree(files, directory))
+        if not may_be_empty:
+            check_trace(config, files, has_tree=_has_tree(files, directory))
         _make_directory(files, directory)
         names = files.names(directory)
         _check_no_recovery(directory, names)
@@ -233,7 +238,15 @@ def _convert(config: MemberConfig, read: Callable[[], Source], files: Files) -> 
     fingerprints = b"".join(log_fingerprint(files, place) for place in _apaches_places(config))
     source, own = read(), config.endpoint(config.member_id)
     endpoint = NO_ENDPOINT if is_wildcard(own.host) else own
-    found_ensemble(files, directory, config.member_id, endpoint, source.state, fingerprints)
+    found_ensemble(
+        files,
+        directory,
+        config.member_id,
+        endpoint,
+        source.state,
+        fingerprints,
+        cluster_id=source.new_cluster_id,
+    )
     return source
 
 
@@ -244,13 +257,15 @@ def found_ensemble(
     endpoint: Endpoint,
     state: ServerState[Any],
     fingerprints: bytes = b"",
+    *,
+    cluster_id: str | None = None,
 ) -> MetaProperties:
-    """Steps 1 to 3, in a directory without a log."""
+    """Steps 1 to 3, in a directory without a log. The cluster id is a random one by default."""
     _check_fits(state, directory)
     rng = random.Random()
     plan = FormatPlan(
         directory=directory,
-        cluster_id=uuid_to_text(random_uuid(rng)),
+        cluster_id=cluster_id or uuid_to_text(random_uuid(rng)),
         node_id=member_id,
         listener=LISTENER,
         is_controller=True,

@@ -19,6 +19,10 @@ TRACE: Final = "quorate-log-directory"
 _MAX_PATH_BYTES: Final = 4096
 
 
+class LogMissing(SourceRefused):
+    """The member has run before, but its directory has no log."""
+
+
 def traced_directory(files: Files, data_dir: Path) -> Path | None:
     """Where the member of this dataDir last had its log. None: in dataDir itself, or it has never run."""
     try:
@@ -67,21 +71,22 @@ def check_trace(config: MemberConfig, files: Files, *, has_tree: bool) -> None:
             if has_moved
             else "mount the volume of dataLogDir, or put its files back"
         )
-        raise SourceRefused(
+        raise LogMissing(
             "This member has run before, but its log is missing",
             where=here,
             why=f"{trace} says that the log was in {former}. An empty member could issue old zxids again",
             remedy=f"if the log still exists, {back}.\n"
-            f"If it is lost, and the other members are a majority, remove {trace}: the member then fetches the log.\n"
-            "Otherwise use `quorate storage recover` on an intact member, or `quorate storage restore` with a backup.\n"
-            "To begin again with an empty tree, remove that file too",
+            "If another member was recovered or restored, start that one first, and then this one again.\n"
+            f"If the log is lost, and the other members are a majority, move {trace} away: the member then fetches the log.\n"
+            "Otherwise use `quorate storage recover` or `quorate storage restore`, on one member only.\n"
+            "To begin again with an empty tree, move that file away too",
         )
     if has_moved and _is_ahead(former, here, files):
         raise SourceRefused(
             "This directory is an outdated copy of the member's log",
             where=here,
             why=f"{trace} says that the member last ran on {former}, and the log there is longer",
-            remedy=f"set dataLogDir={former} again. To start on the copy, without the later writes, remove {trace}",
+            remedy=f"set dataLogDir={former} again. To start on the copy, without the later writes, move {trace} away",
         )
 
 

@@ -1,6 +1,6 @@
 """A new ensemble from the tree of a lost one: `quorate storage restore` and `recover` (shell, synchronous).
 
-It has a cluster id of its own, so members that start on old directories are its rivals (`agreement.Rivals`).
+Its cluster id marks it as the successor, so members that start on old directories stand down (`agreement.Rivals`).
 A member's directory has myid, and is often a mount point. So a recovery does not rename it:
 
     1. the log's files are copied to `RECOVERING`       from here on no member starts, and the copy is the source
@@ -54,11 +54,15 @@ def first_zxid(known_epochs: Iterable[int], now_ms: int) -> int:
     return epoch << 32
 
 
-def end_sessions(state: ServerState[Any], zxid: int, now_ms: int) -> None:
-    """Goes on above `zxid`. A client that resumed its session would rely on writes that may be lost."""
+def take_over(state: ServerState[Any], zxid: int) -> None:
+    """Continues the state above `zxid`, with sessions that nobody can resume.
+
+    A client that resumed its session would rely on writes that may be lost. But it counts on its locks until its timeout
+    has passed, so the session stays until the new leader expires it.
+    """
     state.last_zxid, state.is_founded = zxid, True
-    for session in sorted({*state.sessions, *state.tree.owned}):
-        state.close_session(session, time_ms=now_ms)
+    for session in state.sessions.values():
+        session.password = b""
 
 
 def source_of_recovery(directory: Path) -> Path:
@@ -67,7 +71,12 @@ def source_of_recovery(directory: Path) -> Path:
 
 
 def replace_log(
-    files: Files, directory: Path, member_id: NodeId, endpoint: Endpoint, state: ServerState[Any]
+    files: Files,
+    directory: Path,
+    member_id: NodeId,
+    endpoint: Endpoint,
+    state: ServerState[Any],
+    cluster_id: str,
 ) -> tuple[MetaProperties, Path]:
     """Returns the new identity, and where the old log is kept. The caller holds the lock."""
     with failing_storage("Recovering the directory", directory):
@@ -75,7 +84,7 @@ def replace_log(
             _copy_log(files, directory)
         files.sync_directory(directory)
         remove_log(files, directory)
-        meta = found_ensemble(files, directory, member_id, endpoint, state)
+        meta = found_ensemble(files, directory, member_id, endpoint, state, cluster_id=cluster_id)
         aside = directory / f"before-{meta.cluster_id}"
         files.rename(directory / RECOVERING, aside)
         files.sync_directory(directory)

@@ -21,3 +21,5 @@ class Source:
     """The transactions after it."""
     notes: tuple[str, ...]
     """What was left out, or has no effect."""
+    new_cluster_id: str | None = None
+    """The id of the ensemble that gets this tree, if it is the successor of another one."""

@@ -53,3 +53,9 @@ class DescribeMemberResponse:
     oldest_format: int = 1
     newest_format: int = 1
     """It reads those from the oldest to the newest; see `ensemble.records`. Release 0.2 sends neither."""
+    successor_id: str = ""
+    """The cluster id of a successor that this member has met itself. Release 0.3 lacks the fields from here on."""
+    stands_down: bool = False
+    """It serves no clients, because it knows of a successor or still looks for one."""
+    awaits_sender: bool = False
+    """Its ensemble was recovered or restored, and the sender does not vote in it."""

@@ -124,3 +124,6 @@ class DescribeMemberResponse:
     servers: str = dataclasses.field(metadata={"kafka_type": "string"})
     oldest_format: i16 = dataclasses.field(metadata={"kafka_type": "int16", "tag": 0}, default=i16(1))
     newest_format: i16 = dataclasses.field(metadata={"kafka_type": "int16", "tag": 1}, default=i16(1))
+    successor_id: str = dataclasses.field(metadata={"kafka_type": "string", "tag": 2}, default="")
+    stands_down: bool = dataclasses.field(metadata={"kafka_type": "bool", "tag": 3}, default=False)
+    awaits_sender: bool = dataclasses.field(metadata={"kafka_type": "bool", "tag": 4}, default=False)

@@ -161,8 +161,8 @@ async def test_largest_request_is_forwarded_replayed_and_fetched_in_a_snapshot(t
 async def test_members_name_a_peer_whose_formats_do_not_suffice(tmp_path, monkeypatch) -> None:
     formats = {"oldest_format": FORMAT, "newest_format": FORMAT}
 
-    def describe(config, cluster_id):
-        return attrs.evolve(agreement.describe_member(config, cluster_id), **formats)
+    def describe(config, cluster_id, rivals):
+        return attrs.evolve(agreement.describe_member(config, cluster_id, rivals), **formats)
 
     monkeypatch.setattr("quorate.ensemble.peers.describe_member", describe)
     async with members(tmp_path) as ensemble:

@@ -1,6 +1,7 @@
 """Servers that list each other, but have the logs of different ensembles: at most one of them serves."""
 
 import pathlib
+import random
 
 import pytest
 import structlog.testing
@@ -11,11 +12,25 @@ from quorate.ensemble.config import MemberConfig
 from quorate.ensemble.metrics import readiness
 from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.protocol.ensemble import DescribeMemberResponse
+from quorate.metadata.zookeeper.lineage import successor_id
 from tests.ensemble.cluster import Members, members
 from tests.ensemble.raw_client import until
 from tests.ensemble.requests import create
 
-CLUSTER_IDS = {"own": "A", "rival": "B", "third": "C", "empty": ""}
+OLD = "ESTMZIqiy3EHCA8-Rz6otg"
+OWN = successor_id(OLD, 0, random.Random(1))
+NEW = successor_id(OWN, 0, random.Random(2))
+ANSWERS = {
+    "own": {"cluster_id": OWN},
+    "rival": {"cluster_id": "B"},
+    "starting-rival": {"cluster_id": "B", "stands_down": True},
+    "third": {"cluster_id": "C"},
+    "empty": {"cluster_id": ""},
+    "successor": {"cluster_id": NEW},
+    "witness": {"cluster_id": OWN, "successor_id": NEW, "stands_down": True},
+    "replaced": {"cluster_id": OLD, "successor_id": OWN, "stands_down": True},
+    "serving-predecessor": {"cluster_id": OLD},
+}
 
 
 def rivals_of_member_1(peers: str, observers: tuple[int, ...] = ()) -> Rivals:
@@ -25,17 +40,15 @@ def rivals_of_member_1(peers: str, observers: tuple[int, ...] = ()) -> Rivals:
         at: Server(host=f"zk{at}", port=2888, election_port=3888, is_observer=at in observers)
         for at in (1, *answers)
     }
-    rivals = Rivals(MemberConfig(directory=pathlib.Path(), settings=MemberSettings(servers=servers)), "A")
+    rivals = Rivals(MemberConfig(directory=pathlib.Path(), settings=MemberSettings(servers=servers)), OWN)
     for peer, words in answers.items():
         for word in words.split(","):
             if word == "silent":
                 rivals.note(peer, "no response")
             elif word == "myself":
-                rivals.note(peer, DescribeMemberResponse(member_id=1, cluster_id="A", servers=""))
+                rivals.note(peer, DescribeMemberResponse(member_id=1, cluster_id=OWN, servers=""))
             elif word != "unasked":
-                rivals.note(
-                    peer, DescribeMemberResponse(member_id=peer, cluster_id=CLUSTER_IDS[word], servers="")
-                )
+                rivals.note(peer, DescribeMemberResponse(member_id=peer, **ANSWERS[word]))
     return rivals
 
 
@@ -54,7 +67,7 @@ def rivals_of_member_1(peers: str, observers: tuple[int, ...] = ()) -> Rivals:
         ("rival rival own", False),
         ("rival rival own own", True),
         ("silent unasked", False),
-        ("own unasked", True),
+        ("own unasked", False),
         ("rival,silent rival,silent", False),
         ("rival,empty rival,empty", True),
         ("rival own,silent", True),
@@ -80,6 +93,34 @@ def test_observer_can_be_a_rival_but_makes_no_majority(
     peers: str, observers: tuple[int, ...], serves: bool
 ) -> None:
     assert (rivals_of_member_1(peers, observers).why_not_serving is None) is serves
+
+
+@pytest.mark.parametrize(
+    ("peers", "serves"),
+    [
+        ("successor own own own", False),
+        ("successor,silent own", False),
+        ("successor,empty own", True),
+        ("successor,own own", True),
+        ("silent witness", False),
+        ("silent witness,own", True),
+        ("own witness,silent", True),
+        ("replaced replaced,silent", True),
+        ("replaced serving-predecessor", False),
+        ("own serving-predecessor", True),
+        ("starting-rival starting-rival", False),
+        ("replaced successor", False),
+    ],
+)
+def test_member_yields_to_a_successor_and_ignores_predecessors_that_stand_down(
+    peers: str, serves: bool
+) -> None:
+    assert (rivals_of_member_1(peers).why_not_serving is None) is serves
+
+
+def test_member_reports_only_a_successor_that_it_has_met_itself() -> None:
+    assert rivals_of_member_1("successor own").met_successor_id == NEW
+    assert rivals_of_member_1("silent witness").met_successor_id == ""
 
 
 async def once_standalone(m: Members, *ids: int) -> None:

@@ -40,7 +40,7 @@ async def test_a_member_without_its_log_starts_only_once_the_trace_is_removed(
     if is_emptied:
         (tmp_path / "logs" / "lost+found").mkdir(parents=True)
 
-    with pytest.raises(SourceRefused, match=f"(?s)log is missing.*mount.*remove {tmp_path}/data/{TRACE}"):
+    with pytest.raises(SourceRefused, match=f"(?s)log is missing.*mount.*move {tmp_path}/data/{TRACE}"):
         await run(tmp_path, "logs")
     assert (tmp_path / "logs").exists() == is_emptied
     (tmp_path / "data" / TRACE).unlink()

@@ -7,7 +7,7 @@ import pytest
 
 from quorate.ensemble.config import NO_ENDPOINT
 from quorate.ensemble.storage.conversion import RECOVERING, import_tree, prepare_directory
-from quorate.ensemble.storage.new_ensemble import end_sessions, first_zxid, replace_log
+from quorate.ensemble.storage.new_ensemble import first_zxid, replace_log, take_over
 from quorate.ensemble.storage.source import SourceRefused
 from quorate.metadata.raft.log.files import read_whole
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, read_meta
@@ -34,12 +34,12 @@ def test_zxids_begin_above_the_known_epochs_and_above_the_clock(known, seconds, 
     assert first_zxid(known, NEW_YEAR_2026_MS + 1000 * seconds) == epoch << 32
 
 
-def test_sessions_end_with_their_ephemeral_znodes_at_new_zxids() -> None:
+def test_sessions_lose_their_passwords_and_keep_their_ephemeral_znodes() -> None:
     state = state_after()
-    end_sessions(state, 5 << 32, 9)
+    take_over(state, 5 << 32)
 
-    assert (state.sessions, state.tree.children("/a")) == ({}, [])
-    assert state.tree.nodes["/a"].pzxid == state.last_zxid == (5 << 32) + 1
+    assert [one.password for one in state.sessions.values()] == [b""]
+    assert (len(state.tree.children("/a")), state.last_zxid) == (1, 5 << 32)
 
 
 def log_files(disk, directory):
@@ -54,7 +54,7 @@ def log_files(disk, directory):
 @pytest.mark.parametrize("seed", range(2))
 def test_after_a_power_failure_a_member_has_the_old_log_or_the_new_one_or_refuses(seed: int) -> None:
     rng, state, outcomes = random.Random(seed), state_after(), set()
-    end_sessions(state, 5 << 32, 9)
+    take_over(state, 5 << 32)
     for step in itertools.count(1):
         disk = NestedFiles()
         import_tree(CONFIG, source, disk)
@@ -63,7 +63,7 @@ def test_after_a_power_failure_a_member_has_the_old_log_or_the_new_one_or_refuse
         old = log_files(disk, HOME)
 
         def recover(disk=disk) -> None:
-            replace_log(disk, HOME, 1, NO_ENDPOINT, state)
+            replace_log(disk, HOME, 1, NO_ENDPOINT, state, "ESTMZIqiy3EHCA8-Rz6otg")
 
         is_done = finishes(disk, recover, step, rng)
         if RECOVERING in disk.names(HOME):

@@ -1,0 +1,80 @@
+"""What is still missing after the recovery or restore of an ensemble, for `quorum check-recovery`. It only reads.
+
+The new log knows only the members that have joined. So the server lines say who belongs to the ensemble.
+"""
+
+from collections.abc import Iterator, Mapping
+
+from quorate.admin.cli.command import Session
+from quorate.admin.cli.node_client import call_nodes
+from quorate.admin.cli.quorum_health import EMPTY_MEMBER, QuorumView
+from quorate.ensemble.agreement import servers_of
+from quorate.ensemble.settings import Server
+from quorate.metadata.ids import NodeId
+from quorate.metadata.network.addresses import Address, is_wildcard, parse_server
+from quorate.metadata.network.connection import Failure
+from quorate.metadata.protocol.ensemble import DescribeMemberRequest, DescribeMemberResponse
+from quorate.metadata.zookeeper.lineage import is_successor
+
+
+async def ensemble_problems(session: Session, view: QuorumView, wanted_voters: int | None) -> list[str]:
+    """Returns what `quorum status` tolerates in everyday life, but a finished recovery does not have."""
+    if not is_successor(view.cluster_id or ""):
+        return [
+            "This ensemble was never recovered or restored, or only by a release before 0.4.0. "
+            "Check that --bootstrap names the new members."
+        ]
+    voters = {
+        NodeId(one.id): parse_server(one.address) for one in view.voters if one.id is not None and one.address
+    }
+    answers = await _describe(session, voters)
+    listed: dict[NodeId, Server] = {}
+    for answer in answers.values():
+        if not isinstance(answer, Failure):
+            listed |= servers_of(answer)
+    others = {
+        member_id: Address(server.host, server.port)
+        for member_id, server in listed.items()
+        if member_id not in voters and not is_wildcard(server.host)
+    }
+    answers |= await _describe(session, others)
+    problems = list(_unfinished_members(view, listed, answers))
+    if not answers:
+        problems.append("No voter has told its address yet. Wait for that.")
+    if wanted_voters is not None and len(view.voters) < wanted_voters:
+        problems.append(f"The ensemble has {len(view.voters)} of {wanted_voters} voters.")
+    return problems
+
+
+async def _describe(
+    session: Session, addresses: Mapping[NodeId, Address]
+) -> dict[NodeId, DescribeMemberResponse | Failure]:
+    requests = {member_id: (address, DescribeMemberRequest()) for member_id, address in addresses.items()}
+    return await call_nodes(requests, session.request_options)
+
+
+def _unfinished_members(
+    view: QuorumView,
+    listed: Mapping[NodeId, Server],
+    answers: Mapping[NodeId, DescribeMemberResponse | Failure],
+) -> Iterator[str]:
+    participants = {member_id for member_id, server in listed.items() if not server.is_observer}
+    voting = {one.id for one in view.voters}
+    in_sync = {one.id for one in view.replicas if one.state == "in step"}
+    for member_id, answer in sorted(answers.items()):
+        if isinstance(answer, Failure):
+            yield (
+                f"Member {member_id} does not respond: {answer.text}. Start it without its old files, or take its "
+                "line out of every zoo.cfg."
+            )
+        elif answer.cluster_id not in ("", view.cluster_id):
+            yield (
+                f"Member {member_id} has the log of ensemble {answer.cluster_id:.40}. If that tree is not wanted, "
+                f"stop the member, {EMPTY_MEMBER}."
+            )
+        elif not answer.cluster_id or member_id not in in_sync:
+            yield f"Member {member_id} has not fetched the whole tree yet."
+        elif member_id in participants and member_id not in voting:
+            yield f"Member {member_id} does not vote yet."
+        elif answer.stands_down:
+            yield f"Member {member_id} serves no clients yet."
