@@ -182,8 +182,8 @@ def _roles(servers: Mapping[NodeId, Server]) -> str:
 class Rivals:
     """Which listed servers are of this member's ensemble, and which of another one.
 
-    A member that knows of a successor (see `lineage`) stands down, whatever its majority. Any other ensemble is a rival,
-    and so is a predecessor that does not say that it stands down. Among rivals, only one with a majority serves.
+    A member that knows of a successor (see `lineage`) stands down, whatever its majority. Any other ensemble is a
+    rival, and so is a predecessor that does not say that it stands down. Among rivals, only one with a majority serves.
 
     A server keeps its last answer while it is silent: a rival or a successor that is cut off still has clients.
     Only participants count for a majority, so at most one ensemble has it, and observers may be down.
@@ -241,9 +241,9 @@ class Rivals:
         else:
             return None
         return (
-            f"a recovery or a restore has replaced its ensemble with {successor}, {witness}. To keep the new tree, stop "
-            "the old members, move their files away except myid, and start them. To keep the old tree, do that with "
-            "the new members instead; if they are gone for good, restart the old ones. See docs/recovery.md"
+            f"a recovery or a restore has replaced its ensemble with {successor}, {witness}. To keep the new tree, "
+            "stop the old members, move their files away except myid, and start them. To keep the old tree, do that "
+            "with the new members instead; if they are gone for good, restart the old ones. See docs/recovery.md"
         )
 
     @property

@@ -186,10 +186,11 @@ class PeerService:
         missing = sorted(listed - set(self._node.voters.last.ids))
         if not missing or not self._node.leads:
             return []
-        return [
+        text = (
             f"The voters include only {len(listed) - len(missing)} of the {len(listed)} listed participants, so writes "
             f"reach fewer disks than the server lines say. Without a vote: member {', '.join(map(str, missing))}."
-        ]
+        )
+        return [text]
 
     def _low_disk(self) -> list[str]:
         text = (

@@ -4,10 +4,11 @@ The new log knows only the members that have joined. So the server lines say who
 """
 
 from collections.abc import Iterator, Mapping
+from typing import Final
 
 from quorate.admin.cli.command import Session
-from quorate.admin.cli.node_client import call_nodes
 from quorate.admin.cli.quorum_health import EMPTY_MEMBER, QuorumView
+from quorate.admin.cli.quorum_view import call_nodes
 from quorate.ensemble.agreement import servers_of
 from quorate.ensemble.settings import Server
 from quorate.metadata.ids import NodeId
@@ -16,14 +17,16 @@ from quorate.metadata.network.connection import Failure
 from quorate.metadata.protocol.ensemble import DescribeMemberRequest, DescribeMemberResponse
 from quorate.metadata.zookeeper.lineage import is_successor
 
+_NEVER_RECOVERED: Final = (
+    "This ensemble was never recovered or restored, or only by a release before 0.4.0. "
+    "Check that --bootstrap names the new members."
+)
+
 
 async def ensemble_problems(session: Session, view: QuorumView, wanted_voters: int | None) -> list[str]:
     """Returns what `quorum status` tolerates in everyday life, but a finished recovery does not have."""
     if not is_successor(view.cluster_id or ""):
-        return [
-            "This ensemble was never recovered or restored, or only by a release before 0.4.0. "
-            "Check that --bootstrap names the new members."
-        ]
+        return [_NEVER_RECOVERED]
     voters = {
         NodeId(one.id): parse_server(one.address) for one in view.voters if one.id is not None and one.address
     }

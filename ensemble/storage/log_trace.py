@@ -77,7 +77,7 @@ def check_trace(config: MemberConfig, files: Files, *, has_tree: bool) -> None:
             why=f"{trace} says that the log was in {former}. An empty member could issue old zxids again",
             remedy=f"if the log still exists, {back}.\n"
             "If another member was recovered or restored, start that one first, and then this one again.\n"
-            f"If the log is lost, and the other members are a majority, move {trace} away: the member then fetches the log.\n"
+            f"If the log is lost, and the others are a majority, move {trace} away: the member then fetches the log.\n"
             "Otherwise use `quorate storage recover` or `quorate storage restore`, on one member only.\n"
             "To begin again with an empty tree, move that file away too",
         )

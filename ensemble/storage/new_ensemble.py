@@ -10,6 +10,8 @@ A member's directory has myid, and is often a mount point. So a recovery does no
 
 import contextlib
 import datetime
+import re
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -31,8 +33,11 @@ from quorate.metadata.raft.log.layout import (
     snapshot_id_of,
 )
 from quorate.metadata.raft.log.ownership import copy_access
+from quorate.metadata.zookeeper.paths import parent_of
+from quorate.metadata.zookeeper.sequence import NUMBER
 from quorate.metadata.zookeeper.state import ServerState
 
+_SEQUENTIAL: Final = re.compile(NUMBER)
 _COPYING: Final = f"{RECOVERING}.incomplete"
 _CLOCK_BEGINS_S: Final = int(datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC).timestamp())
 
@@ -57,12 +62,35 @@ def first_zxid(known_epochs: Iterable[int], now_ms: int) -> int:
 def take_over(state: ServerState[Any], zxid: int) -> None:
     """Continues the state above `zxid`, with sessions that nobody can resume.
 
-    A client that resumed its session would rely on writes that may be lost. But it counts on its locks until its timeout
-    has passed, so the session stays until the new leader expires it.
+    A client that resumed its session would rely on writes that may be lost. But it counts on its locks until its
+    timeout has passed, so the session stays until the new leader expires it.
     """
     state.last_zxid, state.is_founded = zxid, True
     for session in state.sessions.values():
         session.password = b""
+    _end_queues_together(state)
+
+
+def _end_queues_together(state: ServerState[Any]) -> None:
+    """Gives the sessions that queue for one lock the longest of their timeouts.
+
+    A waiter of kazoo keeps its place if it finds its znode again, also from a new session. If the holder's znode went
+    first, the waiter would take the lock with a znode that is about to expire.
+    """
+    queues_of: defaultdict[int, set[str]] = defaultdict(set)
+    sessions_in: defaultdict[str, set[int]] = defaultdict(set)
+    for session in state.sessions:
+        for path in filter(_SEQUENTIAL.search, state.tree.owned.get(session, ())):
+            queues_of[session].add(parent_of(path))
+            sessions_in[parent_of(path)].add(session)
+    # A session may wait in several queues, so a timeout spreads. The longest goes first, and visits each queue once.
+    for longest in sorted(queues_of, key=lambda session: state.sessions[session].timeout_ms, reverse=True):
+        reached = [longest]
+        while reached:
+            session = reached.pop()
+            state.sessions[session].timeout_ms = state.sessions[longest].timeout_ms
+            for queue in queues_of.pop(session, ()):
+                reached.extend(sessions_in.pop(queue, ()))
 
 
 def source_of_recovery(directory: Path) -> Path:

@@ -1,5 +1,7 @@
-"""After a recovery or a restore: old members stand down, old locks last, and the closing check waits for every member."""
+"""After a recovery or a restore: old members stand down, old locks last, and the check waits for every member."""
 
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -57,7 +59,7 @@ async def until_replaced(m: Members, member: int) -> None:
 
 async def problems_at(m: Members, member: int, *options: str) -> str:
     code, result = await m.quorum(member, "check-recovery", *options)
-    assert (code, result["finished"]) == (10, False), result
+    assert (code, result.get("finished")) == (10, False), result
     return "\n".join(result["problems"])
 
 
@@ -69,7 +71,7 @@ async def until_finished(m: Members, *ids: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("how", ["recover", "restore"])
+@pytest.mark.parametrize("how", [pytest.param("recover", marks=pytest.mark.full), "restore"])
 async def test_returning_majority_stands_down_and_the_check_fails_until_all_have_joined(
     tmp_path, how
 ) -> None:
@@ -167,10 +169,36 @@ async def test_session_of_the_copy_cannot_be_resumed_and_keeps_its_lock_until_it
         await m.start_all(keys, 1)
 
         for password in (held.password, b""):
-            response = await (await m.port(1).open()).connect(session=session, password=password)
-            assert response.time_out == 0
+            returning = await m.client(1, session=session, password=password)
+            assert (returning.session, returning.timeout_ms) == (0, 0)
         await until(lambda: "/short" not in m.running[1].member.state.tree.nodes, 0.02)
         assert (await (await m.client(1)).call(create("/long"))).error == ErrorCode.NODE_EXISTS
+
+
+@pytest.mark.slow
+async def test_command_under_a_lock_is_ended_although_the_znode_of_its_lost_session_remains(tmp_path) -> None:
+    started, results = tmp_path / "started", []
+
+    async def hold(port: int) -> None:
+        words = ["zookeeper", "lock", "/lock", f"--zookeeper=127.0.0.1:{port}", "--session-timeout=60"]
+        job = ["sh", "-c", 'touch "$0"; exec sleep 600', str(started)]
+        command = [sys.executable, "-m", "quorate", *words, "--", *job]
+        results.append(
+            await trio.run_process(command, stdin=subprocess.DEVNULL, capture_stderr=True, check=False)
+        )
+
+    async with members(tmp_path) as m, trio.open_nursery() as nursery:
+        keys = {"clientPort": m.ports[2], "maxSessionTimeout": 60_000}
+        await m.start_all(keys, 1)
+        nursery.start_soon(hold, m.ports[2])
+        await until(started.exists, 0.05)
+        await m.kill(1)
+        await succeed(m, "recover", keys)
+        await m.start_all(keys, 1)
+
+        await until(lambda: results, 0.05)
+        assert (results[0].returncode, b"the session that created" in results[0].stderr) == (1, True)
+        assert m.running[1].member.state.tree.children("/lock")
 
 
 @pytest.mark.slow

@@ -226,6 +226,9 @@ class _LockedRun:
             elif not error.outcome_unknown:
                 self._why_lost = f"the check of its znode failed: {error}"
             return False
+        if held.session_lost.is_set():
+            self._why_lost = f"the session that created {held.znode} has expired"
+            return False
         return True
 
     async def _release(self, zookeeper: KazooZooKeeper) -> None:

@@ -26,6 +26,8 @@ class Held(NamedTuple):
     znode: str
     token: int
     """The znode's czxid."""
+    session_lost: trio.Event
+    """After a recovery, a restore or an import, the znode outlasts its session, so it alone proves nothing."""
 
 
 class Contender:
@@ -34,6 +36,7 @@ class Contender:
     def __init__(self, zookeeper: KazooZooKeeper, path: str, identifier: str) -> None:
         self._zookeeper, self._path, self._data = zookeeper, path, identifier.encode(errors="replace")
         self._prefix = _new_prefix()
+        self._session_lost = trio.Event()
         self._changed = trio.Event()
         self.behind: str | None = None
         """The first znode of the queue, while it waits. None: its latest look at the queue got no response."""
@@ -79,7 +82,7 @@ class Contender:
             znode = child_of(self._path, queue[0])
             stat = await zookeeper.exists(znode)
             if stat is not None and prefix == self._prefix:
-                return Held(znode, stat.czxid)
+                return Held(znode, stat.czxid, self._session_lost)
         else:
             with _unless_missing():
                 await zookeeper.get(child_of(self._path, queue[place - 1]), self._on_event)
@@ -107,6 +110,8 @@ class Contender:
 
     def _on_state(self, state: SessionState) -> None:
         if state is SessionState.LOST:  # a znode of the former session is not ours
+            self._session_lost.set()
+            self._session_lost = trio.Event()
             self._prefix = _new_prefix()
         self._changed.set()
 

@@ -11,6 +11,8 @@ from quorate.ensemble.storage.new_ensemble import first_zxid, replace_log, take_
 from quorate.ensemble.storage.source import SourceRefused
 from quorate.metadata.raft.log.files import read_whole
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, read_meta
+from quorate.metadata.zookeeper.state import ServerState
+from quorate.metadata.zookeeper.tree import Node
 from tests.ensemble.storage.artefacts import picture
 from tests.ensemble.storage.building import first_state
 from tests.ensemble.storage.test_conversion import (
@@ -40,6 +42,27 @@ def test_sessions_lose_their_passwords_and_keep_their_ephemeral_znodes() -> None
 
     assert [one.password for one in state.sessions.values()] == [b""]
     assert (len(state.tree.children("/a")), state.last_zxid) == (1, 5 << 32)
+
+
+def test_sessions_that_share_a_queue_get_the_longest_of_their_timeouts() -> None:
+    state = ServerState()
+    owned = {
+        1: ["/a/lock-0000000001"],
+        2: ["/a/lock-0000000002", "/b/lock-0000000001"],
+        3: ["/c/lock-0000000001"],
+        4: ["/b/lock-0000000002"],
+        5: ["/a/no-contender"],
+    }
+    for parent in ("/a", "/b", "/c"):
+        state.tree.add(parent, Node(b"", (), 0, 1, 0))
+    for session, paths in owned.items():
+        state.open_session(session, 1000 * session, b"password", time_ms=0)
+        for path in paths:
+            state.tree.add(path, Node(b"", (), session, 1, 0))
+
+    take_over(state, 5 << 32)
+
+    assert [one.timeout_ms for one in state.sessions.values()] == [4000, 4000, 3000, 4000, 5000]
 
 
 def log_files(disk, directory):

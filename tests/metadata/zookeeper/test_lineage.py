@@ -24,10 +24,14 @@ def test_successor_replaces_all_its_ancestors_whatever_the_clock_says(step_ms: i
 
 def test_later_restore_of_one_backup_replaces_the_earlier_one_and_simultaneous_ones_differ() -> None:
     rng = random.Random(1)
-    early, twin, late = (successor_id(FIRST, NOW_MS + delay_ms, rng) for delay_ms in (0, 0, 1000))
+    early, simultaneous, late = (successor_id(FIRST, NOW_MS + delay_ms, rng) for delay_ms in (0, 0, 1000))
 
     assert (replaces(late, early), replaces(early, late)) == (True, False)
-    assert (early == twin, replaces(early, twin), replaces(twin, early)) == (False, False, False)
+    assert (early == simultaneous, replaces(early, simultaneous), replaces(simultaneous, early)) == (
+        False,
+        False,
+        False,
+    )
 
 
 @pytest.mark.parametrize("source", [UNRELATED, "", "not an id"])
