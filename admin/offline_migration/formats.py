@@ -94,6 +94,8 @@ class Extent(NamedTuple):
     first_segment_bytes: Int64
     first_segment_time_ms: Int64
     """Retention counts the age of the first segment from this time, or from a slightly later one."""
+    starts_before_its_files: bool
+    """Its checkpoint has a start offset below its first segment, as with tiered storage."""
 
 
 @attrs.frozen(kw_only=True)

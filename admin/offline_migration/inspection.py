@@ -118,6 +118,8 @@ class ReplicaReader:
 
     progress: Progress
     has_started: bool
+    drops_lost_epochs: bool = False
+    """After a power loss the checkpoint may have an epoch that begins beyond the log's end. Kafka drops it too."""
     blockers: list[Blocker] = attrs.field(factory=list)
     warnings: list[str] = attrs.field(factory=list)
 
@@ -169,6 +171,8 @@ class ReplicaReader:
         )
         topic_id = None if prepared else segments.read_topic_id(path)
         end = segments.read_log_end(path, files, recovery_point)
+        if self.drops_lost_epochs:
+            epoch = max([-1, *(one for one, start in segments.read_epochs(path) if start <= end.end_offset)])
         epoch = max(epoch, end.batch_epoch)
         if epoch >= 2**31 or end.end_offset >= 2**63:
             raise Unreadable(path, f"leader epoch {epoch} or end offset {end.end_offset} is impossible")

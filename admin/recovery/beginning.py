@@ -12,7 +12,7 @@ import attrs
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.output import Table
 from quorate.admin.recovery import disks_comparison
-from quorate.admin.recovery.disks import Disks
+from quorate.admin.recovery.disks import Disks, kafka_brokers
 from quorate.admin.recovery.remarks import Kind, Remark, remark_lines
 from quorate.controller.handlers import migration_guard, recovery
 from quorate.metadata.ids import Offset, OffsetAndEpoch
@@ -22,6 +22,7 @@ from quorate.metadata.records import RecoveryStateRecord
 
 OFFSETS_SKIPPED: Final = 1_000_000
 """The gap between the highest known offset and the first one of the new log."""
+_OLD_INVENTORY_MS: Final = 3_600_000
 
 
 class Uncompared(enum.Enum):
@@ -129,7 +130,7 @@ def begin(
     known_epochs: Iterable[int],
     now_ms: int,
 ) -> Beginning:
-    """`end` is where the copy's log ends. `now_ms` is used only to foresee retention.
+    """`end` is where the copy's log ends. `now_ms` is used only for the remarks.
 
     Raises:
         Refused: the comparison with the disks needs the operator, or a counter is used up.
@@ -141,7 +142,9 @@ def begin(
     snapshot_id = OffsetAndEpoch(Offset(last_offset + OFFSETS_SKIPPED), epoch)
     # During a live migration ZooKeeper has the counters too, and they must stay equal.
     is_migrating = migration_guard.is_migrating(copy) or migration_guard.is_handed_back(copy)
-    if disks is Uncompared.NEW or (compared is None and is_migrating):
+    must_wait = disks is Uncompared.HELD and bool(kafka_brokers(copy))
+    keeps_counters = is_migrating and compared is None and not must_wait
+    if disks is Uncompared.NEW or keeps_counters:
         return Beginning(
             image=_awaiting_nobody(copy), snapshot_id=snapshot_id, is_for_new_brokers=disks is Uncompared.NEW
         )
@@ -152,6 +155,7 @@ def begin(
     else:
         image, remarks = disks_comparison.compare(copy, compared, now_ms)
         remarks += _newer_logs(compared, end)
+        remarks += _old_inventories(compared, now_ms)
         state = _above_disks(state, compared)
     _check_room(state)
     image = attrs.evolve(image, recovery_state=state)
@@ -218,3 +222,13 @@ def _newer_logs(disks: Disks, end: OffsetAndEpoch) -> Iterator[Remark]:
         if (one.metadata_epoch or 0, one.metadata_end or 0) > (end.epoch, end.offset):
             text = f"it ends at {one.metadata_end}@{one.metadata_epoch}, and this copy at {end}"
             yield Remark(Kind.NEWER_LOG, f"broker {one.broker_id}", text)
+
+
+def _old_inventories(disks: Disks, now_ms: int) -> Iterator[Remark]:
+    for one in disks.inventories:
+        if (age_ms := now_ms - one.taken_at_ms) > _OLD_INVENTORY_MS:
+            yield Remark(
+                Kind.OLD_INVENTORY,
+                f"broker {one.broker_id}",
+                f"it was taken {age_ms // 60_000:,} minutes ago",
+            )

@@ -4,13 +4,18 @@ import uuid
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from functools import cached_property
+from typing import Final
 
 import attrs
 
 from quorate.admin.cli.errors import Refused
+from quorate.admin.offline_migration.effective import is_true
 from quorate.admin.offline_migration.formats import Extent, Inventory, Replica
 from quorate.metadata.ids import UNASSIGNED_DIRECTORY, uuid_from_text
 from quorate.metadata.image.image import MetadataImage
+
+CLOCKS_DIFFER_MS: Final = 600_000
+"""The clocks of two hosts are trusted to agree within this time."""
 
 
 @attrs.frozen(kw_only=True)
@@ -88,6 +93,21 @@ class Disks:
                 remedy="run `quorate storage inspect` on its host, and add the file with --inventory.\n"
                 f"If its disks are gone for good, or it has left the cluster, add --lost-broker {missing[0]}",
             )
+
+    def check_not_outdated(self, image: MetadataImage) -> None:
+        """Raises: Refused: the metadata shows that a broker has served after its inventory was taken."""
+        for one in self.inventories:
+            age_ms = image.provenance.append_time_ms - one.taken_at_ms
+            if age_ms > CLOCKS_DIFFER_MS and image.cluster.is_active(one.broker_id):
+                raise Refused(
+                    f"The inventory of broker {one.broker_id} is outdated.",
+                    why=f"the metadata shows that broker serving {age_ms // 60_000:,} minutes after it was taken",
+                    remedy=f"check the clock of {one.host}, and run `quorate storage inspect` there again",
+                )
+
+    @cached_property
+    def has_tiered_storage(self) -> bool:
+        return any(is_true(one.file.get("remote.log.storage.system.enable")) for one in self.inventories)
 
     def topic_ids(self) -> dict[str, str]:
         """Returns the id of each topic for which the disks have one.

@@ -13,7 +13,13 @@ import attrs
 from quorate.admin.cli.errors import Refused
 from quorate.admin.offline_migration.log_dirs import replica_of
 from quorate.admin.recovery.disks import Disks, StoredReplica
-from quorate.admin.recovery.disks_configs import Removals, configured_partitions, guessed_configs
+from quorate.admin.recovery.disks_configs import (
+    TIERED,
+    Removals,
+    configured_partitions,
+    guessed_configs,
+    needs_tiering,
+)
 from quorate.admin.recovery.remarks import Kind, Remark, partitions_text
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.ids import (
@@ -49,6 +55,7 @@ def compare(image: MetadataImage, disks: Disks, now_ms: int) -> tuple[MetadataIm
         Refused: an inventory is missing, or the disks contradict each other.
     """
     disks.check_complete(image)
+    disks.check_not_outdated(image)
     comparison = _Comparison(image, disks, now_ms)
     delta = MetadataDelta(attrs.evolve(image, topics=TopicsImage.EMPTY))
     delta.replay_all(comparison.records())
@@ -61,6 +68,12 @@ def in_sync(replicas: Sequence[int], holders: _Holders) -> tuple[int, ...]:
         return tuple(replicas)
     best = max(one.position for one in holders.values())
     return tuple(one for one in replicas if one in holders and holders[one].position == best)
+
+
+def _rotated(brokers: Sequence[int], index: int) -> tuple[int, ...]:
+    """Otherwise the lowest id would be the preferred leader of all partitions."""
+    first = index % len(brokers)
+    return (*brokers[first:], *brokers[:first])
 
 
 class _Comparison:
@@ -106,18 +119,24 @@ class _Comparison:
         holders = self._holders(name, id_text)
         count = self._partition_count(name, known, holders)
         configs = self._configs(name, known, count)
+        stored = [one for of_partition in holders.values() for one in of_partition.values()]
+        if self._disks.has_tiered_storage and needs_tiering(configs, stored):
+            configs = {**configs, TIERED: "true"}
+            self._note(Kind.TAKEN_BACK, f"{name} in tiered storage", f"it gets {TIERED}=true")
         yield TopicRecord(name=name, topic_id=topic_id)
         outdated = dict.fromkeys(self._image.configs.of(ResourceType.TOPIC, name))
         for key, value in {**outdated, **configs}.items():
             yield ConfigRecord(
                 resource_type=int(ResourceType.TOPIC), resource_name=name, name=key, value=value
             )
+        factor = max(map(len, holders.values()), default=1)
         for index in range(count):
             before = None if known is None else known.partition(index)
-            yield self._partition(name, topic_id, index, before, holders.get(index, {}))
+            own = holders.get(index, {})
+            replicas = self._replicas(index, before, own) or _rotated(self._disks.broker_ids, index)[:factor]
+            yield self._partition(name, topic_id, index, before, replicas, own)
         if empty := [index for index in range(count) if index not in holders]:
             self._note(Kind.ON_NO_DISK, name, partitions_text(empty) if holders else "the whole topic")
-        stored = [one for of_partition in holders.values() for one in of_partition.values()]
         self.remarks += self._removals.of_topic(name, configs, stored)
 
     def _holders(self, name: str, topic_id: str) -> dict[int, _Holders]:
@@ -151,7 +170,8 @@ class _Comparison:
             return self._image.configs.of(ResourceType.TOPIC, name)
         configs = guessed_configs(name, self._disks.inventories[0])
         settings = ", ".join(f"{key}={value}" for key, value in sorted(configs.items()))
-        self._note(Kind.TAKEN_BACK, name, f"{partitions_text(range(count))}, with {settings}")
+        more = "; a lost broker may have had further partitions" if self._disks.lost_brokers else ""
+        self._note(Kind.TAKEN_BACK, name, f"{partitions_text(range(count))}, with {settings}{more}")
         return configs
 
     def _partition(
@@ -160,15 +180,22 @@ class _Comparison:
         topic_id: uuid.UUID,
         index: int,
         before: PartitionRegistration | None,
+        replicas: tuple[int, ...],
         holders: _Holders,
     ) -> PartitionRecord:
         """A reassignment ends here: its partition keeps every replica that exists."""
-        replicas = self._replicas(index, before, holders)
         isr = in_sync(replicas, holders)
         if before is not None and (before.is_reassigning or replicas != before.replicas):
             ended = "; its reassignment is dropped" if before.is_reassigning else ""
             self._note(
                 Kind.MOVED, f"{name}-{index}", f"from {list(before.replicas)} to {list(replicas)}{ended}"
+            )
+        complete = set() if before is None else {*before.isr, *before.eligible_leader_replicas}
+        if holders and complete and complete <= self._disks.lost_brokers:
+            self._note(
+                Kind.LOST_BROKER,
+                f"{name}-{index}",
+                "only lost brokers were in sync, so its newest messages may be LOST",
             )
         if (leader := holders.get(isr[0])) is not None:
             self._note_longer_replicas(leader, holders)
@@ -194,11 +221,10 @@ class _Comparison:
         disks = self._disks
         assigned = [] if before is None else [one for one in before.replicas if one not in disks.lost_brokers]
         if not holders:
-            return tuple(assigned) or (disks.broker_ids[index % len(disks.broker_ids)],)
+            return tuple(assigned)
         arrived = [one for one in holders if one not in assigned]
         if before is None:
-            first = index % len(arrived)  # otherwise the lowest id would be the preferred leader of all
-            return (*arrived[first:], *arrived[:first])
+            return _rotated(arrived, index)
         if arrived:
             return (*(one for one in assigned if one in holders), *arrived)
         return tuple(one for one in assigned if one in holders or self._has_yet_to_copy(one, before))

@@ -6,7 +6,7 @@ from typing import Final
 import attrs
 
 from quorate.admin.offline_migration.coordinator_logs import OFFSETS, TRANSACTIONS
-from quorate.admin.offline_migration.effective import known
+from quorate.admin.offline_migration.effective import is_true, known
 from quorate.admin.offline_migration.formats import Inventory
 from quorate.admin.recovery.disks import Disks, StoredReplica
 from quorate.admin.recovery.remarks import Kind, Remark, partitions_text
@@ -15,6 +15,7 @@ from quorate.metadata.configs.effective import NodeConfigs, effective_topic_valu
 from quorate.metadata.configs.keys import key_for
 from quorate.metadata.image.image import MetadataImage
 
+TIERED: Final = "remote.storage.enable"
 KEEP_EVERYTHING: Final = {"cleanup.policy": "delete", "retention.bytes": "-1", "retention.ms": "-1"}
 """The policy is set too, because the brokers' default may be compaction."""
 
@@ -136,3 +137,10 @@ class Removals:
         max_bytes = _number(values["retention.bytes"])
         if max_bytes is not None and 0 <= max_bytes <= extent.size_bytes - extent.first_segment_bytes:
             yield Kind.RETENTION, "retention.bytes"
+
+
+def needs_tiering(configs: Mapping[str, str], stored: Sequence[StoredReplica]) -> bool:
+    """Tells whether a topic has remote segments but not the config. Its broker would move the log's start past them."""
+    if is_true(configs.get(TIERED)) or "compact" in configs.get("cleanup.policy", ""):
+        return False
+    return any(one.extent is not None and one.extent.starts_before_its_files for one in stored)

@@ -20,12 +20,13 @@ from quorate.admin.offline_migration.host_blockers import Blocked, Blocker, rais
 from quorate.admin.offline_migration.inspection import Inspection, ReplicaReader
 from quorate.admin.offline_migration.log_dirs import Broker, LogDir, Progress
 from quorate.admin.offline_migration.segments import Unreadable
+from quorate.metadata.raft.log.layout import snapshot_id_of
 from quorate.metadata.server.config.settings import InvalidSettings
 
 INSPECT: Final = "quorate storage inspect server.properties --out FILE"
 _UNREADABLE: Final = (
-    "if another broker has this partition, move this replica's directory out of the log directory. Otherwise copy it, "
-    "and move only the damaged file out. Then inspect again"
+    "if another broker has this partition, move all files out of this replica's directory except partition.metadata. "
+    "Otherwise copy the directory, and move only the damaged file out. Then inspect again"
 )
 
 
@@ -35,9 +36,9 @@ def inspect_kraft_broker(config: pathlib.Path, *, host: str, now_ms: int, progre
     Raises:
         Blocked, InvalidSettings
     """
-    broker = log_dirs.read_broker(config, log_dirs.read_settings(config), in_kraft=True)
+    broker = _read_broker(config)
     raise_if_any(broker.id, log_dirs.running(broker))
-    reader = ReplicaReader(progress, has_started=True)
+    reader = ReplicaReader(progress, has_started=True, drops_lost_epochs=True)
     directories = tuple(_with_extents(reader.directory(one), one) for one in broker.directories)
     raise_if_any(broker.id, log_dirs.running(broker))  # it may have started meanwhile
     raise_if_any(broker.id, _blockers(broker, reader, directories))
@@ -55,6 +56,15 @@ def inspect_kraft_broker(config: pathlib.Path, *, host: str, now_ms: int, progre
         metadata_epoch=metadata_epoch,
     )
     return Inspection(inventory=inventory, warnings=tuple(reader.warnings))
+
+
+def _read_broker(config: pathlib.Path) -> Broker:
+    """Relative paths count from the working directory, as for the broker. Each disk's identity is checked anyway."""
+    settings = log_dirs.read_settings(config)
+    for key in settings.keys() & {"log.dirs", "log.dir", "metadata.log.dir"}:
+        paths = [one.strip() for one in settings[key].split(",") if one.strip()]
+        settings[key] = ",".join(map(os.path.abspath, paths))
+    return log_dirs.read_broker(config, settings, in_kraft=True)
 
 
 def _blockers(
@@ -75,22 +85,27 @@ def _blockers(
 
 
 def _with_extents(inventory: DirectoryInventory, directory: LogDir) -> DirectoryInventory:
-    extents = {one.name: _extent(f"{directory.path}/{one.name}") for one in inventory.replicas}
+    starts = log_dirs.checkpoint(directory, log_dirs.START_OFFSETS)
+    extents = {
+        one.name: _extent(f"{directory.path}/{one.name}", starts.get(one.name)) for one in inventory.replicas
+    }
     with_messages = {name: extent for name, extent in extents.items() if extent is not None}
     return attrs.evolve(inventory, extents=with_messages, futures=directory.futures)
 
 
-def _extent(replica: str) -> Extent | None:
+def _extent(replica: str, start_offset: int | None) -> Extent | None:
     """Returns None for a replica without messages."""
-    paths = [segments.segment_path(replica, base) for base in segments.numbered(os.listdir(replica), ".log")]
-    sizes = {path: os.path.getsize(path) for path in paths}
-    first = next((path for path, size in sizes.items() if size > 0), None)
-    if first is None:
+    bases = segments.numbered(os.listdir(replica), ".log")
+    sizes = [os.path.getsize(segments.segment_path(replica, base)) for base in bases]
+    starts_before = start_offset is not None and 0 <= start_offset < min(bases, default=0)
+    if not any(sizes) and not starts_before:
         return None
+    first = next((at for at, size in enumerate(sizes) if size > 0), 0)
     return Extent(
-        size_bytes=sum(sizes.values()),
+        size_bytes=sum(sizes),
         first_segment_bytes=sizes[first],
-        first_segment_time_ms=segments.retention_time_ms(first),
+        first_segment_time_ms=segments.retention_time_ms(segments.segment_path(replica, bases[first])),
+        starts_before_its_files=starts_before,
     )
 
 
@@ -109,7 +124,12 @@ def _metadata_log_end(broker: Broker) -> tuple[int | None, int | None]:
     with contextlib.suppress(OSError, Unreadable):
         for base in segments.numbered(os.listdir(path), ".log")[-1:]:
             end = segments.read_log_end(path, [f"{base:020}.log"], base)
-            return end.end_offset, max(end.batch_epoch, 0)
+            # The last segment may be empty, after it was rolled or a snapshot was fetched.
+            in_checkpoint = [epoch for epoch, _ in segments.read_epochs(path)]
+            of_snapshots = [
+                found.epoch for name in os.listdir(path) if (found := snapshot_id_of(name)) is not None
+            ]
+            return end.end_offset, max([0, end.batch_epoch, *in_checkpoint, *of_snapshots])
     return None, None
 
 
@@ -162,5 +182,5 @@ def _local_directories(inventory: Inventory) -> tuple[LogDir, ...]:
     config = pathlib.Path(inventory.server_properties)
     with contextlib.suppress(OSError, ValueError, Blocked, InvalidSettings):
         if inventory.host == socket.gethostname() and config.is_file():
-            return log_dirs.read_broker(config, log_dirs.read_settings(config), in_kraft=True).directories
+            return _read_broker(config).directories
     return ()

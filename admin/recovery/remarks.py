@@ -9,6 +9,7 @@ import attrs
 class Kind(enum.Enum):
     """A section of the report. The value is its heading, and the most harmful ones come first."""
 
+    OLD_INVENTORY = "These inventories are OLD. If such a broker has served since, inspect it again:"
     NEWER_LOG = "These brokers have a newer metadata log. `quorate storage recover` from it would lose less:"
     RETENTION = (
         "Retention will DELETE messages soon after the brokers start. If it was raised after this copy was made, "

@@ -1,5 +1,6 @@
 """An outdated backup meets the brokers' disks: what `storage restore` makes of the inventories, and what it reports."""
 
+import attrs
 import pytest
 
 from quorate.admin.entry import main
@@ -221,3 +222,58 @@ def test_inspect_changes_nothing_and_blocks_only_what_would_lose_messages(site):
     assert tree(replica.parent) == before
     (replica / "partition.metadata").unlink()
     assert [one["code"] for one in site.run(*words, code=1)["blockers"]] == ["no-topic-id"]
+
+
+@pytest.mark.parametrize(("leaders_end", "isr"), [(4, (2,)), (9, (1,))])
+def test_an_epoch_counts_only_if_the_log_reaches_its_start(site, leaders_end, isr):
+    """A power loss takes the end of a log, and leaves the checkpoint."""
+    site.store(2, "t-0", epoch=4, end=9)
+    replica = site.store(1, "t-0", epoch=4, end=leaders_end)
+    (replica / "leader-epoch-checkpoint").write_text("0\n2\n4 0\n5 9\n")
+    site.compare()
+
+    assert site.partition("t").isr == isr
+
+
+def test_an_old_inventory_is_reported_and_refused_if_its_broker_has_served_since(site, monkeypatch):
+    monkeypatch.setattr("quorate.admin.commands.storage.inspect.wall_ms", lambda: 0)
+    assert ("old_inventory", "broker 1") in site.compare()
+    image = site.cluster.image
+    site.cluster.image = attrs.evolve(
+        image, provenance=attrs.evolve(image.provenance, append_time_ms=660_000)
+    )
+
+    assert "serving 11 minutes after" in site.restore(*site.inventories(), "--yes", code=1)["why"]
+
+
+def test_a_topic_with_remote_segments_keeps_tiered_storage(site):
+    site.format_broker(1, "remote.log.storage.system.enable=true")
+    for name in ("tiered-0", "local-0"):
+        replica = site.store(1, name, end=0)
+        (replica / FIRST).rename(replica / f"{50:020}.log")
+    (replica.parent / "log-start-offset-checkpoint").write_text("0\n1\ntiered 0 0\n")
+    site.compare()
+
+    assert dict(site.image().configs.of(2, "tiered")) == {**UNLIMITED, "remote.storage.enable": "true"}
+    assert dict(site.image().configs.of(2, "local")) == UNLIMITED
+
+
+def test_the_losses_of_a_lost_broker_are_named_and_its_partitions_replicated_like_the_others(site):
+    site.cluster.add_topic("t", [3, 1], isr=(3,))
+    for broker, name in [(1, "t-0"), (1, "new-1"), (2, "new-1")]:
+        site.store(broker, name)
+
+    assert "may be LOST" in site.compare("--lost-broker", 3, brokers=(1, 2))["lost_broker", "t-0"]
+    assert site.partition("new", 0).replicas == (1, 2)
+
+
+def test_inspect_reads_relative_paths_and_the_epoch_before_an_empty_metadata_segment(site, monkeypatch):
+    monkeypatch.chdir(site.root)
+    site.broker_config(1).write_text("node.id=1\nlog.dirs=broker-1\n")
+    log = site.store(1, "__cluster_metadata-0", end=0)
+    (log / f"{7:020}.log").touch()
+    (log / f"{7:020}-{5000:010}.checkpoint").touch()
+
+    assert (
+        site.run("storage", "inspect", site.broker_config(1), "--out", "out")["metadata_log_end"] == "7@5000"
+    )
