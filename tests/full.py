@@ -6,6 +6,7 @@
     fuzzer       every parser under atheris (the extra `fuzz`)
     ensemble     a ZooKeeper ensemble of real processes under faults, and then with overload too
     offline      drawn clusters of Apache Kafka leave ZooKeeper (JDK 17, Maven)
+    disasters    drawn clusters of Kafka's brokers lose their controllers' disks, and are recovered
     suites       Apache Kafka's own tests on our controllers, and then with killed controllers
 
 A failure does not stop the later steps. The exit code is the highest one.
@@ -22,12 +23,13 @@ from typing import Final
 
 import attrs
 
-from tests.e2e.offline.drawing import DECK
+from tests.e2e.drawn_runs import DECK
 
 SEEDS: Final = 10_000
 FUZZ_SECONDS: Final = 300.0
 FAULT_MINUTES: Final = 10.0
 KAFKA_PARTS: Final = ("whole", "kills")
+_DRAWN_CLUSTERS: Final = ("tests.e2e.offline", "tests.e2e.disasters")
 _LAST_SEED: Final = 2**31
 
 
@@ -57,7 +59,7 @@ def matrix(
     fuzzer = Run((sys.executable, "-m", "tests.fuzz", "--seconds", f"{fuzz_seconds:g}"))
     simulator = (sys.executable, "-m", "tests.sim", "--seed", str(first_seed))
     faults = ("tests.e2e.ensemble_faults", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
-    offline = ("tests.e2e.offline", "--seed", str(first_seed - first_seed % DECK), "--count", str(clusters))
+    deck = ("--seed", str(first_seed - first_seed % DECK), "--count", str(clusters))
     suites = (sys.executable, "-m", "tests.e2e.kafka_suites")
     return (
         Run((sys.executable, "-m", "pytest", *pytest_options), everything),
@@ -77,7 +79,7 @@ def matrix(
         ),
         *([fuzzer] if fuzz_seconds else []),
         *[Run((sys.executable, "-m", *faults, *load)) for load in ((), ("--overload",)) if fault_minutes],
-        *([Run((sys.executable, "-m", *offline))] if clusters else []),
+        *[Run((sys.executable, "-m", module, *deck)) for module in _DRAWN_CLUSTERS if clusters],
         *[Run((*suites, part, "--tries", "1" if part == "kills" else "3")) for part in kafka_parts],
     )
 
@@ -113,7 +115,7 @@ def _parser() -> argparse.ArgumentParser:
         "--clusters",
         type=int,
         default=DECK,
-        help=f"drawn clusters that leave ZooKeeper (default {DECK}; 0: none)",
+        help=f"drawn clusters that leave ZooKeeper, and as many disasters (default {DECK}; 0: none)",
     )
     parser.add_argument("--no-kafka-suites", action="store_true", help="leave out Apache Kafka's own tests")
     parser.add_argument("pytest_options", nargs="*", help="options for pytest, after --")

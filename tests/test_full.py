@@ -10,7 +10,9 @@ ONLY_TWO_STEPS = ("--fuzz-seconds", "0", "--fault-minutes", "0", "--clusters", "
 
 
 def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_and_the_faults() -> None:
-    tests, _, _, _, model, fuzzer, faults, overload, offline, *suites = full.matrix(first_seed=3, seeds=2_000)
+    tests, _, _, _, model, fuzzer, faults, overload, offline, disasters, *suites = full.matrix(
+        first_seed=3, seeds=2_000
+    )
 
     assert tests.words == (sys.executable, "-m", "pytest")
     assert tests.environment == {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
@@ -19,6 +21,7 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
     assert faults.words[2:] == ("tests.e2e.ensemble_faults", "--minutes", "10", "--seed", "3")
     assert overload.words == (*faults.words, "--overload")
     assert offline.words[2:] == ("tests.e2e.offline", "--seed", "0", "--count", "12")
+    assert disasters.words[2:] == ("tests.e2e.disasters", "--seed", "0", "--count", "12")
     assert [run.words[2:4] for run in suites] == [
         ("tests.e2e.kafka_suites", part) for part in ("whole", "kills")
     ]

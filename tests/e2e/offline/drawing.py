@@ -4,13 +4,15 @@ The traits are dealt from shuffled decks, so every twelve seeds from a multiple 
 """
 
 import enum
+import functools
 import random
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import attrs
 
-DECK: Final = 12
+from tests.e2e.drawn_runs import deal
+
 RELEASES: Final = ("2.0.1", "2.4.1", "2.8.2", "3.2.3", "3.6.2", "3.9.2")
 KAFKA_3: Final = "3.9.2"
 KAFKA_4: Final = "4.4.0"
@@ -19,7 +21,6 @@ FIRST_PASSWORD: Final = "first"
 SCRAM: Final = "SCRAM-SHA-256"
 PLAIN: Final = "PLAIN"
 
-_T = TypeVar("_T")
 _DAY_MS: Final = 86_400_000
 _OF_BROKERS: Final = {
     "compression.type": ("gzip", "lz4", "uncompressed"),
@@ -182,11 +183,7 @@ def numbers(release: str) -> tuple[int, ...]:
 
 
 def draw(seed: int) -> Drawn:
-    def dealt(trait: str, cards: Sequence[_T]) -> _T:
-        deck = [cards[at % len(cards)] for at in range(DECK)]
-        random.Random(f"{trait} {seed // DECK}").shuffle(deck)
-        return deck[seed % DECK]
-
+    dealt = functools.partial(deal, seed)
     rng = random.Random(seed)
     release, mishap = dealt("release", RELEASES), dealt("mishap", [*Mishap, Mishap.NONE, Mishap.NONE])
     is_killed = dealt("killed", (True, False, False))

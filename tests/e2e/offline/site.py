@@ -73,18 +73,7 @@ class Site:
 
     async def ask(self, *words: object) -> list[str]:
         """The result of a command of Clients.java."""
-        assert self._clients.stdin is not None
-        assert self._clients.stdout is not None
-        await self._clients.stdin.send_all(f"{' '.join(map(str, words))}\n".encode())
-        output = b"\n"
-        with trio.fail_after(_WITHIN_S):
-            while not output.endswith((b"\nok\n", b"\nfailed\n")):
-                more = await self._clients.stdout.receive_some()
-                assert more, (self.directory / "clients.log").read_text()
-                output += more
-        *lines, verdict = output.decode().splitlines()[1:]
-        assert verdict == "ok", "\n".join(lines)
-        return lines
+        return await ask_clients(self._clients, self.directory, *words)
 
     async def view(self) -> list[str]:
         """All that clients see, once every replica is in sync."""
@@ -285,3 +274,19 @@ async def java_clients(command: list[str], directory: pathlib.Path) -> AsyncIter
                 await clients.wait()
                 for pipe in filter(None, (clients.stdin, clients.stdout)):
                     await pipe.aclose()
+
+
+async def ask_clients(clients: trio.Process, directory: pathlib.Path, *words: object) -> list[str]:
+    """Sends a command to the process of `java_clients`, and returns the lines before its "ok"."""
+    assert clients.stdin is not None
+    assert clients.stdout is not None
+    await clients.stdin.send_all(f"{' '.join(map(str, words))}\n".encode())
+    output = b"\n"
+    with trio.fail_after(_WITHIN_S):
+        while not output.endswith((b"\nok\n", b"\nfailed\n")):
+            more = await clients.stdout.receive_some()
+            assert more, (directory / "clients.log").read_text()
+            output += more
+    *lines, verdict = output.decode().splitlines()[1:]
+    assert verdict == "ok", "\n".join(lines)
+    return lines

@@ -2,7 +2,8 @@
 
 import pytest
 
-from tests.e2e.offline.drawing import DECK, PLAIN, RELEASES, SCRAM, THREADS, Mishap, Security, WayBack, draw
+from tests.e2e.drawn_runs import DECK
+from tests.e2e.offline.drawing import PLAIN, RELEASES, SCRAM, THREADS, Mishap, Security, WayBack, draw
 from tests.e2e.offline.judge import across_releases, differences, without_broker
 
 _VIEW = {

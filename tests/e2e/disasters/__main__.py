@@ -1,0 +1,49 @@
+"""`python -m tests.e2e.disasters --seed N --count K`: drawn clusters of Kafka's brokers lose their controllers' disks.
+
+Each is brought back by the commands of the manual. Kafka's Java client must then read every acknowledged message that a
+surviving disk holds, store new ones, and go on with its group. A seed fixes the cluster and the steps, but not the
+timing. On a fault the exit code is 1, and that cluster's directory is kept. It needs JDK 17 and Maven.
+"""
+
+import functools
+import sys
+
+import trio
+
+from quorate.admin.clusters.cluster import QUORATE
+from tests.e2e.disasters import planted
+from tests.e2e.disasters.disaster import run_disaster
+from tests.e2e.disasters.drawing import draw
+from tests.e2e.drawn_runs import run_seeds, seed_parser
+from tests.e2e.offline.site import release
+from tests.fork_server import forking
+
+_COMMAND = "python -m tests.e2e.disasters"
+
+
+def main() -> int:
+    parser = seed_parser(_COMMAND, __doc__)
+    parser.add_argument(
+        "--planted",
+        choices=planted.BUGS,
+        help="run with this bug; by default the one seed that must then fail",
+    )
+    command, launcher = _COMMAND, QUORATE
+    if bug := parser.parse_args().planted:
+        parser.set_defaults(seed=planted.BUGS[bug].seed, count=1)
+        command, launcher = f"{_COMMAND} --planted {bug}", planted.launcher(bug)
+    arguments = parser.parse_args()
+    seeds = range(arguments.seed, arguments.seed + arguments.count)
+    descriptions = {seed: draw(seed).text() for seed in seeds}
+    if arguments.list:
+        print("\n".join(f"seed {seed}: {text}" for seed, text in descriptions.items()))
+        return 0
+    for seed in seeds:
+        release(draw(seed).release)  # a download would stall the running clusters
+    run = functools.partial(run_disaster, launcher)
+    with forking():
+        return trio.run(run_seeds, command, descriptions, arguments.at_once, run)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,139 @@
+"""Drives Witness.java, and keeps the topics that it has made and the promises that it was given."""
+
+import pathlib
+from collections.abc import Collection, Iterable, Sequence
+from typing import Final
+
+import attrs
+import trio
+
+from tests.e2e.disasters.judge import Message, Promises
+from tests.e2e.offline.site import ask_clients
+
+LEDGER: Final = "ledger"
+"""The topic of the transactions."""
+
+
+class Complaint(Exception):
+    """The cluster has refused a client, or kept it waiting."""
+
+
+@attrs.define(kw_only=True)
+class Topic:
+    id: str
+    replicas: list[Sequence[int]]
+    min_isr: int
+
+
+class Clients:
+    def __init__(self, process: trio.Process, directory: pathlib.Path) -> None:
+        self._process, self._directory = process, directory
+        self._live: set[int] = set()
+        self._uncommitted: list[Message] = []
+        self.topics: dict[str, Topic] = {}
+        self.promises = Promises()
+
+    async def ask(self, *words: object, answer: list[Message] | None = None) -> list[str]:
+        """Adds the printed messages to `answer`, also if the command ends with a complaint."""
+        lines = await ask_clients(self._process, self._directory, *words)
+        if answer is not None:
+            answer += [_message(line) for line in lines if line.startswith("message ")]
+        for line in lines:
+            if line.startswith("complaint "):
+                raise Complaint(line.removeprefix("complaint "))
+        return lines
+
+    def partitions(self, *topics: str) -> list[str]:
+        """Those that can be written to with the live brokers; of all topics if none is named."""
+        return [
+            f"{name}-{index}"
+            for name in topics or self.topics
+            for index, replicas in enumerate(self.topics[name].replicas)
+            if len(self._live.intersection(replicas)) >= self.topics[name].min_isr
+        ]
+
+    # The administrator
+
+    async def await_brokers(self, live: Collection[int]) -> None:
+        self._live = set(live)
+        await self.ask("brokers", _ids(live))
+        await self.await_in_sync()
+
+    async def await_in_sync(self) -> None:
+        await self.ask("in-sync", *self.partitions())
+
+    async def create(
+        self, name: str, replicas: Sequence[Sequence[int]], *configs: str, min_isr: int = 1
+    ) -> None:
+        assignment = ",".join(map(_ids, replicas))
+        (id,) = await self.ask("create", name, assignment, f"min.insync.replicas={min_isr}", *configs)
+        self.topics[name] = Topic(id=id, replicas=list(replicas), min_isr=min_isr)
+
+    async def delete(self, name: str) -> None:
+        await self.ask("delete", name)
+        del self.topics[name]
+        self.promises.forget_topic(name)
+
+    async def add_partition(self, name: str, replicas: Sequence[int]) -> None:
+        await self.ask("add-partition", f"{name}-{len(self.topics[name].replicas)}", _ids(replicas))
+        self.topics[name].replicas.append(replicas)
+
+    async def reassign(self, name: str, index: int, replicas: Sequence[int]) -> None:
+        await self.ask("reassign", f"{name}-{index}", _ids(replicas))
+        self.topics[name].replicas[index] = replicas
+
+    # Producers
+
+    async def produce(self, *, jobs: int = 1) -> None:
+        """Short jobs and a long-lived service write to every partition. All are idempotent."""
+        acknowledged: list[Message] = []
+        try:
+            for _ in range(jobs):
+                await self.ask("job", *self.partitions(), answer=acknowledged)
+            await self.ask("service", *self.partitions(), answer=acknowledged)
+        finally:
+            self.promises.new.update(acknowledged)
+
+    async def transact(self) -> None:
+        await self.begin()
+        await self.ask("abort")
+        await self.begin()
+        await self.commit()
+
+    async def begin(self) -> None:
+        self._uncommitted = []
+        await self.ask("begin", *self.partitions(LEDGER), answer=self._uncommitted)
+
+    async def commit(self) -> None:
+        await self.ask("commit")
+        self.promises.new.update(self._uncommitted)
+
+    # Consumers
+
+    async def consume(self) -> None:
+        read: list[Message] = []
+        await self.ask("consume", *self.partitions(), answer=read)
+        self.promises.consumed.update(read)
+
+    async def verdict(self) -> list[str]:
+        """Reads all topics, lets the group go on, and returns what is wrong."""
+        faults: list[str] = []
+        stored: list[Message] = []
+        consumed: list[Message] = []
+        for command, answer in (("read", stored), ("consume", consumed)):
+            try:
+                await self.ask(command, *self.partitions(), answer=answer)
+            except Complaint as complaint:
+                faults.append(str(complaint))
+        faults += self.promises.judge_topics(stored) + self.promises.judge_group(consumed)
+        self.promises.consumed.update(consumed)
+        return faults
+
+
+def _ids(brokers: Iterable[int]) -> str:
+    return ":".join(map(str, brokers))
+
+
+def _message(line: str) -> Message:
+    _, topic, partition, offset, value = line.split()
+    return Message(topic=topic, partition=int(partition), offset=int(offset), value=value)
