@@ -155,7 +155,7 @@ class ReplicaReader:
 
     def _recovery_points(self, directory: LogDir) -> dict[str, int]:
         self.warnings.append(
-            f"{directory.path} was not shut down cleanly. The new broker will recover its logs, which takes time"
+            f"{directory.path} was not shut down cleanly. Its next start will recover the logs, which takes time"
         )
         return log_dirs.checkpoint(directory, log_dirs.RECOVERY_POINTS)
 

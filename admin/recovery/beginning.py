@@ -11,6 +11,7 @@ import attrs
 
 from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.output import Table
+from quorate.admin.offline_migration.formats import Inventory
 from quorate.admin.recovery import disks_comparison
 from quorate.admin.recovery.disks import Disks, kafka_brokers
 from quorate.admin.recovery.remarks import Kind, Remark, remark_lines
@@ -103,20 +104,24 @@ class Beginning:
         if self.is_for_new_brokers or recovery.holds_kafka_brokers(self.image):
             return []
         state = self.image.recovery_state
-        steps = [
+        steps = []
+        if self.has_kafka_brokers:
+            steps.append(
+                "on each stopped Kafka broker, move __cluster_metadata-0 out of its log directory, and keep it"
+            )
+        steps.append(
             "start the new controller" if voter_count == 1 else "restore the other voters, and start them all"
-        ]
+        )
         if state is None or voter_count < state.former_voters:
             steps += [
                 "on each other controller, move the old directory aside: it must never run again.",
                 "  Format a new one with `quorate storage format --no-initial-controllers`, start the controller,",
                 "  and run `quorate quorum add-controller ID`",
             ]
+        if self.remarks:
+            steps.append("correct the configs that the report names, with `quorate configs alter`")
         if self.has_kafka_brokers:
-            steps += [
-                "on each of Kafka's brokers, while it is stopped, move __cluster_metadata-0 out of its log directory,",
-                "  and keep it. Then start the broker",
-            ]
+            steps.append("start Kafka's brokers")
         steps.append("run `quorate quorum check-recovery` until it passes")
         return ["", "Next:", *(f"  {one}" for one in steps)]
 
@@ -138,7 +143,7 @@ def begin(
     compared = disks if isinstance(disks, Disks) else None
     inventories = () if compared is None else compared.inventories
     last_offset = max([end.offset, *(one.metadata_end or 0 for one in inventories)])
-    epoch = first_epoch([end.epoch, *known_epochs, *(one.metadata_epoch or 0 for one in inventories)])
+    epoch = first_epoch([end.epoch, *known_epochs, *_epochs_on_disks(inventories)])
     snapshot_id = OffsetAndEpoch(Offset(last_offset + OFFSETS_SKIPPED), epoch)
     # During a live migration ZooKeeper has the counters too, and they must stay equal.
     is_migrating = migration_guard.is_migrating(copy) or migration_guard.is_handed_back(copy)
@@ -160,6 +165,17 @@ def begin(
     _check_room(state)
     image = attrs.evolve(image, recovery_state=state)
     return Beginning(image=image, snapshot_id=snapshot_id, disks=compared, remarks=tuple(remarks))
+
+
+def _epochs_on_disks(inventories: Iterable[Inventory]) -> Iterator[int]:
+    """Yields epochs that the new metadata log must exceed.
+
+    An earlier recovery may have left no log. But it has raised the leader epochs far above its own log's epoch.
+    """
+    for inventory in inventories:
+        yield inventory.metadata_epoch or 0
+        for directory in inventory.directories:
+            yield from (one.leader_epoch for one in directory.replicas)
 
 
 def _awaiting_nobody(copy: MetadataImage) -> MetadataImage:

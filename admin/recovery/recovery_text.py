@@ -45,7 +45,7 @@ def choice_lines(choice: Choice) -> list[str | Table]:
             one.role,
             None if one.info is None else one.info.log.end.epoch,
             None if one.info is None else one.info.log.end.offset,
-            None if one.info is None else one.info.log.flushed_to,
+            None if one.info is None or one.is_kafka else one.info.log.flushed_to,
             str(one.directory),
         )
         for one in choice.shown
@@ -70,6 +70,8 @@ def _comparison_lines(one: Comparison) -> list[str]:
     divergence, other = one.divergence, one.other.directory
     if divergence.same:
         return [f"Compared with {other}: the same log, nothing is lost."]
+    if divergence.compared_from is not None and not divergence.right.count:
+        return [f"Compared with {other}: it ends earlier, at offset {divergence.at.offset}; nothing is lost."]
     since = (
         ""
         if divergence.compared_from is not None

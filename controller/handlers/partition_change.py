@@ -110,7 +110,7 @@ def change_partition(
     """
     isr = _still_in_sync(partition, target, may_lead)
     if not isr and partition.isr and min_isr is None:
-        isr = (_last_member(partition, target, served_until),)
+        isr = (_last_member(partition, target, served_until, stopped_uncleanly),)
     goal = _completed(_goal(partition, target, isr))
     candidates = _eligible(partition, goal, min_isr, stopped_uncleanly)
     if eligible := tuple([replica for replica in candidates if served_until(replica) != NEVER]):
@@ -199,10 +199,15 @@ def _still_in_sync(
     return partition.isr if not isr and target.isr is None and awaits_any_member(partition) else isr
 
 
-def _last_member(partition: PartitionRegistration, target: Target, served_until: Callable[[int], int]) -> int:
-    """The member that left last, of those that the target keeps as replicas."""
+def _last_member(
+    partition: PartitionRegistration,
+    target: Target,
+    served_until: Callable[[int], int],
+    stopped_uncleanly: Collection[int],
+) -> int:
+    """The member that left last, of those that the target keeps as replicas. One that has lost data comes after all."""
     staying = [one for one in partition.isr if one in (target.replicas or partition.replicas)]
-    return max(staying or partition.isr, key=served_until)
+    return max(staying or partition.isr, key=lambda one: (one not in stopped_uncleanly, served_until(one)))
 
 
 def _goal(partition: PartitionRegistration, target: Target, isr: tuple[int, ...]) -> _Assignment:

@@ -28,9 +28,15 @@ from quorate.controller.handlers.result import ControllerResult
 from quorate.metadata.ids import NodeId, uuid_from_bytes
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.partition import partition_record
+from quorate.metadata.image.partition import PartitionRegistration, partition_record
 from quorate.metadata.image.table import PAGE_ROWS
-from quorate.metadata.records import AnyDataRecord, PartitionRecord, ProducerIdsRecord, RecoveryStateRecord
+from quorate.metadata.records import (
+    NO_LEADER,
+    AnyDataRecord,
+    PartitionRecord,
+    ProducerIdsRecord,
+    RecoveryStateRecord,
+)
 
 CLOCK_START_MS: Final = 1_767_225_600_000
 """The beginning of 2026, in UTC."""
@@ -158,6 +164,15 @@ def registration_offset(context: Context, broker: BrokerRegistration) -> int:
 
 def holds_kafka_brokers(image: MetadataImage) -> bool:
     return image.recovery_state is not None and image.recovery_state.holds_kafka_brokers
+
+
+def depends_on_inspected_disk(image: MetadataImage, partition: PartitionRegistration, broker_id: int) -> bool:
+    """Tells whether a partition has had no leader since the recovery, and its other replicas are behind this one."""
+    state = image.recovery_state
+    if state is None or partition.leader != NO_LEADER or partition.leader_epoch != state.first_epoch:
+        return False
+    complete = partition.isr or partition.eligible_leader_replicas
+    return complete == (broker_id,) and len(partition.replicas) > 1
 
 
 def stop_awaiting(image: MetadataImage, broker_id: int) -> list[RecoveryStateRecord]:

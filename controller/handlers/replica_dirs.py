@@ -8,6 +8,7 @@ eligible.
 
 from uuid import UUID
 
+from quorate.controller.handlers import recovery
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Decisions, Electorate
 from quorate.controller.handlers.partition_change import Target, without
@@ -104,6 +105,12 @@ class _Assignment:
         self._seen.add((topic.id, index))
         places = (partition.directory(self._broker.id) or directory, directory)
         keeps_data = all(map(self._broker.has_online_directory, places))
+        is_replaced = not self._broker.has_online_directory(places[0])
+        if is_replaced and recovery.depends_on_inspected_disk(
+            self._context.image, partition, self._broker.id
+        ):
+            # The broker asks again. Meanwhile its empty replica cannot lead, which would empty the others too.
+            return ErrorCode.not_leader_or_follower
         target = Target(
             directories=_with(partition, self._broker.id, directory),
             isr=None if keeps_data else without(partition.isr, self._broker.id),

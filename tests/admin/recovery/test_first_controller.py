@@ -8,7 +8,9 @@ from quorate.controller.recovery_guard import RecoveryGuard
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ReplicaKey
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.protocol import brokers
 from quorate.metadata.protocol.brokers import AllocateProducerIdsRequest, UnregisterBrokerRequest
+from quorate.metadata.protocol.topics import ElectLeadersRequest
 from quorate.metadata.raft.core.messages import FetchRequest
 from quorate.metadata.records.features import ELR_VERSION, format_records
 from tests.admin.offline_migration.hosts import id_of
@@ -48,6 +50,7 @@ def test_counters_continue_above_the_disks_even_without_a_clock(site):
         found, {"leader epoch": 900_000_000, "partition epoch": 900_000_000, "producer id": 2**55}, 10_000
     )
     assert found["producer id"] < 2**56
+    assert site.image().provenance.epoch > 900_000_000, "above the log of any earlier recovery"
 
 
 def test_each_restore_continues_above_the_one_before_whichever_backup_it_uses(site):
@@ -140,14 +143,28 @@ def test_a_stale_replica_never_leads_and_the_first_complete_one_does(site, eligi
     assert controller.image.awaited_brokers == (3,)
 
 
-def test_a_broker_that_returns_with_another_disk_does_not_lead(site):
-    site.store(1, "t-0")
+@pytest.mark.parametrize("eligible_leaders", [0, 1])
+@pytest.mark.parametrize(("other_end", "leader"), [(5, 2), (4, -1)])
+def test_a_broker_that_returns_with_an_empty_disk_does_not_lead(site, eligible_leaders, other_end, leader):
+    site.cluster.replay(format_records(25, {ELR_VERSION: eligible_leaders}))
+    topic = site.cluster.add_topic("t", [1, 2])
+    site.store(1, "t-0", end=5)
+    site.store(2, "t-0", end=other_end)
     site.compare()
     controller = site.start()
-    controller.call(attrs.evolve(registration(1), log_dirs=(directory(1, 5),)))
+    epoch = controller.call(attrs.evolve(registration(1), log_dirs=(directory(1, 5),))).broker_epoch
+    partitions = (brokers.AssignReplicasToDirsRequestPartitionData(partition_index=0),)
+    topics = (brokers.AssignReplicasToDirsRequestTopicData(topic_id=topic.id, partitions=partitions),)
+    new_disk = brokers.AssignReplicasToDirsRequestDirectoryData(id=directory(1, 5), topics=topics)
+    controller.call(
+        brokers.AssignReplicasToDirsRequest(broker_id=1, broker_epoch=epoch, directories=(new_disk,))
+    )
 
     assert not controller.call(controller.heartbeat(1)).is_fenced
-    assert controller.partition("t").leader == -1
+    controller.start_broker(2)
+    assert controller.partition("t").leader == leader
+    controller.call(ElectLeadersRequest(election_type=1, topic_partitions=None))
+    assert controller.partition("t").leader == 2
 
 
 def test_unclean_elections_resume_when_the_awaited_brokers_are_given_up(site):
