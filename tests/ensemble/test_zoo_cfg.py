@@ -432,3 +432,12 @@ def test_a_refusal_shows_the_warning_that_explains_it(read, tmp_path):
 
     with pytest.raises(InvalidSettings, match="the variable ZOOBINDIR is not set"):
         read("sessionRequireClientSASLAuth=true")
+
+
+@pytest.mark.parametrize("flag", ["-Dzookeeper.superUser='a b'", '"-Dzookeeper.superUser=a b"'])
+def test_quotation_marks_are_removed_where_the_jvm_removes_them(read, monkeypatch, flag):
+    monkeypatch.setenv("JAVA_TOOL_OPTIONS", f"-Xmx1g {flag} -ea")
+
+    config, warnings = read("")
+
+    assert (config.settings.super_users, warnings) == ({("sasl", "a b")}, [])

@@ -19,6 +19,10 @@ from quorate.metadata.server.config.settings import InvalidSettings, SettingsWar
 
 _VARIABLES: Final = ("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "SERVER_JVMFLAGS", "JVMFLAGS", "_JAVA_OPTIONS")
 """The later one wins."""
+_SPLIT_BY_SHELL: Final = ("SERVER_JVMFLAGS", "JVMFLAGS")
+"""Quotation marks in their values reach the server. The JVM splits the other variables itself, and removes them."""
+_JVM_QUOTED: Final = re.compile(r"""'[^']*'|"[^"]*\"""")
+_JVM_FLAG: Final = re.compile(rf"(?:{_JVM_QUOTED.pattern}|\S)+")
 _SCRIPTS: Final = ("zookeeper-env.sh", "java.env")
 _DEBIAN_SCRIPT: Final = "environment"
 """Only the launchers of Debian's package read it, so it is searched but not used."""
@@ -60,7 +64,7 @@ def read_jvm_flags(directory: pathlib.Path | None) -> tuple[dict[str, Text], lis
             warnings += _read_script(path, variables)
     properties: dict[str, Text] = {}
     for name in _VARIABLES:
-        warnings += _read_flags(variables[name], properties)
+        warnings += _read_flags(name, variables[name], properties)
     unused = list(_unused(variables, properties, _MOVE_IT))
     if directory is not None and os.path.isfile(directory / _DEBIAN_SCRIPT):
         warnings += _read_script(directory / _DEBIAN_SCRIPT, variables)
@@ -76,9 +80,15 @@ def unused_jvm_flags(environment: Mapping[str, str], remedy: str) -> list[Settin
     return list(_unused(variables, {}, remedy))
 
 
-def _read_flags(text: Text, properties: dict[str, Text]) -> Iterator[SettingsWarning]:
+def _split(name: str, value: str) -> list[str]:
+    if name in _SPLIT_BY_SHELL:
+        return value.split()
+    return [_JVM_QUOTED.sub(lambda quoted: quoted[0][1:-1], flag) for flag in _JVM_FLAG.findall(value)]
+
+
+def _read_flags(name: str, text: Text, properties: dict[str, Text]) -> Iterator[SettingsWarning]:
     """Assigns to `properties`."""
-    for flag in text.value.split():
+    for flag in _split(name, text.value):
         if found := _PROPERTY.search(flag):
             key, _, value = flag[found.start() + 2 :].partition("=")
             if found.start() or re.search(r"\$[({]|^\$\w|`", value):
