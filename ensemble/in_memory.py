@@ -60,6 +60,7 @@ class InMemory:
         self.voters: Final = NO_VOTERS
         self.time_ms = now_ms
         self.disk_low = False
+        self.is_draining = False
         self.is_left_behind = False
         self.high_watermark: Offset | None = None
         self.warnings: Final[list[str]] = []

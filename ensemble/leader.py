@@ -74,6 +74,9 @@ class LeaderHost(Protocol):
     def disk_low(self) -> bool: ...
 
     @property
+    def is_draining(self) -> bool: ...
+
+    @property
     def high_watermark(self) -> Offset | None: ...
 
     def now_ms(self) -> int: ...
@@ -219,6 +222,8 @@ class Leader:
         return min([at for at in due if at is not None], default=None)
 
     def _may_write(self) -> bool:
+        if self._host.disk_low and self._host.is_draining:
+            return False  # the next pulse looks again
         overlay, limits = self.overlay, self._limits
         return overlay.changes < limits.uncommitted_changes and overlay.size_bytes <= limits.uncommitted_bytes
 

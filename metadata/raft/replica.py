@@ -15,6 +15,7 @@ from quorate.metadata.raft.append_times import AppendTimes
 from quorate.metadata.raft.applier import Applier
 from quorate.metadata.raft.core import pacing, replication
 from quorate.metadata.raft.core.core import RaftCore
+from quorate.metadata.raft.core.disk_health import is_draining
 from quorate.metadata.raft.core.effects import Flush, ReadResult, SendRequest
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import (
@@ -412,6 +413,11 @@ class Replica(ABC):
     def was_removed(self) -> bool:
         """It was a voter, and does not ask to become one again."""
         return self._core.election.was_voter and not self._core.is_voter
+
+    @property
+    def is_draining(self) -> bool:
+        """Tells whether writes should wait, because this leader is about to hand over."""
+        return is_draining(self._core, self.now_ms())
 
     @property
     def is_left_behind(self) -> bool:

@@ -367,6 +367,17 @@ def test_full_tree_or_disk_admits_only_writes_that_do_not_grow_the_tree(full: st
     assert rig.request(create("/a")) == 0
 
 
+def test_writes_wait_while_the_leader_drains_and_new_sessions_do_not() -> None:
+    rig = Rig()
+    rig.host.disk_low = rig.host.is_draining = True
+    assert rig.client.ask(delete("/d")) == []
+    assert rig.connect().session
+    rig.host.is_draining = False
+    rig.wait(250)
+
+    assert [one.error for one in rig.client.replies()] == [0]
+
+
 def test_a_member_that_is_left_behind_turns_new_clients_away() -> None:
     rig = Rig()
     rig.host.is_left_behind = True

@@ -4,10 +4,13 @@ The followers of a leader with a stalled disk still form a majority, so its writ
 the next restart of a follower would stop the quorum without a visible reason.
 
 Voters report their space in the BeginQuorumEpoch response. A voter that is short of it may have the longest log, and so
-win an election. It then resigns as soon as one with room has that log.
+win an election. It then resigns as soon as one with room has that log. Under steady writes no follower ever has the
+whole log, so the leader *drains*: it lets writes wait for a moment.
 
 Writes: `disk_low`, `flush_overdue`, `role`, `short_of_space`.
 """
+
+from typing import Final
 
 from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.core import resignation, takeover
@@ -15,6 +18,9 @@ from quorate.metadata.raft.core.events import SpaceChanged
 from quorate.metadata.raft.core.messages import BeginQuorumEpochResponse, Response
 from quorate.metadata.raft.core.roles import Leader, Progress
 from quorate.metadata.raft.core.state import CoreState
+
+_DRAIN_INTERVAL_FACTOR: Final = 10
+"""If the successor never catches up, writes wait for only a tenth of the time."""
 
 
 def on_space_changed(core: CoreState, event: SpaceChanged, now_ms: int) -> None:
@@ -47,8 +53,31 @@ def poll_space(core: CoreState, now_ms: int) -> None:
     ready = takeover.ready_voters(core, role)
     if core.disk_low and len(ready) < core.voters.majority:
         return  # as a follower it would not fetch, and its successor could commit nothing
-    if any(role.short_of_space.get(one) is False and one not in role.undialable for one in ready):
+    if any(_may_succeed(role, one) for one in ready):
         resignation.resign(core, now_ms, "its disk is almost full, another voter has room")
+    elif now_ms >= role.next_drain_ms and _has_close_successor(core, role, now_ms):
+        drain_ms = core.config.fetch_timeout_ms // 2
+        role.drains_until_ms = now_ms + drain_ms
+        role.next_drain_ms = now_ms + _DRAIN_INTERVAL_FACTOR * drain_ms
+
+
+def is_draining(core: CoreState, now_ms: int) -> bool:
+    return core.short_of_space and isinstance(core.role, Leader) and now_ms < core.role.drains_until_ms
+
+
+def _may_succeed(role: Leader, voter_id: NodeId) -> bool:
+    has_room = role.short_of_space.get(voter_id) is False
+    return has_room and not role.replaying.get(voter_id) and voter_id not in role.undialable
+
+
+def _has_close_successor(core: CoreState, role: Leader, now_ms: int) -> bool:
+    """Tells whether a voter with room keeps up with the log, and lacks only its newest records."""
+    since_ms = now_ms - core.config.fetch_timeout_ms
+    return any(
+        _may_succeed(role, one.key.id)
+        for one in _voters_since(core, role, since_ms)
+        if one.last_caught_up_ms is not None and one.last_caught_up_ms >= since_ms
+    )
 
 
 def poll_flush(core: CoreState, now_ms: int) -> None:

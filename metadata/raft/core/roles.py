@@ -106,6 +106,9 @@ class Leader:
     """Whether each voter still replays its log, as it last reported (`takeover`)."""
     short_of_space: dict[NodeId, bool] = attrs.Factory(dict)
     """Whether each voter is below its free-space floor, as it last reported (`disk_health`)."""
+    drains_until_ms: int = 0
+    """Until then writes wait, so that a successor can fetch the whole log (`disk_health`)."""
+    next_drain_ms: int = 0
     undialable: set[NodeId] = attrs.Factory(set)
     """The voters whose last BeginQuorumEpoch has failed. They may still fetch (`read_index`)."""
     fetched_since_check: set[NodeId] = attrs.Factory(set)

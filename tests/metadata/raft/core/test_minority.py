@@ -3,6 +3,7 @@
 import attrs
 import pytest
 
+from quorate.metadata.raft.core.disk_health import is_draining
 from quorate.metadata.raft.core.effects import SendResponse
 from quorate.metadata.raft.core.events import (
     PeerFailure,
@@ -93,3 +94,15 @@ def test_a_leader_that_is_short_of_space_hands_over_only_to_a_voter_with_room(sh
 
     assert rig.role == role
     assert all(request.preferred[0].id == 3 for _, request in rig.sent(EndQuorumEpochRequest))
+
+
+@pytest.mark.parametrize(("short", "drains"), [((), True), ((2,), False)])
+def test_a_busy_leader_that_is_short_of_space_drains_briefly_for_a_voter_with_room(short, drains):
+    rig = leader(short=short)
+    rig.propose()
+    rig.step(SpaceChanged(low=False, short=True))
+    assert is_draining(rig.core, rig.now_ms) is drains
+    rig.step(TimePassed(), rig.core.config.fetch_timeout_ms // 2)
+
+    assert rig.role == "leader"
+    assert not is_draining(rig.core, rig.now_ms)
