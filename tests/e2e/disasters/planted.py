@@ -3,6 +3,7 @@
 Commands and controllers all start this way, because both take part in a recovery.
 """
 
+import inspect
 import sys
 from collections.abc import Callable
 from typing import Any, Final
@@ -29,11 +30,11 @@ class Bug:
 def _after_comparison(change: Callable[[PartitionRecord, PartitionRegistration], PartitionRecord]) -> Any:
     """A patch for what the comparison with the disks makes of each partition that the backup has."""
     compare = disks_comparison._Comparison._partition
+    # If the parameter is renamed, the import fails, and so the gate notices it.
+    position = list(inspect.signature(compare).parameters).index("before")
 
-    def changed(
-        self: Any, name: str, topic_id: Any, index: int, before: Any, holders: Any
-    ) -> PartitionRecord:
-        compared = compare(self, name, topic_id, index, before, holders)
+    def changed(*arguments: Any) -> PartitionRecord:
+        compared, before = compare(*arguments), arguments[position]
         return compared if before is None else change(compared, before)
 
     return mock.patch.object(disks_comparison._Comparison, "_partition", changed)
