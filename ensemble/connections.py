@@ -15,8 +15,8 @@ import attrs
 from quorate.ensemble.connection import MESSAGE_OVERHEAD, Answers, Connection, Forwarded
 from quorate.ensemble.forward import Handshake, Send, work_of
 from quorate.ensemble.forwarder import Forwarder
-from quorate.ensemble.leases import Leases, may_read, may_send
-from quorate.ensemble.reads import Reads, with_super
+from quorate.ensemble.leases import Leases, is_request_confirmed, may_read, may_send
+from quorate.ensemble.reads import Reads, is_lease_probe, with_super
 from quorate.ensemble.records import Entry
 from quorate.ensemble.settings import MemberSettings
 from quorate.ensemble.turns import Share, Turns
@@ -242,7 +242,7 @@ class Connections:
                 ):
                     return
                 room -= self._forward(connection, request, frame)
-            elif self._must_wait(connection):
+            elif self._must_wait(connection, request):
                 return
             else:
                 connection.next, room = None, room - 1
@@ -271,12 +271,14 @@ class Connections:
     def _is_forwarded(self, connection: Connection, request: Request) -> bool:
         return request.kind in THROUGH_LOG and self._reads.admits(connection)
 
-    def _must_wait(self, connection: Connection) -> bool:
+    def _must_wait(self, connection: Connection, request: Request | InvalidRequest) -> bool:
         """Whether a request that is answered here must wait."""
         if connection.forwarded:
             return True
         if connection.is_gone:
             return False
+        if is_lease_probe(request) and not is_request_confirmed(connection):
+            return True
         return self._is_behind(connection) or not (
             may_read(connection) and may_send(connection, self._now_ms())
         )

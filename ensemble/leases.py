@@ -62,6 +62,11 @@ def may_read(connection: Connection) -> bool:
     return connection.asked_ms <= connection.current_ms + lease_ms(connection.timeout_ms)
 
 
+def is_request_confirmed(connection: Connection) -> bool:
+    """Whether the leader has extended the session from the arrival of its next request."""
+    return connection.asked_ms <= connection.confirmed_ms
+
+
 def _silence_ends_ms(connection: Connection) -> int:
     return connection.confirmed_ms + connection.timeout_ms + grace_ms(connection.timeout_ms) // 2
 

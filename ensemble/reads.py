@@ -11,7 +11,7 @@ from quorate.ensemble.connection import Connection
 from quorate.ensemble.digest_md5 import DigestLogin, LoginFailed
 from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.steps import STEP_ZNODES, Steps, is_step_end
-from quorate.metadata.zookeeper import messages
+from quorate.metadata.zookeeper import lease_probe, messages
 from quorate.metadata.zookeeper.acls import SUPER, Identity, digest_identity
 from quorate.metadata.zookeeper.messages import (
     LOGINS,
@@ -111,6 +111,8 @@ class Reads:
         state, xid, kind, limit = self._state, request.xid, request.kind, self._limits.response_bytes
         zxid = state.last_zxid
         match request.body:
+            case Read() if is_lease_probe(request):
+                return [messages.write_stat(xid, zxid, lease_probe.confirmation(connection.session))]
             case Read():
                 return (yield from self._read(connection, kind, xid, request.body))
             case MultiRead(reads):
@@ -285,6 +287,12 @@ class Reads:
 
 def _has_scheme(connection: Connection, schemes: frozenset[str] | set[str]) -> bool:
     return any(one.scheme in schemes for one in connection.identities)
+
+
+def is_lease_probe(request: Request | InvalidRequest) -> bool:
+    if not isinstance(request, Request) or request.kind is not Kind.EXISTS:
+        return False
+    return isinstance(request.body, Read) and request.body.path == lease_probe.PATH and not request.body.watch
 
 
 def with_super(identities: tuple[Identity, ...], settings: MemberSettings) -> tuple[Identity, ...]:

@@ -40,6 +40,7 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.security.tls import TlsConfigError, make_context, read_stores
 from quorate.metadata.network.supervision import surviving
 from quorate.metadata.network.workers import run_blocking
+from quorate.metadata.zookeeper import lease_probe
 from quorate.metadata.zookeeper.acls import OPEN, Acl
 from quorate.metadata.zookeeper.interface import ConnectSettings, Watcher
 from quorate.metadata.zookeeper.kazoo_errors import known_code, raise_first_error, reading, translated
@@ -358,6 +359,11 @@ class KazooZooKeeper:
             if self._state is SessionState.CONNECTED:
                 self._client.drop_connection()
             raise ZooKeeperError(ErrorCode.OPERATION_TIMEOUT, "")
+
+    async def confirm_session(self) -> int | None:
+        """The id of the session, once the leader has extended it. None: this server cannot confirm that."""
+        stat = await self._call(lease_probe.PATH, self._client.call_async, Exists(lease_probe.PATH, None))
+        return lease_probe.confirmed_session(None if stat is None else Stat(*stat))
 
     async def close(self) -> None:
         await run_blocking(self._stop)

@@ -1,6 +1,6 @@
 """`quorate zookeeper lock`: runs a command while it holds a lock.
 
-The holder checks its znode again and again, through the log. If a check that was sent at time S succeeds, the session
+The holder checks its znode again and again (`lock_check`). If a check that was sent at time S succeeds, the session
 lives until S + 2T/3, where T is its timeout (`ensemble.leases`). The command must be gone by then:
 
     S ──────── T/2 ────────▶ SIGTERM ── T/6 ──▶ SIGKILL
@@ -27,13 +27,14 @@ from quorate.admin.cli.zookeeper_option import ZooKeeperOption
 from quorate.admin.commands.zookeeper import guard
 from quorate.admin.commands.zookeeper.group_signals import GroupSignals, group_signals
 from quorate.admin.commands.zookeeper.guarded import Guarded, guarded
+from quorate.admin.commands.zookeeper.lock_check import LockCheck
 from quorate.admin.commands.zookeeper.lock_queue import Contender, Held
 from quorate.admin.commands.zookeeper.tree import ConnectTimeoutOption, ensemble_settings
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.zookeeper.client import KazooZooKeeper, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.paths import why_invalid
-from quorate.metadata.zookeeper.znodes import ANY_VERSION, Check, ErrorCode, SessionState, ZooKeeperError
+from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState, ZooKeeperError
 
 TOKEN: Final = "QUORATE_FENCING_TOKEN"
 ZNODE: Final = "QUORATE_LOCK_ZNODE"
@@ -196,10 +197,11 @@ class _LockedRun:
 
     async def _keep_checking(self, zookeeper: KazooZooKeeper, held: Held, command: Guarded) -> None:
         """The first check that succeeds starts the command."""
+        check = LockCheck(zookeeper, held.znode)
         began, took_s = time.monotonic(), 0.0
         while self._why_lost is None:
             sent, timeout_s = time.monotonic(), zookeeper.granted_timeout_ms / 1000
-            is_confirmed = await self._check(zookeeper, held, _SILENCE_SHARE * timeout_s + took_s)
+            is_confirmed = await self._check(check, held, _SILENCE_SHARE * timeout_s + took_s)
             if is_confirmed:
                 took_s, timeout_s = time.monotonic() - sent, zookeeper.granted_timeout_ms / 1000
                 await trio.lowlevel.checkpoint_if_cancelled()  # a signal may have ended the wait
@@ -215,11 +217,9 @@ class _LockedRun:
                 await trio.sleep(_RETRY_S)
         await command.end()
 
-    async def _check(self, zookeeper: KazooZooKeeper, held: Held, silence_s: float) -> bool:
-        """A multi needs a majority. On Apache's servers a read does not."""
+    async def _check(self, check: LockCheck, held: Held, silence_s: float) -> bool:
         try:
-            with zookeeper.leaving_silent_server(silence_s):
-                await zookeeper.multi([Check(held.znode, ANY_VERSION)])
+            await check.run(silence_s)
         except ZooKeeperError as error:
             if error.code is ErrorCode.NO_NODE:
                 self._why_lost = f"{held.znode} is gone: it was deleted, or the session has expired"

@@ -1,0 +1,37 @@
+"""A read with which a client learns that the leader has just extended its session (pure).
+
+ZooKeeper's protocol proves that only by a write, which waits behind other clients' data. So a member of Quorate gives a
+meaning to `exists` on one path, without a watch. It responds once the leader has confirmed this sign of life, with a
+stat that no znode can have. Apache's server and releases before 0.4.0 take it for an ordinary read. Each response is
+its own proof, so a client may move between all these servers.
+"""
+
+from typing import Final
+
+from quorate.metadata.zookeeper.znodes import Stat
+
+PATH: Final = "/zookeeper/quorate-lease"
+_IMPOSSIBLE_LENGTH: Final = -1
+
+
+def confirmation(session: int) -> Stat:
+    return Stat(
+        czxid=0,
+        mzxid=0,
+        ctime=0,
+        mtime=0,
+        version=0,
+        cversion=0,
+        aversion=0,
+        ephemeral_owner=session,
+        data_length=_IMPOSSIBLE_LENGTH,
+        num_children=0,
+        pzxid=0,
+    )
+
+
+def confirmed_session(stat: Stat | None) -> int | None:
+    """None: the server does not know the probe. A znode that somebody has created at its path confirms nothing."""
+    if stat is None or stat.data_length != _IMPOSSIBLE_LENGTH:
+        return None
+    return stat.ephemeral_owner
