@@ -14,6 +14,7 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import BootstrapRead
 from quorate.controller.findings_watch import FindingsWatch
+from quorate.controller.founder_check import FounderCheck, explaining_second_founding
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.metrics import controller_samples
 from quorate.controller.partition_health import health_samples
@@ -101,7 +102,8 @@ async def run_controller(
                 )
 
     prepare_codecs(*[kind.api_key for kind in _FAILOVER_REQUESTS])
-    await restart_after_recovery(config, run_once, task_status)
+    with explaining_second_founding(config.metadata_log_dir):
+        await restart_after_recovery(config, run_once, task_status)
     _log.info("stopped", node=config.node_id)
 
 
@@ -143,6 +145,7 @@ async def _run(
         await certificates.start(nursery, lambda: machine.image)
         await nursery.start(parts.links.run, parts.node.submit)
         await nursery.start(parts.node.run)
+        await _compare_quorums(nursery, config, parts, bound)
         nursery.start_soon(scheduler.run)
         supervise(nursery, "serving Kafka's brokers", kafka.run)
         supervise(nursery, "converting snapshots for earlier releases", older_readers.run)
@@ -154,7 +157,6 @@ async def _run(
             await nursery.start(listener.serve, one.sources)
         registration = _registration(config, bound, rng)
         supervise(nursery, "registering", keep_registered, machine, registration, rng, parts.login)
-        supervise(nursery, "comparing quorums", warn_of_other_quorums, config, parts.login, parts.node)
         if metrics is not None:
             await _serve_metrics(nursery, metrics, parts, machine, listeners, certificates, stop)
         _log.info("listening", node=config.node_id, on=[str(one.advertised) for one in bound])
@@ -162,6 +164,16 @@ async def _run(
         await stop.wait()
         await _shut_down(config, parts, listeners)
         nursery.cancel_scope.cancel()
+
+
+async def _compare_quorums(
+    nursery: trio.Nursery, config: ControllerConfig, parts: NodeParts, bound: list[BoundListener]
+) -> None:
+    """Returns when the controller may serve. The comparisons go on in the nursery."""
+    founder = FounderCheck(config, parts, [one.advertised for one in bound])
+    await founder.check_once()
+    supervise(nursery, "looking for an earlier quorum", founder.run)
+    supervise(nursery, "comparing quorums", warn_of_other_quorums, config, parts.login, parts.node)
 
 
 def _node_parts(

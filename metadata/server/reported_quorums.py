@@ -44,6 +44,7 @@ class ReportedQuorum:
     leader_id: int
     epoch: int
     voters: frozenset[ReplicaKey]
+    high_watermark: int = attrs.field(default=-1, eq=False)
 
     @classmethod
     def from_response(cls, response: DescribeQuorumResponse) -> "ReportedQuorum | None":
@@ -57,6 +58,7 @@ class ReportedQuorum:
             leads=response.error_code is ErrorCode.none,
             leader_id=partition.leader_id,
             epoch=partition.leader_epoch,
+            high_watermark=partition.high_watermark,
             voters=frozenset(
                 ReplicaKey(
                     NodeId(one.replica_id),
@@ -72,6 +74,14 @@ class ReportedQuorum:
             return False
         follows = self.epoch == other.epoch and not (self.leads and other.leads)
         return follows or not self.voters.isdisjoint(other.voters)
+
+    def supersedes(self, only_voter: ReplicaKey, log_end: int) -> bool:
+        """Whether this quorum is the cluster's real one, and not that of `only_voter`, whose log ends at `log_end`.
+
+        More voters are not enough: new controllers that were formatted as a quorum by mistake must not stop the single
+        one that has the data. A voter that was removed may report outdated voters, but never a longer log.
+        """
+        return only_voter not in self.voters and len(self.voters) > 1 and self.high_watermark > log_end
 
     def __str__(self) -> str:
         voters = ", ".join(

@@ -1,0 +1,101 @@
+"""Stops a controller that has founded its cluster a second time (shell).
+
+Containers often format at every start, the first controller with --standalone. If that one loses its volume, it comes
+back as the only voter of an empty quorum with the cluster's id, and would acknowledge writes that nobody else sees. So
+an only voter asks its other bootstrap servers before it serves, and again for as long as it is alone.
+"""
+
+import contextlib
+from collections.abc import Collection, Iterator
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from quorate.controller.config import ControllerConfig
+from quorate.metadata.errors import FatalError, RequestRejected
+from quorate.metadata.ids import Endpoint, NodeId, ReplicaKey, is_quorum_of
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.background import first_error
+from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
+from quorate.metadata.network.connection import CallFailed
+from quorate.metadata.protocol.cluster import ApiVersionsRequest
+from quorate.metadata.protocol.own_tags import SOFTWARE_NAME
+from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM, ReportedQuorum
+from quorate.metadata.server.startup import NodeParts
+
+_INTERVAL_S: Final = 1.0
+_API_VERSIONS: Final = ApiVersionsRequest(client_software_name=SOFTWARE_NAME, client_software_version="1")
+
+
+class FoundedTwice(FatalError):
+    """The cluster has another quorum. The text is the evidence."""
+
+
+class FounderCheck:
+    def __init__(self, config: ControllerConfig, parts: NodeParts, own: Collection[Endpoint]) -> None:
+        self._config, self._parts = config, parts
+        self._key = ReplicaKey(NodeId(config.node_id), parts.directory.meta.directory_id)
+        own_addresses = {Address(one.host, one.port) for one in own}
+        self._others = [one for one in config.bootstrap_servers if one not in own_addresses]
+
+    async def run(self) -> None:
+        """Raises: FoundedTwice."""
+        while self._applies():
+            await trio.sleep(_INTERVAL_S)
+            await self.check_once()
+
+    async def check_once(self) -> None:
+        """Raises: FoundedTwice, in a group."""
+        if not self._applies():
+            return
+        client_id = f"controller-{self._key.id}"
+        async with (
+            open_client(self._others, client_id=client_id, security=self._parts.login) as client,
+            trio.open_nursery() as nursery,
+        ):
+            for address in self._others:
+                nursery.start_soon(self._ask, client, address)
+
+    def _applies(self) -> bool:
+        if self._parts.directory.meta.recovery_id is not None:
+            return False  # the operator has chosen this log, and its predecessor must not stop it
+        voters = self._parts.node.voters.last
+        return bool(self._others) and len(voters) == 1 and voters.contains(self._key)
+
+    async def _ask(self, client: ClusterClient, address: Address) -> None:
+        timeout_ms = self._config.request_timeout_ms
+        try:
+            identity = await client.call_at(address, _API_VERSIONS, timeout_ms)
+            response = await client.call_at(address, DESCRIBE_QUORUM, timeout_ms)
+        except (NoResponse, CallFailed, RequestRejected):
+            return  # a server that is down proves nothing
+        other = ReportedQuorum.from_response(response)
+        if other is None or not is_quorum_of(identity.quorum_name, self._parts.cluster_id):
+            return
+        log_end = self._parts.directory.log.summary().end.offset
+        if self._applies() and other.supersedes(self._key, log_end):
+            raise FoundedTwice(
+                f"it is the only voter of its log, which ends at offset {log_end}. {address} belongs to a quorum with "
+                f"the same cluster id at offset {other.high_watermark}: {other}"
+            )
+
+
+@contextlib.contextmanager
+def explaining_second_founding(directory: Path) -> Iterator[None]:
+    """Raises: StorageRefused, in place of `FoundedTwice`."""
+    try:
+        yield
+    except ExceptionGroup as error:
+        found = error.subgroup(FoundedTwice)
+        if found is None:
+            raise
+        raise StorageRefused(
+            "This controller stops: its cluster already has another quorum",
+            where=directory,
+            why=f"{first_error(found)}.\nThis happens when a lost directory is formatted with --standalone again",
+            remedy="move this directory away, format it with --no-initial-controllers, and start the controller.\n"
+            "Without auto-join, then run `quorate quorum remove-controller` and `add-controller`.\n"
+            "If this log is the one to keep, stop the other controllers instead",
+        ) from error

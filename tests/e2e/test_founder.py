@@ -1,0 +1,119 @@
+"""A controller that is the only voter of its log, beside another quorum."""
+
+import random
+import shutil
+import uuid
+
+import pytest
+import trio
+
+from quorate.admin.clusters.cluster import Cluster, NodeProcess
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.ids import ReplicaKey, random_uuid, uuid_to_text
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.cluster_client import open_client
+from quorate.metadata.protocol.configs import (
+    IncrementalAlterableConfig,
+    IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResource,
+)
+from quorate.metadata.server.reported_quorums import ReportedQuorum
+from tests.admin.command import quorate
+from tests.e2e.conftest import WITHIN_S, MakeCluster
+
+pytestmark = pytest.mark.e2e
+
+FOUNDER = ReplicaKey(1, uuid.UUID(int=1000))
+FORMER, SECOND, THIRD = (ReplicaKey(id, uuid.UUID(int=2000 + id)) for id in (1, 2, 3))
+STOPS = "its cluster already has another quorum"
+
+
+@pytest.mark.parametrize(
+    ("voters", "high_watermark", "expected"),
+    [
+        pytest.param({FORMER, SECOND, THIRD}, 11, True, id="it lists the lost disk"),
+        pytest.param({SECOND, THIRD}, 11, True, id="the lost disk was removed"),
+        pytest.param({FORMER, SECOND, THIRD}, 10, False, id="its log is no longer"),
+        pytest.param({FOUNDER, SECOND}, 11, False, id="it is the same quorum"),
+        pytest.param({SECOND}, 11, False, id="it has one voter too"),
+    ],
+)
+def test_only_a_larger_quorum_with_a_longer_log_supersedes(voters, high_watermark, expected) -> None:
+    other = ReportedQuorum(
+        leads=True, leader_id=2, epoch=3, voters=frozenset(voters), high_watermark=high_watermark
+    )
+    assert other.supersedes(FOUNDER, 10) is expected
+
+
+async def done(*words: object) -> None:
+    result = await trio.to_thread.run_sync(quorate, *map(str, words))
+    assert result.code == 0, result
+
+
+async def found_again(founder: NodeProcess, cluster_id: str) -> None:
+    founder.kill()
+    await founder.wait()
+    shutil.rmtree(founder.files.data)
+    founder.files.log.write_text("")
+    await done("storage", "format", founder.files.config, "--cluster-id", cluster_id, "--standalone")
+
+
+async def lengthen_log(cluster: Cluster[NodeProcess]) -> None:
+    """Far beyond what an idle controller writes during the test."""
+    change = IncrementalAlterableConfig(name="interval.ms", config_operation=0, value="1000")
+    entries = tuple(
+        IncrementalAlterConfigsResource(
+            resource_type=ResourceType.CLIENT_METRICS, resource_name=str(number), configs=(change,)
+        )
+        for number in range(1000)
+    )
+    addresses = [Address("127.0.0.1", one.port) for one in cluster.files.controllers]
+    async with open_client(addresses) as client:
+        await client.call_controller(
+            IncrementalAlterConfigsRequest(resources=entries), round(WITHIN_S * 1000)
+        )
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("in_the_clear")
+async def test_an_empty_founder_stops_unless_it_was_recovered_or_is_of_another_cluster(
+    make_cluster: MakeCluster,
+) -> None:
+    async with make_cluster(controllers=3, brokers=0) as cluster:
+        founder, others = cluster.node(1), [cluster.node(2), cluster.node(3)]
+        await found_again(founder, cluster.files.cluster_id)
+        await lengthen_log(cluster)
+
+        await founder.start()
+        with trio.fail_after(WITHIN_S):
+            assert await founder.wait() != 0
+        assert STOPS in founder.files.log.read_text()
+        assert "listening" not in founder.files.log.read_text()
+
+        # The others become visible only after it has begun to serve.
+        founder.files.log.write_text("")
+        for one in others:
+            one.suspend()
+        await founder.start()
+        await until_listening(founder)
+        for one in others:
+            one.resume()
+        with trio.fail_after(WITHIN_S):
+            await founder.wait()
+        assert STOPS in founder.files.log.read_text()
+
+        await done("storage", "recover", founder.files.data, "--yes")
+        founder.files.log.write_text("")
+        await founder.start()
+        await until_listening(founder)
+
+        await found_again(founder, uuid_to_text(random_uuid(random.Random(1))))
+        await founder.start()
+        await until_listening(founder)
+
+
+async def until_listening(node: NodeProcess) -> None:
+    with trio.fail_after(WITHIN_S):
+        while "listening" not in node.files.log.read_text():
+            assert node.running, node.files.log.read_text()
+            await trio.sleep(0.05)
