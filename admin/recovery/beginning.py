@@ -95,7 +95,8 @@ class Beginning:
             return []
         warning = (
             "the disks of Kafka's brokers were not compared. If this copy lacks later changes of ISRs, replicas or "
-            "topics, the brokers will cut or set aside messages. --inventory prevents that (docs/recovery.md)"
+            "topics, the brokers will cut or set aside messages. If a broker is lost, its partitions can stay "
+            "without a leader. --inventory prevents both (docs/recovery.md)"
         )
         return [warning]
 
