@@ -4,7 +4,7 @@ import uuid
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Iterator
-from typing import Protocol
+from typing import Final, Protocol
 
 import attrs
 
@@ -54,6 +54,8 @@ from quorate.metadata.raft.status.readiness import is_left_behind, readiness_che
 Respond = Callable[[Response | None], None]
 """Takes the response to a received request; None: the request has another cluster id."""
 Steps = Iterator[Callable[[], None] | SnapshotInstalled]
+_FREEING_MS: Final = 500
+"""A node below its floor goes on for this long, if the files that it is deleting may be enough."""
 
 
 class Replica(ABC):
@@ -95,7 +97,8 @@ class Replica(ABC):
             last_bytes = min(limits.last_free_bytes, free_space_floor_bytes // 4)
             self._last_space = FreeSpace(lambda: self.space.free_bytes or 0, last_bytes)
         self._reported_space = SpaceChanged(low=False)
-        self._has_tried_to_free = False
+        self._stops_at_ms: int | None = None
+        """When the core learns of the present shortage of space."""
         self.snapshots = Snapshotter(core, log, schedule, self.space, limits.snapshot_batch)
         self._applier = Applier(
             core, log, machine, schedule, limits, self.now_ms, on_loaded_slice=self.on_loaded_slice
@@ -528,24 +531,23 @@ class Replica(ABC):
         if last is not space:
             last.check()
         self.snapshots.schedule.is_short_of_space = space.is_low
-        is_first_try = not self._has_tried_to_free
-        self._has_tried_to_free = space.is_low
-        if space.is_low and self._free_replaced_log() and is_first_try:
-            return  # the next check shows whether that was enough
+        reserve = retention.reserve(self.log.use(), self._retention_limits) if space.is_low else None
+        if not last.is_low:
+            self._stops_at_ms = None
+        elif self._stops_at_ms is None:
+            may_suffice = (
+                reserve is not None and (space.free_bytes or 0) + reserve.byte_count >= last.floor_bytes
+            )
+            self._stops_at_ms = self.now_ms() + (_FREEING_MS if may_suffice else 0)
+        if self._stops_at_ms is not None and self.now_ms() < self._stops_at_ms:
+            last.is_low = False  # the node has not stopped, so it needs no margin to resume
         found = SpaceChanged(low=last.is_low, short=space.is_low)
         if found != self._reported_space:
             self._report_space(found)
             self._reported_space = found
             self.submit(found)
-
-    def _free_replaced_log(self) -> bool:
-        """Gives up what is kept only for replicas that lag. Returns whether that may end the shortage."""
-        use = self.log.use()
-        reserve = retention.reserve(use)
-        if reserve is None:
-            return False
-        self.submit(RetentionReached(reserve.replaced_by))
-        return (self.space.free_bytes or 0) + reserve.byte_count >= self._last_space.floor_bytes
+        if reserve is not None:  # this comes last, because each deletion calls this method again
+            self.submit(RetentionReached(reserve.replaced_by))
 
     def _report_space(self, found: SpaceChanged) -> None:
         if found.low:

@@ -61,10 +61,10 @@ class Reserve:
     byte_count: int
 
 
-def reserve(use: LogUse) -> Reserve | None:
-    """Returns None if no file would be deleted."""
+def reserve(use: LogUse, limits: RetentionLimits) -> Reserve | None:
+    """Returns None if no file would be deleted. Without any limit the old log is history that the operator wants."""
     snapshots = [one for one in use.snapshots if one.id.offset > 0]
-    if not snapshots:
+    if not snapshots or limits == RetentionLimits():
         return None
     *older, newest = snapshots
     replaced_log = [part for part in use.parts[:-1] if part.end <= newest.id.offset]

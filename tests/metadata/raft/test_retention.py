@@ -20,7 +20,7 @@ from quorate.metadata.raft.core.messages import (
     FetchSnapshotResponse,
     SnapshotRead,
 )
-from quorate.metadata.raft.retention import RetentionLimits, oldest_kept
+from quorate.metadata.raft.retention import RetentionLimits, oldest_kept, reserve
 from tests.paper.rig import KEYS, CoreRig
 
 NO_LIMIT = RetentionLimits()
@@ -362,3 +362,8 @@ def test_the_first_snapshot_offered_for_conversion_is_delivered_under_steady_cha
 
     rig.fetch(4, offset=0, last_epoch=0)
     assert rig.answered(FetchResponse).snapshot_id == rig.core.log.newest_snapshot != first
+
+
+def test_the_reserve_is_what_the_newest_snapshot_replaces_unless_retention_is_unlimited() -> None:
+    assert reserve(THREE, RetentionLimits(max_age_ms=10**9)).byte_count == 320
+    assert reserve(THREE, NO_LIMIT) is None

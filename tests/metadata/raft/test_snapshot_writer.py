@@ -13,6 +13,7 @@ from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.raft.node import RaftNode
+from quorate.metadata.raft.retention import RetentionLimits
 from quorate.metadata.raft.snapshot_writer import SnapshotSchedule
 from quorate.metadata.raft.state_machine import SnapshotSource
 from quorate.metadata.records import AnyRecord, NoOpRecord
@@ -162,10 +163,15 @@ async def test_a_node_deletes_replaced_snapshots_before_it_stops_for_lack_of_spa
         with in_real_time():
             while newest not in rig.core.log.snapshots:
                 await rig.pass_ms(20)
-        rig.node.space._measure = lambda: 20_000 if rig.log.summary().snapshots == (newest,) else 9_999
-        with capture_logs() as lines:
-            for _ in range(3):
-                await rig.pass_ms(1_000)
+        rig.node._retention_limits = RetentionLimits(max_bytes=10**9)
+        rig.node.space._measure = lambda: 10_000 if rig.log.summary().snapshots == (newest,) else 9_999
+        with capture_logs() as lines, in_real_time():
+            rig.node.check_space()
+            while rig.log.summary().snapshots != (
+                newest,
+            ):  # a thread deletes them, so the clock stands still
+                await rig.pass_ms(0)
+            await rig.pass_ms(2_000)
 
         assert rig.log.summary().snapshots == (newest,)
         assert [one["event"] for one in lines if "floor" in str(one)] == []
