@@ -20,6 +20,8 @@ from quorate.metadata.raft.log.files import RealFiles, replace_file
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 _TIME: Final = r"\d{8}T\d{6}\.\d{3}Z"
 _FILES: Final = RealFiles()
+LAST_SUCCESS_METRIC: Final = "quorate_backup_last_success_timestamp_seconds"
+CONFIRMED_METRIC: Final = "quorate_backup_leader_confirmed"
 _READABLE_BY_ALL: Final = 0o644
 
 
@@ -93,13 +95,11 @@ class Rotation:
     def write_metrics(self, new: BackupHeader) -> None:
         """Writes NAME.prom for the textfile collector of the node exporter, which runs as another user."""
         gauges = (
-            ("last_success_timestamp_seconds", "When the last verified backup began.", self._now_s),
-            ("leader_confirmed", "1 if a majority confirmed its leader.", 1 if new.leader_confirmed else 0),
+            (LAST_SUCCESS_METRIC, "When the last verified backup began.", self._now_s),
+            (CONFIRMED_METRIC, "1 if a majority confirmed its leader.", 1 if new.leader_confirmed else 0),
         )
         text = "".join(
-            f"# HELP quorate_backup_{gauge} {meaning}\n"
-            f"# TYPE quorate_backup_{gauge} gauge\n"
-            f'quorate_backup_{gauge}{{backup="{self._name}"}} {value}\n'
+            f'# HELP {gauge} {meaning}\n# TYPE {gauge} gauge\n{gauge}{{backup="{self._name}"}} {value}\n'
             for gauge, meaning, value in gauges
         )
         path = self._folder / f"{self._name}.prom"

@@ -179,7 +179,15 @@ async def test_a_fetched_snapshot_is_decoded_outside_the_event_loop(log, monkeyp
         log_leader, "decode_batches", lambda data: threads.append(threading.current_thread()) or decode(data)
     )
     session = types.SimpleNamespace(printer=Printer(Form.JSON))
-    leader = log_leader.Leader(session=session, address=None, epoch=log.epoch, cluster_id="", is_kafka=False)
+    leader = log_leader.Leader(
+        session=session,
+        address=None,
+        epoch=log.epoch,
+        cluster_id="",
+        is_kafka=False,
+        high_watermark=0,
+        voters=(),
+    )
 
     assert (await leader.snapshot(id)).batches == batches
     assert threads

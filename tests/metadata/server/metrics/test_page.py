@@ -8,6 +8,7 @@ import trio
 import trio.testing
 from prometheus_client.parser import text_string_to_metric_families
 
+from quorate.admin.recovery import rotation
 from quorate.ensemble import metrics as member_metrics
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.disk.histogram import Histogram
@@ -159,6 +160,7 @@ def test_alerts_name_metrics_that_exist() -> None:
     names = {family.name for role in ("controller", "broker") for family in families(role)}  # type: ignore[arg-type]
 
     names |= {family.name for family in declared_in(member_metrics)}
+    names |= {rotation.LAST_SUCCESS_METRIC, rotation.CONFIRMED_METRIC}
 
     found = set(re.findall(r"quorate_\w+", rules))
     assert len(found) >= 8
