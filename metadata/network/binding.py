@@ -19,6 +19,8 @@ from quorate.metadata.network.lookups import is_ip_address
 
 _LARGEST_BACKLOG: Final = 0xFFFF
 _PORT_ATTEMPTS: Final = 20
+_LOOKUP_PATIENCE_S: Final = 30
+_LOOKUP_PAUSE_S: Final = 2
 _NOT_ON_THIS_MACHINE: Final = (errno.EAFNOSUPPORT, errno.EPROTONOSUPPORT, errno.EADDRNOTAVAIL)
 
 _log = structlog.get_logger("quorate.metadata.network.listener")
@@ -56,6 +58,8 @@ async def listen(
 
 def remedy_for(error: OSError, setting: str) -> str:
     """What to do about an error of `listen`. `setting`: the key or option that gives the address."""
+    if isinstance(error, socket.gaierror) and error.errno == socket.EAI_AGAIN:
+        return f"DNS gives no answer for the host name in {setting}; check the name servers and the name"
     if isinstance(error, socket.gaierror):
         return f"the host name does not resolve on this machine; correct {setting}"
     if error.errno in _NOT_ON_THIS_MACHINE:
@@ -90,9 +94,22 @@ async def _targets(where: Address, one_family: bool) -> list[_Target]:
             for family, host in ((socket.AF_INET, "0.0.0.0"), (socket.AF_INET6, "::"))
         ]
         return [one for one in both if not (one_family and one.is_implied)]
-    found = await trio.socket.getaddrinfo(where.host, 0, type=socket.SOCK_STREAM)
+    found = await _look_up(where.host)
     # A hosts file may list an address twice.
     return list(dict.fromkeys(_Target(family, address) for family, _, _, _, address in found))
+
+
+async def _look_up(host: str) -> Sequence[tuple[Any, ...]]:
+    """Retries a temporary failure of DNS, which is common while a machine or a container starts."""
+    deadline = trio.current_time() + _LOOKUP_PATIENCE_S
+    while True:
+        try:
+            return await trio.socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
+        except socket.gaierror as error:
+            if error.errno != socket.EAI_AGAIN or trio.current_time() >= deadline:
+                raise
+        _log.warning("DNS gives no answer for a listener's host name; trying again", host=host)
+        await trio.sleep(_LOOKUP_PAUSE_S)
 
 
 def _listen_on_all(

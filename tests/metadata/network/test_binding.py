@@ -146,3 +146,19 @@ async def test_error_of_a_listener_names_its_cause(monkeypatch, hosts, code, rem
 def test_only_a_port_in_use_blames_another_program():
     assert "stop the program" in remedy_for(OSError(errno.EADDRINUSE, ""), "--listen")
     assert remedy_for(OSError(errno.EMFILE, ""), "--listen") == "check --listen"
+
+
+async def test_a_temporary_failure_of_dns_is_retried_for_a_limited_time(monkeypatch, autojump_clock):
+    recovers_at = trio.current_time() + 45
+
+    async def resolved(*_, **__):
+        if trio.current_time() < recovers_at:
+            raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure")
+        return [(socket.AF_INET, 0, 0, "", (V4, 0))]
+
+    monkeypatch.setattr(trio.socket, "getaddrinfo", resolved)
+    with pytest.raises(CannotListen, match="check the name servers"):
+        async with bound_sockets(config("A://one:0")):
+            pass
+    async with listening("one") as sources:
+        assert hosts_of(sources) == [V4]
