@@ -19,6 +19,7 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.background import first_error
 from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
 from quorate.metadata.network.connection import CallFailed
+from quorate.metadata.network.lookups import addresses_of_all
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.own_tags import SOFTWARE_NAME
 from quorate.metadata.raft.log.errors import StorageRefused
@@ -26,6 +27,7 @@ from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM, ReportedQu
 from quorate.metadata.server.startup import NodeParts
 
 _INTERVAL_S: Final = 1.0
+_LOCALHOST: Final = frozenset({"127.0.0.1", "::1"})
 _API_VERSIONS: Final = ApiVersionsRequest(client_software_name=SOFTWARE_NAME, client_software_version="1")
 
 
@@ -37,8 +39,8 @@ class FounderCheck:
     def __init__(self, config: ControllerConfig, parts: NodeParts, own: Collection[Endpoint]) -> None:
         self._config, self._parts = config, parts
         self._key = ReplicaKey(NodeId(config.node_id), parts.directory.meta.directory_id)
-        own_addresses = {Address(one.host, one.port) for one in own}
-        self._others = [one for one in config.bootstrap_servers if one not in own_addresses]
+        self._own = [Address(one.host, one.port) for one in own]
+        self._others = [one for one in config.bootstrap_servers if one not in self._own]
 
     async def run(self) -> None:
         """Raises: FoundedTwice."""
@@ -66,6 +68,8 @@ class FounderCheck:
 
     async def _ask(self, client: ClusterClient, address: Address) -> None:
         timeout_ms = self._config.request_timeout_ms
+        if await is_own_address(address, self._own, timeout_ms // 2):
+            return
         try:
             identity = await client.call_at(address, _API_VERSIONS, timeout_ms)
             response = await client.call_at(address, DESCRIBE_QUORUM, timeout_ms)
@@ -80,6 +84,17 @@ class FounderCheck:
                 f"it is the only voter of its log, which ends at offset {log_end}. {address} belongs to a quorum with "
                 f"the same cluster id at offset {other.high_watermark}: {other}"
             )
+
+
+async def is_own_address(address: Address, own: Collection[Address], patience_ms: int) -> bool:
+    """Whether it is another spelling of an own address. A name that also leads to other nodes is not."""
+    same_port = [one for one in own if one.port == address.port]
+    if not same_port:
+        return False
+    answers = await addresses_of_all([address, *same_port], patience_ms)
+    hosts = {found.host for found in answers[address].found}
+    own_hosts = {found.host for one in same_port for found in answers[one].found}
+    return bool(hosts) and hosts <= own_hosts | _LOCALHOST
 
 
 @contextlib.contextmanager

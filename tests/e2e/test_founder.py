@@ -8,6 +8,7 @@ import pytest
 import trio
 
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
+from quorate.controller.founder_check import is_own_address
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.ids import ReplicaKey, random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import Address
@@ -43,6 +44,26 @@ def test_only_a_larger_quorum_with_a_longer_log_supersedes(voters, high_watermar
         leads=True, leader_id=2, epoch=3, voters=frozenset(voters), high_watermark=high_watermark
     )
     assert other.supersedes(FOUNDER, 10) is expected
+
+
+@pytest.mark.parametrize(
+    ("host", "port", "expected"),
+    [
+        ("localhost", 1, True),
+        ("127.0.0.2", 1, True),
+        ("localhost", 2, False),
+        ("all", 1, False),
+        ("unknown", 1, False),
+    ],
+)
+async def test_a_founder_knows_other_spellings_of_its_address(monkeypatch, host, port, expected) -> None:
+    names = {"localhost": ["::1", "127.0.0.1"], "own": ["127.0.0.2"], "all": ["127.0.0.2", "127.0.0.3"]}
+
+    async def resolve(name, port, **_):
+        return [(0, 0, 0, "", (one, port)) for one in names.get(name, ())]
+
+    monkeypatch.setattr(trio.socket, "getaddrinfo", resolve)
+    assert await is_own_address(Address(host, port), [Address("own", 1)], 60_000) is expected
 
 
 async def done(*words: object) -> None:
