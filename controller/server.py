@@ -35,6 +35,7 @@ from quorate.metadata.server.converted_snapshots import OlderReaderService
 from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
 from quorate.metadata.server.log_levels import LOG_LEVELS
 from quorate.metadata.server.queries.api_versions import api_versions_response
+from quorate.metadata.server.queries.cluster import BROKERS
 from quorate.metadata.server.queries.configs import DescribingNode
 from quorate.metadata.server.queries.image_reads import SAME_EVERYWHERE, ImageReads, ReadContext
 from quorate.metadata.server.queries.read_scheduler import ReadScheduler
@@ -68,8 +69,13 @@ _NAMING_NO_CONTROLLER: Final = (
 def _would_report_absence(request: object) -> bool:
     """Whether a response from the empty image would say that something does not exist.
 
-    Clients find the active controller with Metadata, so that is served. It then names none, which marks it as stale.
+    Clients look for the active controller with Metadata for no topics, or with DescribeCluster for controllers. Those
+    are served, and name no active controller.
     """
+    if isinstance(request, cluster.MetadataRequest):
+        return request.topics != ()
+    if isinstance(request, cluster.DescribeClusterRequest):
+        return request.endpoint_type == BROKERS
     if isinstance(request, configs.DescribeConfigsRequest):
         return any(one.resource_type == ResourceType.TOPIC for one in request.resources)
     return isinstance(request, (topics.DescribeTopicPartitionsRequest, *_NAMING_NO_CONTROLLER))

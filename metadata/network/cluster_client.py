@@ -44,6 +44,7 @@ MAX_DISCONNECTS: Final = 2
 """How often in one call a node may disconnect during authentication, before the call fails."""
 CONTROLLERS: Final = 2
 """DescribeCluster's endpoint type."""
+_CANNOT_LIST: Final = "it may not have loaded any metadata yet, or its authorizer could not decide"
 _TRANSFER_APIS: Final = frozenset({1, 59})
 """Fetch and FetchSnapshot, by their keys: most commands need not import their definitions."""
 _BROKER_APIS: Final = frozenset({
@@ -201,7 +202,9 @@ class ClusterClient:
                 except NeedsBroker as error:
                     rejection = rejection or error  # a later address may be a broker's
                     continue
-                if response is not None:
+                if _is_postponed_listing(request, response):
+                    attempts.note(address, getattr(response, "error_message", None) or _CANNOT_LIST)
+                elif response is not None:
                     self._preferred = address
                     return response
                 attempts.check_deadline()
@@ -307,7 +310,7 @@ class ClusterClient:
             )
         except CallFailed as error:
             failure = error.failure
-        attempts.note(address, failure.text)
+        attempts.note(address, _reason_of(request, failure))
         if failure.kind is FailureKind.TIMED_OUT:
             connection.pass_over()
         if failure.kind is FailureKind.UNSUPPORTED_VERSION:
@@ -431,6 +434,21 @@ class _Attempts:
             "executed. Check the result before you retry"
         )
         return OutcomeUnknown(what, self._reasons | {address: failure.text})
+
+
+def _is_postponed_listing(request: Any, response: Any) -> bool:
+    """Whether the node asks for a retry. The empty lists in such a response say nothing about the cluster."""
+    if response is None or not isinstance(request, (MetadataRequest, DescribeClusterRequest)):
+        return False
+    return response.error_code is ErrorCode.request_timed_out
+
+
+def _reason_of(request: Any, failure: Failure) -> str:
+    """A list of all topics has no place for an error, so a node that cannot give it closes the connection."""
+    lists_all_topics = isinstance(request, MetadataRequest) and request.topics is None
+    if lists_all_topics and failure.kind is FailureKind.RESET:
+        return f"{failure.text}; {_CANNOT_LIST}"
+    return failure.text
 
 
 def _has_error(response: Any) -> bool:

@@ -14,6 +14,7 @@ from quorate.metadata.image.writer import digest
 from quorate.metadata.network.addresses import parse_servers
 from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol.quotas import DescribeClientQuotasRequest
+from tests.admin.command import quorate
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster, full
 
@@ -60,7 +61,7 @@ async def test_every_acknowledged_write_survives_when_all_nodes_are_killed_at_on
 
 
 @pytest.mark.slow
-async def test_a_read_at_a_follower_that_restarts_alone_has_a_warning(make_cluster: MakeCluster) -> None:
+async def test_a_follower_that_restarts_alone_reports_no_empty_cluster(make_cluster: MakeCluster) -> None:
     async def warnings(*servers: str) -> str:
         options = [
             *reach(cluster.files, ",".join([cluster.files.bootstrap_controllers, *servers])),
@@ -79,8 +80,14 @@ async def test_a_read_at_a_follower_that_restarts_alone_has_a_warning(make_clust
             await node.wait()
         await followers[0].start()
 
-        assert "knows no active controller, so this result may lack committed changes" in await warnings()
         assert await warnings(cluster.files.bootstrap) == ""
+        options = [*reach(cluster.files, followers[0].files.address), "--timeout", "2"]
+        for noun in ("topics", "brokers"):
+            result = await trio.to_thread.run_sync(quorate, noun, "list", *options)
+            assert result.code != 0
+            assert "metadata yet" in " ".join(result.err.split())
+        result = await trio.to_thread.run_sync(quorate, "configs", "describe", "--broker-defaults", *options)
+        assert "knows no active controller, so this result may lack committed changes" in result.err
 
         alone, broker = parse_servers(one.files.address for one in (followers[0], cluster.brokers[0]))
         request = DescribeClientQuotasRequest(components=(), strict=False)  # its response names no controller
