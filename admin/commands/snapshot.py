@@ -107,7 +107,8 @@ def rotate(
     if done.spared:
         spared = (
             f"kept {plural(len(done.spared), 'more file')} that the new backup does not supersede, up to "
-            f"{done.spared[0]}: of another cluster id, with a longer log, confirmed unlike it, or unreadable"
+            f"{done.spared[0]}: of another cluster id, with a longer log, over twice its size, "
+            "confirmed unlike it, or unreadable"
         )
         printer.warn([spared])
     printer.show(

@@ -41,6 +41,11 @@ def supersedes(new: BackupHeader, old: BackupHeader) -> bool:
     return new.snapshot_id.offset >= old.snapshot_id.offset and new.snapshot_id.epoch >= old.snapshot_id.epoch
 
 
+def _has_shrunk(new: pathlib.Path, old: pathlib.Path) -> bool:
+    """Controllers that were formatted again keep their cluster id, and their idle log passes any offset in time."""
+    return 2 * new.stat().st_size < old.stat().st_size
+
+
 class Rotation:
     """One run of the timer. It touches only regular files whose names it could have chosen at an earlier time."""
 
@@ -82,7 +87,7 @@ class Rotation:
         removed, spared = [], []
         for path in older[keep - 1 :]:
             try:
-                may_go = supersedes(new, read_backup_header(path))
+                may_go = supersedes(new, read_backup_header(path)) and not _has_shrunk(self.path, path)
             except (Refused, OSError):
                 may_go = False
             if may_go:

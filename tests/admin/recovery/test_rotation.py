@@ -10,10 +10,13 @@ import pytest
 from quorate.admin.commands import snapshot
 from quorate.admin.directories import backup
 from quorate.admin.entry import main
+from quorate.admin.recovery.rotation import Rotation
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import DirectoryLock
+from quorate.metadata.records import NoOpRecord
 from tests.admin.commands.test_documented_shapes import check_documented
 from tests.admin.disks import BATCHES, WALL_MS, Disk
+from tests.controller.cluster_state import ClusterState
 from tests.ports import PORTS
 
 HOUR_MS = 3_600_000
@@ -80,6 +83,23 @@ def test_a_cluster_that_lost_its_data_does_not_push_out_its_backups(rotate, disk
     last = rotate(empty)
 
     assert (stored(folder), last["spared"]) == ([good, last["file"]], [good])
+
+
+def test_an_emptied_cluster_that_has_passed_the_old_offset_leaves_its_backup(folder):
+    full, emptied = ClusterState(), ClusterState()
+    for broker in range(20):
+        full.add_broker(broker)
+    while emptied.image.offset <= full.image.offset:
+        emptied.replay([NoOpRecord()])
+
+    for hour, cluster in enumerate([full, emptied, emptied]):
+        rotation = Rotation(folder, "quorate", WALL_MS + hour * HOUR_MS)
+        with rotation.storing() as path:
+            written = backup.write_backup(path, "same", cluster.image, None)
+        rotation.remove_old(written, keep=1)
+
+    offsets = [backup.read_backup(path).image.offset for path in sorted(folder.glob("*.backup"))]
+    assert offsets == [full.image.offset, emptied.image.offset]
 
 
 def test_the_fallback_is_unconfirmed_and_leaves_the_confirmed_backup(rotate, disk, folder):
