@@ -340,15 +340,15 @@ def write_repair_report(path: pathlib.Path, report: RepairReport) -> None:
 
 def read_repair_report(path: pathlib.Path) -> RepairReport:
     """Raises: Refused"""
-    return _read(path, "report", RepairReport, "repair")
+    return _read(path, "report", RepairReport, "migrate offline repair")
 
 
-def read_inventory(path: pathlib.Path) -> Inventory:
+def read_inventory(path: pathlib.Path, command: str = "migrate offline inspect") -> Inventory:
     """
     Raises:
         Refused: the file is missing, damaged, or not an inventory of this release.
     """
-    return _read(path, "inventory", Inventory, "inspect")
+    return _read(path, "inventory", Inventory, command)
 
 
 def read_manifest(path: pathlib.Path) -> Manifest:
@@ -356,10 +356,15 @@ def read_manifest(path: pathlib.Path) -> Manifest:
     Raises:
         Refused: the file is missing, damaged, or not a manifest of this release.
     """
-    manifest = _read(path, "manifest", Manifest, "convert")
+    manifest = _read(path, "manifest", Manifest, "migrate offline convert")
     used = {topic for broker in manifest.brokers for one in broker.directories for topic in one.replicas}
     for topic in sorted(used - manifest.topics.keys()):
-        raise _invalid(path, "manifest", "convert", f"a broker has a replica of the unknown topic {topic}")
+        raise _invalid(
+            path,
+            "manifest",
+            "migrate offline convert",
+            f"a broker has a replica of the unknown topic {topic}",
+        )
     return manifest
 
 
@@ -378,21 +383,21 @@ def _encoded(noun: str, value: Any) -> bytes:
     return head.encode() + content + b"}\n"
 
 
-def _read(path: pathlib.Path, noun: str, kind: type[_T], step: str) -> _T:
+def _read(path: pathlib.Path, noun: str, kind: type[_T], command: str) -> _T:
     try:
         with path.open("rb") as file:
             data = file.read(_MAX_BYTES + 1)
     except OSError as error:
-        raise _invalid(path, noun, step, error.strerror or str(error)) from None
+        raise _invalid(path, noun, command, error.strerror or str(error)) from None
     try:
         if len(data) > _MAX_BYTES:
             raise Mismatch(f"it is larger than {_MAX_BYTES:,} bytes")
         found: _T = decoder(cast(Hashable, kind))(_content(json.loads(data), noun))
     except Mismatch as error:
         place = f"content{error.place}: " if error.place else ""
-        raise _invalid(path, noun, step, place + error.why) from None
+        raise _invalid(path, noun, command, place + error.why) from None
     except (ValueError, RecursionError) as error:
-        raise _invalid(path, noun, step, f"it is not JSON, or it is cut off ({error})") from None
+        raise _invalid(path, noun, command, f"it is not JSON, or it is cut off ({error})") from None
     return found
 
 
@@ -409,10 +414,10 @@ def _content(document: Any, noun: str) -> Any:
     return document["content"]
 
 
-def _invalid(path: pathlib.Path, noun: str, step: str, why: str) -> Refused:
+def _invalid(path: pathlib.Path, noun: str, command: str, why: str) -> Refused:
     return Refused(
         f"The {noun} cannot be read.",
         where=str(path),
         why=why,
-        remedy=f"copy the file that `quorate migrate offline {step}` wrote; use one release on all hosts",
+        remedy=f"copy the file that `quorate {command}` wrote; use one release on all hosts",
     )

@@ -141,7 +141,7 @@ def read_inventories(paths: Sequence[pathlib.Path], cluster_id: str) -> tuple[In
     """
     found: dict[int, Inventory] = {}
     for path in paths:
-        inventory = read_inventory(path)
+        inventory = read_inventory(path, "storage inspect")
         if not inventory.directories or any(one.extents is None for one in inventory.directories):
             why = "`migrate offline inspect` wrote it, and a recovery needs to know more"
         elif inventory.cluster_id != cluster_id:

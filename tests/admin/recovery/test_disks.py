@@ -277,3 +277,10 @@ def test_inspect_reads_relative_paths_and_the_epoch_before_an_empty_metadata_seg
     assert (
         site.run("storage", "inspect", site.broker_config(1), "--out", "out")["metadata_log_end"] == "7@5000"
     )
+
+
+def test_an_unreadable_inventory_names_the_command_that_a_recovery_needs(site):
+    empty = site.root / "empty.json"
+    empty.touch()
+
+    assert "`quorate storage inspect`" in str(site.restore("--inventory", empty, code=1))
