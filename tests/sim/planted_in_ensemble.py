@@ -186,7 +186,7 @@ def resent_write_repeated():
 
 @planted("a read overtakes the earlier writes of its own connection", within=5, worlds=options.draw_ensemble)
 def read_overtakes_write():
-    with patch.object(Connections, "_must_wait", lambda self, connection: False):
+    with patch.object(Connections, "_must_wait", lambda self, connection, request: False):
         yield
 
 

@@ -27,7 +27,7 @@ from quorate.admin.cli.zookeeper_option import ZooKeeperOption
 from quorate.admin.commands.zookeeper import guard
 from quorate.admin.commands.zookeeper.group_signals import GroupSignals, group_signals
 from quorate.admin.commands.zookeeper.guarded import Guarded, guarded
-from quorate.admin.commands.zookeeper.lock_check import LockCheck
+from quorate.admin.commands.zookeeper.lock_check import LockCheck, SessionReplaced
 from quorate.admin.commands.zookeeper.lock_queue import Contender, Held
 from quorate.admin.commands.zookeeper.tree import ConnectTimeoutOption, ensemble_settings
 from quorate.metadata.network.background import background_tasks
@@ -220,6 +220,8 @@ class _LockedRun:
     async def _check(self, check: LockCheck, held: Held, silence_s: float) -> bool:
         try:
             await check.run(silence_s)
+        except SessionReplaced:
+            held.session_lost.set()
         except ZooKeeperError as error:
             if error.code is ErrorCode.NO_NODE:
                 self._why_lost = f"{held.znode} is gone: it was deleted, or the session has expired"

@@ -8,6 +8,10 @@ from quorate.metadata.zookeeper.client import KazooZooKeeper
 from quorate.metadata.zookeeper.znodes import ANY_VERSION, Check, ErrorCode, SessionState, ZooKeeperError
 
 
+class SessionReplaced(ZooKeeperError):
+    """The znode has outlasted this client's hold on its session, as after a recovery."""
+
+
 class LockCheck:
     def __init__(self, zookeeper: KazooZooKeeper, znode: str) -> None:
         self._zookeeper, self._znode = zookeeper, znode
@@ -28,9 +32,11 @@ class LockCheck:
                 await self._zookeeper.multi([Check(self._znode, ANY_VERSION)])
                 return
             stat = await self._zookeeper.exists(self._znode)
-            # kazoo replaces an expired session, and the life of the new one says nothing about the lock.
-            if stat is None or stat.ephemeral_owner != session:
+            if stat is None:
                 raise ZooKeeperError(ErrorCode.NO_NODE, self._znode)
+            # kazoo replaces an expired session, and the life of the new one says nothing about the lock.
+            if stat.ephemeral_owner != session:
+                raise SessionReplaced(ErrorCode.NO_NODE, self._znode)
 
     def _on_state(self, _state: SessionState) -> None:
         self._may_know_probe = True
