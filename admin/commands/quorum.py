@@ -115,7 +115,7 @@ async def check_recovery(
     """Checks that a recovery or restore is finished. Exit code 10 if not.
 
     The quorum must be healthy and have all its voters. Every broker must serve, and every partition must have a leader
-    and its replicas in sync. With inventories, no partition may be shorter than it was on the disks.
+    and its replicas in sync. With inventories, no partition may end earlier than it did on the disks.
     In an ensemble, every member with a server line must have the new tree, and every participant must vote.
     """
     # The image and the readers of disks are slow to import, and no other command of this group needs them.
@@ -123,7 +123,7 @@ async def check_recovery(
     from quorate.admin.recovery.disks import Disks
     from quorate.admin.recovery.inventories import read_inventories
 
-    view = await quorum_view(session)
+    view = await with_broker_findings(session, await quorum_view(session))
     if not view.is_reachable:
         _end(view)
     disks = None
@@ -135,7 +135,7 @@ async def check_recovery(
     problems = await recovery_problems(session, view, voters=voter_count, disks=disks, at_brokers=at_brokers)
     lines = [_headline(view)]
     if not problems:
-        compared = "" if disks is None else " No partition is shorter than in the inventories."
+        compared = "" if disks is None else " No partition ends earlier than in the inventories."
         lines.append(f"The recovery is finished.{compared}")
     session.printer.show({"finished": not problems, "problems": problems}, *lines)
     if problems:

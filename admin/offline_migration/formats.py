@@ -87,8 +87,15 @@ class Replica(NamedTuple):
         return f"{self.topic}-{self.partition}"
 
 
+class EpochStart(NamedTuple):
+    """One line of a replica's leader-epoch-checkpoint."""
+
+    epoch: Int32
+    offset: Int64
+
+
 class Extent(NamedTuple):
-    """What retention looks at in a replica."""
+    """What retention and truncation look at in a replica."""
 
     size_bytes: Int64
     first_segment_bytes: Int64
@@ -96,6 +103,8 @@ class Extent(NamedTuple):
     """Retention counts the age of the first segment from this time, or from a slightly later one."""
     starts_before_its_files: bool
     """Its checkpoint has a start offset below its first segment, as with tiered storage."""
+    epoch_starts: tuple[EpochStart, ...]
+    """Its oldest and its newest leader epochs begin at these offsets. A long history lacks its middle."""
 
 
 @attrs.frozen(kw_only=True)

@@ -116,14 +116,15 @@ class Beginning:
         if state is None or voter_count < state.former_voters:
             steps += [
                 "on each other controller, move the old directory aside: it must never run again.",
-                "  Format a new one with `quorate storage format --no-initial-controllers`, start the controller,",
-                "  and run `quorate quorum add-controller ID`",
+                "  Format a new one with `quorate storage format CONFIG --cluster-id ID --no-initial-controllers`,",
+                "  start the controller, and run `quorate quorum add-controller NODE`",
             ]
         if self.remarks:
             steps.append("correct the configs that the report names, with `quorate configs alter`")
         if self.has_kafka_brokers:
             steps.append("start Kafka's brokers")
-        steps.append("run `quorate quorum check-recovery` until it passes")
+        with_inventories = "" if self.disks is None else " with each --inventory"
+        steps.append(f"run `quorate quorum check-recovery`{with_inventories} until it passes")
         return ["", "Next:", *(f"  {one}" for one in steps)]
 
 

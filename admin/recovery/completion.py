@@ -27,10 +27,12 @@ def unfinished_steps(view: QuorumView, image: MetadataImage, wanted_voters: int 
     if recovery.holds_kafka_brokers(image) and recovery.HELD not in view.problems():
         yield recovery.HELD
     yield from _missing_voters(view, image, wanted_voters)
+    if recovery.holds_kafka_brokers(image):
+        return  # the hold explains every absent broker and missing leader
     if absent := _absent_brokers(view, image):
         yield (
-            f"Broker {listed(absent)} does not serve under the new quorum. Start it, or give it up with "
-            "`quorate brokers unregister`."
+            f"Broker {listed(absent)} does not serve under the new quorum. Start it, or look into its log. Only if "
+            "its disks are gone for good, give it up with `quorate brokers unregister`."
         )
     if leaderless := image.topics.table.count(Trait.LEADERLESS):
         yield (
@@ -66,6 +68,7 @@ def _is_behind(image: MetadataImage, broker_id: int) -> bool:
 class Expected:
     """How far a partition went on the disks, and who must have that much now."""
 
+    start_offset: int
     end_offset: int
     leader: int | None
     """It is None if the metadata lacks the partition."""
@@ -78,18 +81,36 @@ def expected_ends(image: MetadataImage, disks: Disks) -> dict[Partition, Expecte
         topic = image.topics.by_name(name)
         topic_id = None if topic is None else uuid_to_text(topic.id)
         own = [one for one in stored if one.replica.topic_id == topic_id]
-        for index, end_offset in _best_ends(own or stored).items():
+        for index, best in _best_replicas(own or stored).items():
             partition = topic.partition(index) if topic is not None and own else None
             leader = None if partition is None else partition.leader
-            expected[name, index] = Expected(end_offset=end_offset, leader=leader)
+            expected[name, index] = Expected(
+                start_offset=best.start_offset, end_offset=best.replica.end_offset, leader=leader
+            )
     return expected
 
 
-def _best_ends(stored: Sequence[StoredReplica]) -> dict[int, int]:
-    ends = {
-        one.replica.partition: one.replica.end_offset for one in sorted(stored, key=lambda one: one.position)
-    }
-    return {index: end for index, end in sorted(ends.items()) if end > 0}
+def _best_replicas(stored: Sequence[StoredReplica]) -> dict[int, StoredReplica]:
+    best = {one.replica.partition: one for one in sorted(stored, key=lambda one: one.position)}
+    return {index: best[index] for index in sorted(best) if best[index].replica.end_offset > 0}
+
+
+def removed_messages(
+    expected: Mapping[Partition, Expected], starts: Mapping[Partition, int | ErrorCode]
+) -> Iterator[str]:
+    """Yields a warning if partitions begin later than on the disks. Retention may have done that rightly."""
+    later = []
+    for (name, index), on_disks in expected.items():
+        start = starts.get((name, index))
+        if start is None or isinstance(start, ErrorCode):
+            continue
+        if start > on_disks.start_offset:
+            later.append(f"{name}-{index} begins at offset {start} instead of {on_disks.start_offset}")
+    if later:
+        yield (
+            f"messages were removed since the inventories: {listed(later)}. If their retention was not meant to "
+            "end, raise it now"
+        )
 
 
 def missing_messages(

@@ -14,16 +14,18 @@ from quorate.admin.recovery.completion import (
     Partition,
     expected_ends,
     missing_messages,
+    removed_messages,
     unfinished_steps,
 )
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.member_completion import ensemble_problems
+from quorate.controller.handlers import recovery
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Failure
-from quorate.metadata.protocol.offsets import LATEST
+from quorate.metadata.protocol.offsets import EARLIEST, LATEST
 
 _PARTITIONS_PER_REQUEST: Final = 5_000
 
@@ -39,38 +41,54 @@ async def recovery_problems(
         return problems + await ensemble_problems(session, view, voters)
     image = await committed_image(session)
     problems += unfinished_steps(view, image, voters)
-    if disks is not None:
-        problems += await _compare_ends(image, expected_ends(image, disks), at_brokers)
+    if disks is not None and not recovery.holds_kafka_brokers(image):
+        missing, removed = await compare_offsets(image, disks, at_brokers)
+        problems += missing
+        session.printer.warn(removed)
     return problems
 
 
-async def _compare_ends(
-    image: MetadataImage, expected: Mapping[Partition, Expected], options: RequestOptions
-) -> list[str]:
+async def compare_offsets(
+    image: MetadataImage, disks: Disks, options: RequestOptions
+) -> tuple[list[str], list[str]]:
+    """Returns problems for partitions that end earlier than on the disks, and warnings for those that begin later."""
+    expected = expected_ends(image, disks)
+    ends, unanswered = await _ask_leaders(image, expected, LATEST, options)
+    problems = [*unanswered, *missing_messages(expected, ends)]
+    if unanswered:
+        return problems, []
+    starts, _ = await _ask_leaders(image, expected, EARLIEST, options)
+    return problems, list(removed_messages(expected, starts))
+
+
+async def _ask_leaders(
+    image: MetadataImage, expected: Mapping[Partition, Expected], which: int, options: RequestOptions
+) -> tuple[dict[Partition, int | ErrorCode], list[str]]:
+    """Returns the EARLIEST or LATEST offsets, and a problem for each broker that could not be asked."""
     led: defaultdict[int | None, list[Partition]] = defaultdict(list)
     for partition, one in expected.items():
         led[one.leader].append(partition)
     problems: list[str] = []
-    ends: dict[Partition, int | ErrorCode] = {}
+    offsets: dict[Partition, int | ErrorCode] = {}
     for broker_id, broker in sorted(image.cluster.brokers.items()):
-        answer = await _ask_any_listener(broker, led[broker_id], options)
+        answer = await _ask_any_listener(broker, led[broker_id], which, options)
         if isinstance(answer, str):
             problems.append(
                 f"Broker {broker_id} could not be asked where its partitions end: {answer}. If it needs another login "
                 "than the controllers, add --broker-command-config."
             )
         else:
-            ends |= answer
-    return [*problems, *missing_messages(expected, ends)]
+            offsets |= answer
+    return offsets, problems
 
 
 async def _ask_any_listener(
-    broker: BrokerRegistration, partitions: Sequence[Partition], options: RequestOptions
+    broker: BrokerRegistration, partitions: Sequence[Partition], which: int, options: RequestOptions
 ) -> dict[Partition, int | ErrorCode] | str:
-    """Returns the end offsets, or why no listener told them."""
+    """Returns the offsets, or why no listener told them."""
     reasons = []
     for listener in broker.listeners:
-        answer = await _ask(Address(listener.host, listener.port), partitions, options)
+        answer = await _ask(Address(listener.host, listener.port), partitions, which, options)
         if not isinstance(answer, Failure):
             return answer
         reasons.append(answer.text)
@@ -78,16 +96,18 @@ async def _ask_any_listener(
 
 
 async def _ask(
-    address: Address, partitions: Sequence[Partition], options: RequestOptions
+    address: Address, partitions: Sequence[Partition], which: int, options: RequestOptions
 ) -> dict[Partition, int | ErrorCode] | Failure:
-    ends: dict[Partition, int | ErrorCode] = dict.fromkeys(partitions, ErrorCode.unknown_topic_or_partition)
+    offsets: dict[Partition, int | ErrorCode] = dict.fromkeys(
+        partitions, ErrorCode.unknown_topic_or_partition
+    )
     for first in range(0, len(partitions), _PARTITIONS_PER_REQUEST):
-        request = offsets_request(partitions[first : first + _PARTITIONS_PER_REQUEST], LATEST)
+        request = offsets_request(partitions[first : first + _PARTITIONS_PER_REQUEST], which)
         response = await call_node(address, request, options)
         if isinstance(response, Failure):
             return response
         for topic in response.topics:
             for one in topic.partitions:
                 is_known = one.error_code is ErrorCode.none
-                ends[topic.name, one.partition_index] = one.offset if is_known else one.error_code
-    return ends
+                offsets[topic.name, one.partition_index] = one.offset if is_known else one.error_code
+    return offsets

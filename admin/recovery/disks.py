@@ -28,11 +28,21 @@ class StoredReplica:
     replica: Replica
     extent: Extent | None
     """It is None if the replica has no messages."""
+    start_offset: int
 
     @property
     def position(self) -> tuple[int, int]:
         """A leader has every message that was committed before its epoch, so the epoch counts before the length."""
         return self.replica.leader_epoch, self.replica.end_offset
+
+    def end_of_epoch(self, epoch: int) -> int:
+        """Returns the offset at which Kafka cuts a follower of this replica whose log ends in that epoch.
+
+        It can be too high if the inventory lacks the middle of a long history of epochs.
+        """
+        starts = () if self.extent is None else self.extent.epoch_starts
+        of_later_epochs = [start.offset for start in starts if start.epoch > epoch]
+        return min([self.replica.end_offset, *of_later_epochs])
 
     @property
     def place(self) -> str:
@@ -71,6 +81,7 @@ class Disks:
                         directory_id=directory_id,
                         replica=replica,
                         extent=(directory.extents or {}).get(replica.name),
+                        start_offset=(directory.start_offsets or {}).get(replica.name, 0),
                     )
                     found[replica.topic].append(stored)
         return dict(found)

@@ -19,6 +19,7 @@ from quorate.admin.recovery.disks_configs import (
     configured_partitions,
     guessed_configs,
     needs_tiering,
+    rejected_configs,
 )
 from quorate.admin.recovery.remarks import Kind, Remark, partitions_text
 from quorate.metadata.configs.codes import ResourceType
@@ -91,6 +92,7 @@ class _Comparison:
                 yield UnregisterBrokerRecord(broker_id=broker.id, broker_epoch=broker.epoch)
         for name, topic_id in sorted(self._topic_ids().items()):
             yield from self._topic(name, topic_id)
+        self.remarks += rejected_configs(image, self._disks)
         self._note_lost_brokers()
         self._note_strays()
 
@@ -198,7 +200,7 @@ class _Comparison:
                 "only lost brokers were in sync, so its newest messages may be LOST",
             )
         if (leader := holders.get(isr[0])) is not None:
-            self._note_longer_replicas(leader, holders)
+            self._note_cut_replicas(leader, holders)
         on_disks = max((one.replica.leader_epoch for one in holders.values()), default=0)
         return PartitionRecord(
             version=self._version,
@@ -237,12 +239,14 @@ class _Comparison:
         is_replaced = directory.int >= FIRST_FREE_UUID and directory not in self._disks.directory_ids
         return is_replaced or broker_id not in before.isr
 
-    def _note_longer_replicas(self, leader: StoredReplica, holders: _Holders) -> None:
-        end = leader.replica.end_offset
-        for one in holders.values():
-            if one.replica.end_offset > end:
-                text = f"{one.place} ends at offset {one.replica.end_offset}, and broker {leader.broker_id} at {end}"
-                self._note(Kind.TRUNCATED, one.replica.name, text)
+    def _note_cut_replicas(self, leader: StoredReplica, holders: _Holders) -> None:
+        """A shorter replica is cut too, if the leader has written other messages at its offsets in a later epoch."""
+        for follower in holders.values():
+            end = follower.replica.end_offset
+            kept_to = leader.end_of_epoch(follower.replica.leader_epoch)
+            if end > kept_to:
+                text = f"{follower.place} ends at offset {end}, and broker {leader.broker_id} will cut it at {kept_to}"
+                self._note(Kind.TRUNCATED, follower.replica.name, text)
 
     def _note_lost_brokers(self) -> None:
         for broker_id in sorted(self._disks.lost_brokers):
@@ -259,7 +263,8 @@ class _Comparison:
                 for name in (*directory.strays, *abandoned):
                     text = (
                         f"{directory.path}/{name} on broker {inventory.broker_id}. "
-                        f"To have it compared, rename it to {replica_of(name)}, and inspect again"
+                        f"To serve it, rename it to {replica_of(name)}, move {replica_of(name)} out of the log "
+                        "directories of EVERY broker that has served it anew, and inspect these brokers again"
                     )
                     self._note(Kind.SET_ASIDE, replica_of(name), text)
 

@@ -6,13 +6,13 @@ from typing import Final
 import attrs
 
 from quorate.admin.offline_migration.coordinator_logs import OFFSETS, TRANSACTIONS
-from quorate.admin.offline_migration.effective import is_true, known
+from quorate.admin.offline_migration.effective import is_too_far, is_true, known
 from quorate.admin.offline_migration.formats import Inventory
 from quorate.admin.recovery.disks import Disks, StoredReplica
 from quorate.admin.recovery.remarks import Kind, Remark, partitions_text
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.effective import NodeConfigs, effective_topic_value
-from quorate.metadata.configs.keys import key_for
+from quorate.metadata.configs.keys import base_name, key_for
 from quorate.metadata.image.image import MetadataImage
 
 TIERED: Final = "remote.storage.enable"
@@ -86,19 +86,46 @@ def _number(text: str | None) -> int | None:
         return None
 
 
+def rejected_configs(image: MetadataImage, disks: Disks) -> Iterator[Remark]:
+    """Yields a remark for each broker that will reject all its dynamic configs when it starts (KAFKA-20890)."""
+    for broker in disks.inventories:
+        if steps := _rejected_steps(_stored_configs(image, broker)):
+            yield Remark(Kind.REJECTED_CONFIGS, f"broker {broker.broker_id}", "; ".join(steps))
+
+
+def _stored_configs(image: MetadataImage, broker: Inventory) -> NodeConfigs:
+    return NodeConfigs(
+        broker_dynamic=image.configs.of(ResourceType.BROKER, str(broker.broker_id)),
+        cluster_dynamic=image.configs.of(ResourceType.BROKER, ""),
+        static=known(broker.file),
+    )
+
+
+def _rejected_steps(configs: NodeConfigs) -> list[str]:
+    """Describes each dynamic number of threads that is not within half and double of the one at the start."""
+    steps = []
+    for name, dynamic in sorted({**configs.cluster_dynamic, **configs.broker_dynamic}.items()):
+        key = key_for(ResourceType.BROKER, name)
+        default = None if key is None else key.default
+        at_start = configs.static.get(name) or configs.static.get(base_name(name)) or default
+        if at_start is not None and is_too_far(name, at_start, dynamic):
+            steps.append(f"{name} is {at_start} by its file, and the dynamic value is {dynamic}")
+    return steps
+
+
+def _applied_configs(image: MetadataImage, broker: Inventory) -> NodeConfigs:
+    stored = _stored_configs(image, broker)
+    if _rejected_steps(stored):
+        return NodeConfigs(static=stored.static)
+    return stored
+
+
 class Removals:
     """Foresees the first pass of retention and compaction. Each broker applies its own defaults."""
 
     def __init__(self, image: MetadataImage, disks: Disks, now_ms: int) -> None:
         self._now_ms = now_ms
-        self._defaults = {
-            one.broker_id: NodeConfigs(
-                broker_dynamic=image.configs.of(ResourceType.BROKER, str(one.broker_id)),
-                cluster_dynamic=image.configs.of(ResourceType.BROKER, ""),
-                static=known(one.file),
-            )
-            for one in disks.inventories
-        }
+        self._defaults = {broker.broker_id: _applied_configs(image, broker) for broker in disks.inventories}
 
     def of_topic(
         self, name: str, configs: Mapping[str, str], stored: Sequence[StoredReplica]

@@ -15,7 +15,13 @@ import attrs
 from quorate.admin.cli.errors import Refused
 from quorate.admin.offline_migration import log_dirs, segments
 from quorate.admin.offline_migration.effective import without_secrets
-from quorate.admin.offline_migration.formats import DirectoryInventory, Extent, Inventory, read_inventory
+from quorate.admin.offline_migration.formats import (
+    DirectoryInventory,
+    EpochStart,
+    Extent,
+    Inventory,
+    read_inventory,
+)
 from quorate.admin.offline_migration.host_blockers import Blocked, Blocker, raise_if_any
 from quorate.admin.offline_migration.inspection import Inspection, ReplicaReader
 from quorate.admin.offline_migration.log_dirs import Broker, LogDir, Progress
@@ -24,6 +30,8 @@ from quorate.metadata.raft.log.layout import snapshot_id_of
 from quorate.metadata.server.config.settings import InvalidSettings
 
 INSPECT: Final = "quorate storage inspect server.properties --out FILE"
+_NEWEST_EPOCHS: Final = 7
+"""An inventory has the starts of so many leader epochs of each replica, besides that of the oldest one."""
 _UNREADABLE: Final = (
     "if another broker has this partition, move all files out of this replica's directory except partition.metadata. "
     "Otherwise copy the directory, and move only the damaged file out. Then inspect again"
@@ -106,7 +114,18 @@ def _extent(replica: str, start_offset: int | None) -> Extent | None:
         first_segment_bytes=sizes[first],
         first_segment_time_ms=segments.retention_time_ms(segments.segment_path(replica, bases[first])),
         starts_before_its_files=starts_before,
+        epoch_starts=_epoch_starts(replica),
     )
+
+
+def _epoch_starts(replica: str) -> tuple[EpochStart, ...]:
+    starts = [
+        EpochStart(epoch, offset)
+        for epoch, offset in segments.read_epochs(replica)
+        if 0 <= epoch < 2**31 and 0 <= offset < 2**63
+    ]
+    oldest, later = starts[:1], starts[1:]
+    return (*oldest, *later[-_NEWEST_EPOCHS:])
 
 
 def metadata_log_of(inventory: Inventory) -> str:

@@ -423,6 +423,15 @@ def _compare(
     return Comparison(other=other, divergence=divergence, topics=topic_changes(image, replaced))
 
 
+def missing_paths(shown: Sequence[GivenDirectory]) -> list[str]:
+    """Returns a warning for each path that does not exist. It is no error, because its disk may be lost."""
+    return [
+        f"{one.directory} does not exist. If that is a typing error, the newest log may have been left out"
+        for one in shown
+        if not one.directory.exists()
+    ]
+
+
 def check_all_stopped(shown: Sequence[GivenDirectory]) -> None:
     """Raises: Refused: a process uses a controller's directory. Brokers may keep running."""
     for one in shown:

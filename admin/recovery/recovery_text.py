@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from quorate.admin.cli.output import Table, plural
+from quorate.admin.cli.record_text import time_text
 from quorate.admin.directories.diff import log_range_text
 from quorate.admin.recovery.beginning import Beginning
 from quorate.admin.recovery.member_backup import TreeSummary
@@ -12,6 +13,7 @@ from quorate.admin.recovery.recovered_controller import NewVoter, Recovered
 from quorate.metadata.ids import NodeId, ReplicaKey, uuid_to_text
 
 _TOPICS_NAMED: Final = 20
+_OLD_LOG_MS: Final = 3_600_000
 
 
 def choice_document(choice: Choice, *, dry_run: bool, done: Recovered | None) -> dict[str, Any]:
@@ -142,10 +144,20 @@ def _unknown_loss(choice: Choice) -> list[str]:
 
 def controller_report(choice: Choice, beginning: Beginning, now_ms: int) -> list[str | Table]:
     """Adds what the recovery means for the brokers' disks."""
-    lines = choice_lines(choice)
+    lines = [*choice_lines(choice), *_age_lines(beginning.image.provenance.append_time_ms, now_ms)]
     if strays := _strays(choice, beginning):
         lines.append(f"Topics whose data would be orphaned on the brokers: {_named(strays.values())}.")
     return [*lines, *beginning.lines(now_ms)]
+
+
+def _age_lines(written_ms: int, now_ms: int) -> list[str]:
+    """The only log that has survived may be that of a broker which was down for weeks."""
+    if written_ms <= 0 or now_ms - written_ms <= _OLD_LOG_MS:
+        return []
+    return [
+        f"The chosen log is OLD: its last record is of {time_text(written_ms)}. If a backup is newer, restore that.",
+        "Later credentials, ACLs, quotas, configs and feature levels are lost, and REVOKED ones are valid again.",
+    ]
 
 
 def controller_document(

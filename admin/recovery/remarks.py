@@ -11,6 +11,10 @@ class Kind(enum.Enum):
 
     OLD_INVENTORY = "These inventories are OLD. If such a broker has served since, inspect it again:"
     NEWER_LOG = "These brokers have a newer metadata log. `quorate storage recover` from it would lose less:"
+    REJECTED_CONFIGS = (
+        "These brokers will REJECT all their dynamic configs, and apply the retention of their files. Before you "
+        "start them, make each dynamic value and the file agree:"
+    )
     RETENTION = (
         "Retention will DELETE messages soon after the brokers start. If it was raised after this copy was made, "
         "raise it again with `quorate configs alter` before you start them:"
@@ -21,9 +25,7 @@ class Kind(enum.Enum):
     )
     ON_NO_DISK = "These are on no disk, and start EMPTY. Delete the topics that had been deleted:"
     SET_ASIDE = "These directories are not served. Kafka keeps a stray's files:"
-    TRUNCATED = (
-        "These replicas are longer than their leader, in an older epoch, and will be CUT. Keep a copy:"
-    )
+    TRUNCATED = "These replicas have messages of an older epoch that their leader lacks, and will be CUT. Keep a copy:"
     LOST_BROKER = "Lost brokers leave their partitions. Messages that only they had are lost:"
     TAKEN_BACK = "These exist only on the disks, and are taken back. Configs of whole topics are GUESSED:"
     MOVED = "These partitions are assigned to the brokers that hold them:"

@@ -10,6 +10,8 @@ from typing import Any
 import pytest
 import trio
 
+from quorate.admin.cli.client_settings import load_client_settings
+from quorate.admin.cli.node_client import RequestOptions, call_node
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import format_spare
 from quorate.admin.demos.failover_parts import (
@@ -20,6 +22,11 @@ from quorate.admin.demos.failover_parts import (
     replicated_to,
 )
 from quorate.admin.directories.offline_log import LogFiles
+from quorate.controller.handlers.recovery import HELD
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.ids import METADATA_TOPIC_ID
+from quorate.metadata.network.addresses import parse_server
+from quorate.metadata.protocol import raft
 from tests.admin.commands.test_documented_shapes import check_documented
 from tests.e2e.commands import directory_id, reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster
@@ -215,6 +222,43 @@ async def test_a_restored_backup_serves_the_saved_metadata(
             writer.go()
             await progress(writer)
             await writer.stop()
+
+
+async def test_a_restore_without_inventories_holds_kafkas_broker_back_and_status_says_so(
+    make_cluster: MakeCluster, tmp_path: pathlib.Path
+) -> None:
+    async with make_cluster(controllers=1, brokers=0) as cluster:
+        files, controller, backup = cluster.files, cluster.node(1), tmp_path / "backup"
+        await command("snapshot", "save", backup, *reach(files, files.bootstrap_controllers))
+        await kill(controller)
+        shutil.rmtree(controller.files.data)
+        await command("storage", "restore", backup, controller.files.config)
+        await controller.start()
+        await cluster.ready(within_s=WITHIN_S)
+        from_the_start = raft.FetchPartition(
+            partition=0, current_leader_epoch=0, fetch_offset=0, last_fetched_epoch=0, partition_max_bytes=0
+        )
+        fetch = raft.FetchRequest(
+            cluster_id=files.cluster_id,
+            replica_state=raft.FetchReplicaState(replica_id=201),
+            max_wait_ms=0,
+            min_bytes=0,
+            max_bytes=1 << 20,
+            topics=(raft.FetchTopic(topic_id=METADATA_TOPIC_ID, partitions=(from_the_start,)),),
+        )
+        options = RequestOptions(
+            timeout_ms=30_000, security=load_client_settings(files.client_config).login()
+        )
+
+        with trio.fail_after(WITHIN_S):
+            while True:  # the controller looks for findings only now and then
+                response = await call_node(parse_server(str(controller.files.address)), fetch, options)
+                assert response.error_code is ErrorCode.broker_not_available
+                status = await command(
+                    "quorum", "status", *reach(files, files.bootstrap_controllers), code=None
+                )
+                if HELD in status["problems"]:
+                    break
 
 
 async def test_a_broker_of_the_first_restore_discards_its_log_after_the_second(

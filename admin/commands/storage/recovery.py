@@ -138,6 +138,7 @@ def recover_storage(
     """
     node = None if config is None else load_controller(config)
     shown = recover.read_directories(directories, cluster_id)
+    printer.warn(recover.missing_paths(shown))
     with printer.progress("Reading"):
         choice = recover.choose(shown, chosen, epoch_above)
 

@@ -1,10 +1,16 @@
 """The judgement of `quorum check-recovery`. tests/e2e/test_recovery.py runs the command at every node."""
 
+from types import SimpleNamespace
+
+import trio
+
 from quorate.admin.cli.quorum_health import QuorumView, Replica
+from quorate.admin.recovery import completion_check
 from quorate.admin.recovery.completion import expected_ends, missing_messages, unfinished_steps
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.inventories import read_inventories
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.offsets import EARLIEST
 from tests.admin.offline_migration.hosts import CLUSTER
 
 
@@ -44,6 +50,13 @@ def test_a_copied_registration_and_a_replica_that_lags_are_not_enough(site):
     ]
 
 
+def test_brokers_that_are_held_back_are_not_called_absent(site):
+    site.restore()
+
+    (held,) = steps(site.start().image, fetching=())
+    assert "held back" in held
+
+
 def test_partitions_that_are_shorter_than_on_the_disks_or_unknown_are_named(site):
     site.cluster.add_topic("t", [1, 2], [1], [1])
     site.store(2, "t-0", end=9)
@@ -56,3 +69,29 @@ def test_partitions_that_are_shorter_than_on_the_disks_or_unknown_are_named(site
     assert "lacks: late-0." in unknown
     assert "missing: t-1 ends at offset 4 instead of 5." in short
     assert "t-2 (NOT_LEADER_OR_FOLLOWER)" in unanswered
+
+
+def test_the_leaders_are_asked_for_both_ends_of_their_partitions(site, monkeypatch):
+    """Drawn disasters ask Kafka's own brokers."""
+    site.cluster.add_topic("t", [1], [2], [2])
+    for broker, name in ((1, "t-0"), (2, "t-1"), (2, "t-2")):
+        site.store(broker, name, end=5)
+    disks = Disks(inventories=read_inventories(site.inventories()[1::2], CLUSTER))
+    served = {0: range(5), 1: range(4), 2: range(3, 9)}
+
+    def answer(asked):
+        offsets = served[asked.partition_index]
+        offset = offsets.start if asked.timestamp == EARLIEST else offsets.stop
+        return SimpleNamespace(
+            partition_index=asked.partition_index, error_code=ErrorCode.none, offset=offset
+        )
+
+    async def list_offsets(address, request, options):
+        (topic,) = request.topics
+        return SimpleNamespace(topics=[SimpleNamespace(name="t", partitions=map(answer, topic.partitions))])
+
+    monkeypatch.setattr(completion_check, "call_node", list_offsets)
+    (problem,), (warning,) = trio.run(completion_check.compare_offsets, site.cluster.image, disks, None)
+
+    assert "missing: t-1 ends at offset 4 instead of 5." in problem
+    assert "inventories: t-2 begins at offset 3 instead of 0." in warning

@@ -155,6 +155,52 @@ def test_the_report_lists_each_config_that_would_remove_messages(site):
     }
 
 
+@pytest.mark.parametrize(
+    ("in_file", "cluster_default", "own", "is_rejected"),
+    [("8", "2", None, True), ("4", "2", None, False), (None, "3", None, True), ("8", "2", "16", False)],
+)
+def test_the_report_lists_a_broker_that_will_reject_its_dynamic_retention(
+    site, in_file, cluster_default, own, is_rejected
+):
+    """Kafka accepts a dynamic number of threads only within half and double of the file's (KAFKA-20890)."""
+    for broker in (1, 2, 3):
+        fetchers = in_file if broker == 1 else cluster_default
+        site.format_broker(broker, f"num.replica.fetchers={fetchers}" if fetchers else "")
+    stored = [("", "log.retention.ms", "-1"), ("", "num.replica.fetchers", cluster_default)]
+    stored += [("1", "num.replica.fetchers", own)]
+    site.cluster.replay(
+        [ConfigRecord(resource_type=4, resource_name=of, name=key, value=value) for of, key, value in stored]
+    )
+    site.cluster.add_topic("t", [1])
+    site.store(1, "t-0", time_ms=1)
+
+    harms = {("rejected_configs", "broker 1"), ("retention", "t")}
+    assert site.compare().keys() == (harms if is_rejected else set())
+
+
+@pytest.mark.parametrize(
+    ("epoch_starts", "cut_at"),
+    [
+        ([(90, 0)], 0),
+        ([(5, 0), (90, 15)], 15),
+        ([(5, 0), (90, 20)], None),
+        ([(epoch, epoch - 70) for epoch in range(70, 91)], 0),
+    ],
+    ids=["served anew", "diverged", "only behind", "a long history"],
+)
+def test_the_report_lists_a_shorter_replica_that_its_leader_will_cut(site, epoch_starts, cut_at):
+    site.cluster.add_topic("t", [1, 2])
+    lines = ["0", str(len(epoch_starts)), *(f"{epoch} {start}" for epoch, start in epoch_starts)]
+    (site.store(1, "t-0", end=25, epoch=90) / "leader-epoch-checkpoint").write_text("\n".join(lines))
+    site.store(2, "t-0", end=20, epoch=5)
+    remarks = site.compare()
+
+    if cut_at is None:
+        assert remarks == {}
+    else:
+        assert remarks["truncated", "t-0"].endswith(f"offset 20, and broker 1 will cut it at {cut_at}")
+
+
 def test_nothing_is_written_before_the_report_is_confirmed(site, capsys, monkeypatch):
     monkeypatch.setattr("socket.gethostname", lambda: "host")
     for module in ("inspect", "recovery"):

@@ -413,6 +413,12 @@ def test_recover_prints_the_result_and_the_next_steps(disks, output_of):
     check_golden("recover-done", output_of("storage", "recover", "one", "--yes"))
 
 
+def test_recover_warns_of_a_path_that_does_not_exist(disks, output_of):
+    printed = output_of("storage", "recover", "one", "ohter", "--dry-run")
+
+    assert printed.count("warning: DIR/ohter does not exist") == printed.count("warning:") == 1
+
+
 def test_recover_without_confirmation_changes_nothing(disks, output_of, tmp_path):
     check_golden("error-recover-unasked", output_of("storage", "recover", "one"))
     assert [path.name for path in tmp_path.iterdir() if "before" in path.name] == []
