@@ -32,7 +32,6 @@ from benchmarks.controllers import report as controller_report
 from benchmarks.controllers import rounds as controller_rounds
 from benchmarks.controllers import short_turns
 from benchmarks.peers import ensembles, report, rounds, systems
-from benchmarks.shortcuts import turns, variants
 
 
 def main() -> None:
@@ -71,14 +70,14 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--seconds",
         type=float,
-        help="writes, reads, security, kafka, observers, peers: length of each load (5; peers 1; shortcuts 0.2)",
+        help="writes, reads, security, kafka, observers, peers: length of each load (5; peers 1)",
     )
     parser.add_argument("--times", type=int, help="repetitions (controllers 3; failover 20; others 5)")
     parser.add_argument(
         "--partitions",
         type=int,
         default=1_000_000,
-        help="controllers, image, shortcuts, snapshots: number of partitions",
+        help="controllers, image, snapshots: number of partitions",
     )
     parser.add_argument("--kafka", default="4.4.0", help="controllers, kafka, peers: Kafka's release (4.4.0)")
     parser.add_argument(
@@ -119,14 +118,11 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _arguments() -> argparse.Namespace:
-    parser, names = _parser(), list(variants.VARIANTS)
-    parser.add_argument(
-        "--only", nargs="+", choices=names, default=names, metavar="NAME", help="shortcuts: of %(choices)s"
-    )
+    parser = _parser()
     controller_options.add_to(parser)
     arguments = parser.parse_args()
     if arguments.seconds is None:
-        arguments.seconds = {"peers": 1.0, "shortcuts": 0.2}.get(arguments.what, 5.0)
+        arguments.seconds = {"peers": 1.0}.get(arguments.what, 5.0)
     return arguments
 
 
@@ -181,13 +177,6 @@ _WORK: dict[str, Callable[[argparse.Namespace], Work]] = {
         offline.run, sizes=arguments.sizes, with_kafka=not arguments.without_kafka
     ),
     "peers": _peers,
-    "shortcuts": lambda arguments: functools.partial(
-        turns.run,
-        only=arguments.only,
-        seconds=arguments.seconds,
-        times=arguments.times or 5,
-        partitions=arguments.partitions,
-    ),
     "ensemble-backup": lambda arguments: functools.partial(ensemble_backup.run, znodes=arguments.znodes),
     "acls": lambda arguments: functools.partial(acls.run, acls=arguments.acls),
     "zookeeper": lambda arguments: zookeeper.run,
