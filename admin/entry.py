@@ -10,7 +10,7 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
-from quorate.admin.cli.errors import INTERRUPTED, REFUSED
+from quorate.admin.errors import INTERRUPTED, REFUSED
 
 VERSION: Final = "--version"
 DEBUG: Final = "--debug"

@@ -8,9 +8,9 @@ from contextlib import asynccontextmanager
 import attrs
 
 from benchmarks import load
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterFiles, lay_out
+from quorate.admin.ports import HeldPorts
 from quorate.metadata.network.addresses import Address
 from tests.secured import Secured
 

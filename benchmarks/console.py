@@ -20,8 +20,8 @@ from typing import Any
 from anyio.from_thread import start_blocking_portal
 from playwright.sync_api import Page, sync_playwright
 
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster_files import ClusterSpec
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.admin.web.server import Served
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import parse_servers

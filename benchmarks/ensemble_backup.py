@@ -12,8 +12,8 @@ from typing import Any, Final
 import trio
 
 from benchmarks.commands import measured
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.ensemble import Ensemble, MemberFiles, plan_members, write_members
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.zookeeper.client import KazooZooKeeper, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.znodes import Create, SessionState

@@ -17,7 +17,7 @@ import trio
 from benchmarks import kafka_deletion, load, machine
 from benchmarks.kafka_sides import SIDES, MakeSide, Side
 from benchmarks.kafka_topics import OPTIONS, create, delete, has_leaders, is_unknown, wait_until
-from quorate.admin.cli.node_client import connected_node
+from quorate.admin.client.node_client import connected_node
 from quorate.admin.clusters.kafka_distribution import from_maven
 
 CLIENTS: Final = (1, 16)

@@ -27,8 +27,8 @@ from benchmarks.kafka_topics import (
     is_unknown,
     wait_until,
 )
-from quorate.admin.cli.node_client import connected_node
-from quorate.admin.cli.ports import LOOPBACK
+from quorate.admin.client.node_client import connected_node
+from quorate.admin.ports import LOOPBACK
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Connection
 

@@ -11,8 +11,7 @@ import trio
 
 from benchmarks import load
 from benchmarks.clusters import resident_mb
-from quorate.admin.cli.node_client import RequestOptions, call_node, failure_text
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.client.node_client import RequestOptions, call_node, failure_text
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.clusters.kafka_distribution import java
@@ -23,6 +22,7 @@ from quorate.admin.directories.kafka_broker_files import (
     lay_out_broker,
     write_meta,
 )
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.cluster import MetadataRequest

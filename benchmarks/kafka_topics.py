@@ -6,7 +6,7 @@ from typing import Any, Final
 import trio
 
 from benchmarks import load
-from quorate.admin.cli.node_client import RequestOptions
+from quorate.admin.client.node_client import RequestOptions
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.connection import Connection
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic

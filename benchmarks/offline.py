@@ -26,11 +26,11 @@ from crc32c import crc32c
 from benchmarks import machine
 from benchmarks.commands import measured
 from benchmarks.zookeeper import server
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters import kafka_distribution
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.kafka_process import MAIN_CLASS
 from quorate.admin.clusters.moving_kafka import Release
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.znodes import Create

@@ -7,7 +7,7 @@ import attrs
 
 from benchmarks import load, machine
 from benchmarks.clusters import fresh_cluster, leader_of
-from quorate.admin.cli.client_settings import load_client_settings
+from quorate.admin.client.client_settings import load_client_settings
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permission, Resource
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address

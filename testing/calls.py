@@ -8,8 +8,8 @@ from typing import TypeVar
 
 import trio
 
-from quorate.admin.cli.errors import CommandError
 from quorate.admin.clusters.scratch import scratch_directory
+from quorate.admin.errors import CommandError
 from quorate.testing.isolation import call
 
 T = TypeVar("T")

@@ -8,8 +8,6 @@ from typing import Final
 
 import trio
 
-from quorate.admin.cli.errors import Refused, TimedOut
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.ensemble import (
     Ensemble,
     MemberProcess,
@@ -18,6 +16,8 @@ from quorate.admin.clusters.ensemble import (
     write_members,
 )
 from quorate.admin.clusters.proxy import Network, Party, Rule
+from quorate.admin.errors import Refused, TimedOut
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.zookeeper.jute import Reader, Writer
 from quorate.metadata.zookeeper.messages import Kind, framed
 

@@ -9,14 +9,14 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import NodeProcess
 from quorate.admin.clusters.cluster_files import FIRST_BROKER_ID, ClusterFiles, ClusterSpec, lay_out
 from quorate.admin.clusters.in_process import LOG, NodeTask
 from quorate.admin.clusters.kafka_process import KafkaProcess
 from quorate.admin.clusters.readiness import Readiness, poll_readiness, wait_until_ready
 from quorate.admin.directories.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
+from quorate.admin.errors import Refused
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.testing.isolation import collectable_afterwards, logging_to
 
 Node = NodeTask | NodeProcess | KafkaProcess

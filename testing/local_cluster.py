@@ -9,11 +9,11 @@ from typing import Any, Final, TypeVar
 
 import trio
 
-from quorate.admin.cli.errors import CommandError
 from quorate.admin.clusters import kafka_distribution
 from quorate.admin.clusters.child_process import ChildProcess
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.clusters.security_files import ADMIN, APP, MECHANISM, PROTOCOL, SecurityFiles
+from quorate.admin.errors import CommandError
 from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.server.config.settings import closest_key

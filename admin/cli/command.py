@@ -2,9 +2,9 @@
 
     @app.command("list")
     @cluster_command
-    async def list_topics(session: Session, exclude_internal: ... = False) -> None:
+    async def list_topics(session: CommandSession, exclude_internal: ... = False) -> None:
 
-To the parser this command has its own options and the common ones; the function gets a `Session` made of the
+To the parser this command has its own options and the common ones; the function gets a `CommandSession` made of the
 latter. Commands without a cluster are made by `make_command.offline_command`.
 """
 
@@ -16,17 +16,14 @@ import attrs
 import trio
 
 from quorate.admin.cli import options
-from quorate.admin.cli.client_settings import load_client_settings
-from quorate.admin.cli.errors import WrongUsage, belongs_to_ensemble, option_value
 from quorate.admin.cli.make_command import OUTPUT, Common, make_command
-from quorate.admin.cli.node_client import API_VERSIONS, RequestOptions, is_member
 from quorate.admin.cli.output import Printer
+from quorate.admin.client.client_settings import load_client_settings
+from quorate.admin.client.session import Session
+from quorate.admin.errors import WrongUsage, option_value
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address, parse_server, parse_servers
-from quorate.metadata.network.cluster_client import ClusterClient, NeedsBroker, NoResponse, open_client
-from quorate.metadata.network.connection import ClientSecurity
-from quorate.metadata.network.failures import CallFailed
-from quorate.metadata.protocol.cluster import DescribeClusterRequest
+from quorate.metadata.network.cluster_client import open_client
 
 P = ParamSpec("P")
 
@@ -36,64 +33,17 @@ CLUSTER_OPTIONS: Final[tuple[Common, ...]] = (
     ("timeout", options.TimeoutOption, None),
     ("command_config", options.CommandConfigOption, None),
 )
-_LEADERLESS: Final = (
-    "knows no active controller, so this result may lack committed changes: after a restart, a controller shows only "
-    "its last snapshot. Check `quorate quorum status`."
-)
 
 
 @attrs.frozen(kw_only=True)
-class Session:
-    """The cluster's client, the timeout and the printer."""
+class CommandSession(Session):
+    """The session of a command, with the printer of its result."""
 
-    servers: tuple[Address, ...]
-    timeout_ms: int
-    client_id: str
-    security: ClientSecurity
-    client: ClusterClient
     printer: Printer
-
-    @property
-    def request_options(self) -> RequestOptions:
-        """The settings of requests to single nodes."""
-        return RequestOptions(
-            timeout_ms=self.timeout_ms,
-            lookup_ms=self.timeout_ms,
-            client_id=self.client_id,
-            security=self.security,
-        )
-
-    async def cluster_id(self) -> str | None:
-        return (await self.client.describe(self.timeout_ms)).cluster_id or None
-
-    async def brokers(self) -> tuple[Any, bool]:
-        """The DescribeCluster response, and whether it has the fenced brokers: Kafka 3.9 cannot list them."""
-        try:
-            return await self.read(DescribeClusterRequest(include_fenced_brokers=True)), True
-        except NeedsBroker:
-            raise
-        except RequestRejected:
-            return await self.read(DescribeClusterRequest()), False
-
-    async def refuse_ensemble(self) -> None:
-        """Raises: Refused: the servers are members of a ZooKeeper ensemble. Silent ones are not refused."""
-        with contextlib.suppress(NoResponse, CallFailed, RequestRejected):
-            if is_member(await self.client.call_any(API_VERSIONS, self.timeout_ms)):
-                raise belongs_to_ensemble("This port", ",".join(map(str, self.servers)))
-
-    async def read(self, request: Any) -> Any:
-        """Sends a request to any node, and returns its response. Warns of a node without a leader."""
-        response, leaderless = await self.client.read_where_led(request, self.timeout_ms)
-        self.printer.warn([f"{leaderless} {_LEADERLESS}"] if leaderless else [])
-        return response
-
-    async def write(self, request: Any) -> Any:
-        """Sends a request to the active controller, directly or through a broker, and returns its response."""
-        return await self.client.call_controller(request, self.timeout_ms)
 
 
 def cluster_command(
-    function: Callable[Concatenate[Session, P], Awaitable[None]],
+    function: Callable[Concatenate[CommandSession, P], Awaitable[None]],
 ) -> Callable[..., None]:
     """Makes a command of an async function that sends requests to a cluster."""
 
@@ -108,7 +58,7 @@ def cluster_command(
 
 
 @contextlib.asynccontextmanager
-async def open_session(printer: Printer, common: dict[str, Any]) -> AsyncIterator[Session]:
+async def open_session(printer: Printer, common: dict[str, Any]) -> AsyncIterator[CommandSession]:
     """A session from the values of `CLUSTER_OPTIONS`.
 
     Raises:
@@ -118,12 +68,13 @@ async def open_session(printer: Printer, common: dict[str, Any]) -> AsyncIterato
     servers = _servers(common["bootstrap"], settings.servers)
     security = settings.login()
     async with open_client(servers, client_id=settings.client_id, security=security) as client:
-        session = Session(
+        session = CommandSession(
             servers=servers,
             timeout_ms=options.timeout_ms(common["timeout"], settings.timeout_ms),
             client_id=settings.client_id,
             security=security,
             client=client,
+            reporter=printer,
             printer=printer,
         )
         try:

@@ -25,7 +25,7 @@ def entity_type(incomplete: str) -> list[str]:
 
 def record_type(incomplete: str) -> list[str]:
     """In lower case if the typed prefix is: shells compare case-sensitively."""
-    from quorate.admin.cli.record_text import type_names
+    from quorate.admin.text.record_text import type_names
 
     names = type_names()
     if incomplete.islower():

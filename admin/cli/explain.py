@@ -12,7 +12,7 @@ from typing import Any, Final
 import typer
 
 from quorate.admin.cli.alias_group import UsageError
-from quorate.admin.cli.errors import (
+from quorate.admin.errors import (
     CommandError,
     Fault,
     Interrupted,

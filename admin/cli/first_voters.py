@@ -6,8 +6,8 @@ from typing import Annotated, Final
 
 import typer
 
-from quorate.admin.cli.errors import WrongUsage, option_value
 from quorate.admin.cli.output import warn
+from quorate.admin.errors import WrongUsage, option_value
 from quorate.metadata.ids import Endpoint, is_uuid_text, parse_cluster_id
 from quorate.metadata.raft.log.initial_voters import InitialVoter, initial_voter_warnings
 from quorate.metadata.server.config.node import NodeConfig

@@ -17,9 +17,10 @@ from typing import Any, Concatenate, Final, ParamSpec
 
 import typer
 
-from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.cli.options import OutputOption
-from quorate.admin.cli.output import Form, Printer, Table
+from quorate.admin.cli.output import Form, Printer
+from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.text.table import Table
 
 P = ParamSpec("P")
 

@@ -10,14 +10,13 @@ import enum
 import json
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final
+from typing import Any
 
 import attrs
 
-Document = Mapping[str, Any]
+from quorate.admin.text.table import Table
 
-_GAP: Final = "  "
-_NOTHING: Final = "-"
+Document = Mapping[str, Any]
 
 
 class Form(enum.StrEnum):
@@ -25,24 +24,6 @@ class Form(enum.StrEnum):
 
     TABLE = "table"
     JSON = "json"
-
-
-@attrs.frozen
-class Table:
-    """Columns with titles. None is shown as a dash."""
-
-    titles: tuple[str, ...]
-    rows: Sequence[Sequence[object]]
-
-    def cells(self) -> list[list[str]]:
-        return [[_NOTHING if cell is None else str(cell) for cell in row] for row in self.rows]
-
-    def lines(self) -> Iterator[str]:
-        """Plain text, never truncated: for pipes, files and `grep`."""
-        cells = [list(self.titles), *self.cells()]
-        widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
-        for row in cells:
-            yield _GAP.join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
 
 
 @attrs.define
@@ -115,20 +96,6 @@ def _print_table(table: Table) -> None:
     for row in table.cells():
         grid.add_row(*(cell.replace("[", "\\[") for cell in row))
     Console(highlight=False).print(grid)
-
-
-def plural(count: int, one: str, many: str | None = None) -> str:
-    """`1 topic`, `2 topics`."""
-    return f"{count:,} {one if count == 1 else many or one + 's'}"
-
-
-def printable(text: str) -> str:
-    """A user's text for one line of a terminal: control characters and line breaks are escaped."""
-    if text.isprintable():
-        return text
-    return "".join(
-        one if one.isprintable() else json.dumps(one)[1:-1].replace("\x7f", "\\u007f") for one in text
-    )
 
 
 def warn(warnings: Iterable[object]) -> None:

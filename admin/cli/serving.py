@@ -15,8 +15,8 @@ import structlog
 import trio
 import typer
 
-from quorate.admin.cli.errors import Fault, Interrupted
 from quorate.admin.cli.explain import translate
+from quorate.admin.errors import Fault, Interrupted
 from quorate.admin.process import report_signals_to
 from quorate.metadata.system import signal_name
 

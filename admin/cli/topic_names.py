@@ -6,9 +6,9 @@ from typing import Annotated, Final
 
 import typer
 
-from quorate.admin.cli import parsing
-from quorate.admin.cli.command import Session
-from quorate.admin.cli.errors import Refused, WrongUsage
+from quorate.admin.client.session import Session
+from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.text import parsing
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataResponseTopic
 

@@ -4,7 +4,7 @@ from typing import Annotated, Final
 
 import typer
 
-from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.errors import WrongUsage
 from quorate.metadata.network.addresses import parse_server
 
 _PORT: Final = 2181

@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from quorate.admin.cli.ports import LOOPBACK
+from quorate.admin.ports import LOOPBACK
 
 _AUTHORITY: Final = x509.Name.from_rfc4514_string("CN=Quorate development authority")
 _SIGNS_CERTIFICATES: Final = x509.KeyUsage(

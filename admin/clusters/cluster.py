@@ -25,10 +25,10 @@ from typing import Any, Final, Generic, Protocol, TypeVar
 
 import trio
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.clusters.child_process import AnyFiles, ChildProcess
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
 from quorate.admin.clusters.readiness import Readiness, poll_readiness, wait_until_ready
+from quorate.admin.errors import Refused
 from quorate.metadata.ids import NodeId
 
 QUORATE: Final = (sys.executable, "-P", "-m", "quorate.admin")

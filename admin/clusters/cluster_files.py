@@ -21,13 +21,13 @@ from typing import Final, Literal
 
 import attrs
 
-from quorate.admin.cli.client_settings import load_client_settings
-from quorate.admin.cli.config_text import properties_text, toml_text
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.output import plural
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.client.client_settings import load_client_settings
 from quorate.admin.clusters import security_files
 from quorate.admin.clusters.security_files import SecurityFiles, write_private
+from quorate.admin.errors import Refused
+from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.admin.text.config_text import properties_text, toml_text
+from quorate.admin.text.wording import plural
 from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.ids import NodeId, random_uuid, uuid_to_text

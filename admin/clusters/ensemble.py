@@ -17,12 +17,12 @@ from typing import Final, Self
 import attrs
 import trio
 
-from quorate.admin.cli.config_text import properties_text
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import QUORATE, STOP_AT_EOF, QuorateProcess
 from quorate.admin.clusters.proxy import CLIENTS, Network, Party
 from quorate.admin.clusters.readiness import Readiness, wait_until_ready
+from quorate.admin.errors import Refused
+from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.admin.text.config_text import properties_text
 from quorate.metadata.ids import NodeId
 from quorate.metadata.network.background import background_tasks
 

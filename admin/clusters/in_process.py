@@ -14,9 +14,9 @@ import structlog
 import trio
 
 from quorate.admin.cli.explain import translate
-from quorate.admin.cli.logs import configure_logs
 from quorate.admin.clusters.cluster import Cluster
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
+from quorate.admin.logs import configure_logs
 from quorate.broker.config import BrokerConfig
 from quorate.broker.main import run_broker
 from quorate.controller.config import ControllerConfig

@@ -13,7 +13,7 @@ from typing import Final
 
 import typer
 
-from quorate.admin.cli.errors import Refused, TimedOut
+from quorate.admin.errors import Refused, TimedOut
 
 DEFAULT_VERSION: Final = "4.3.1"
 """The newest release that was tested with every feature of the quorum."""

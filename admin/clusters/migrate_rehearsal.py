@@ -20,13 +20,13 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.logs import configure_logs
-from quorate.admin.cli.output import plural
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, lay_out
 from quorate.admin.clusters.rehearsal_changes import Changes, sort_changes
 from quorate.admin.clusters.scratch import scratch_directory
+from quorate.admin.errors import Refused
+from quorate.admin.logs import configure_logs
+from quorate.admin.ports import HeldPorts
+from quorate.admin.text.wording import plural
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
 from quorate.controller.migration.plan import PlanOptions, plan

@@ -20,13 +20,13 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.cli.config_text import properties_text
-from quorate.admin.cli.errors import Refused, TimedOut
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters import kafka_distribution
 from quorate.admin.clusters.child_process import ChildProcess
 from quorate.admin.clusters.cluster import QUORATE, STOP_AT_EOF, QuorateProcess
 from quorate.admin.clusters.kafka_process import MAIN_CLASS, errors_or_end, java_command
+from quorate.admin.errors import Refused, TimedOut
+from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.admin.text.config_text import properties_text
 
 BROKERS: Final = (1, 2)
 CONTROLLERS: Final = (101, 102, 103)

@@ -20,7 +20,7 @@ from typing import Final, NewType
 import attrs
 import trio
 
-from quorate.admin.cli.ports import LOOPBACK
+from quorate.admin.ports import LOOPBACK
 
 Party = NewType("Party", str)
 """A node's name ("controller-1"), or `CLIENTS`."""

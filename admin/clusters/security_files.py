@@ -17,7 +17,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.config_text import properties_text
+from quorate.admin.text.config_text import properties_text
 from quorate.metadata.records import UserScramCredentialRecord
 from quorate.metadata.server.config.files import read_properties
 
@@ -60,8 +60,8 @@ class SecurityFiles:
     def create(self) -> list[UserScramCredentialRecord]:
         """Writes certificates and passwords. Returns the credentials that the controllers are formatted with."""
         # Clusters without security need none of these imports.
-        from quorate.admin.cli.scram_text import salt_and_hash, scram_text
         from quorate.admin.clusters.certificates import issue
+        from quorate.admin.text.scram_text import salt_and_hash, scram_text
         from quorate.controller.handlers.credentials import scram_record
 
         self.directory.mkdir(mode=0o700)

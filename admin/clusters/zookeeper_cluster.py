@@ -17,10 +17,6 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.config_text import toml_text
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.output import plural
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles, node_files
 from quorate.admin.clusters.ensemble import (
@@ -30,6 +26,10 @@ from quorate.admin.clusters.ensemble import (
     plan_members,
     write_members,
 )
+from quorate.admin.errors import Refused
+from quorate.admin.ports import HeldPorts
+from quorate.admin.text.config_text import toml_text
+from quorate.admin.text.wording import plural
 from quorate.metadata.ids import NodeId
 from quorate.metadata.server.config.files import read
 

@@ -6,13 +6,14 @@ from typing import Annotated, Any, Final
 import attrs
 import typer
 
-from quorate.admin.cli import parsing, value_warnings
-from quorate.admin.cli.command import Session, cluster_command
-from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.make_command import OptionGroup, confirm
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.output import Table, plural
-from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
+from quorate.admin.client.results import ItemError, check_items, check_response, error_document
+from quorate.admin.errors import WrongUsage
+from quorate.admin.text import parsing, value_warnings
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 from quorate.metadata.acls.conversion import convert_acl
 from quorate.metadata.acls.hosts import unmatched_host_warnings
 from quorate.metadata.acls.permissions import (
@@ -148,7 +149,7 @@ class _Access(OptionGroup):
 @app.command("list")
 @cluster_command
 async def list_acls(
-    session: Session,
+    session: CommandSession,
     resources: _Resources,
     principal: Annotated[
         list[str] | None,
@@ -167,7 +168,7 @@ async def list_acls(
     )
 
 
-async def _found(session: Session, requests: Iterable[DescribeAclsRequest]) -> list[Acl]:
+async def _found(session: CommandSession, requests: Iterable[DescribeAclsRequest]) -> list[Acl]:
     """The ACLs that any node returns for these requests: each once, sorted."""
     found: dict[Acl, None] = {}
     for request in requests:
@@ -208,7 +209,7 @@ def _describe_requests(
 
 @app.command("add")
 @cluster_command
-async def add_acls(session: Session, resources: _Resources, access: _Access) -> None:
+async def add_acls(session: CommandSession, resources: _Resources, access: _Access) -> None:
     """Adds ACLs. Existing ones are left unchanged.
 
     Adds an ACL for each operation, principal and host, on each resource. Default operation: All.
@@ -247,7 +248,7 @@ async def add_acls(session: Session, resources: _Resources, access: _Access) -> 
 @app.command("remove")
 @cluster_command
 async def remove_acls(
-    session: Session,
+    session: CommandSession,
     resources: _Resources,
     access: _Access,
     dry_run: Annotated[
@@ -288,7 +289,7 @@ async def remove_acls(
     await _remove(session, filters)
 
 
-async def _remove(session: Session, filters: tuple[DeleteAclsFilter, ...]) -> None:
+async def _remove(session: CommandSession, filters: tuple[DeleteAclsFilter, ...]) -> None:
     response = await session.write(DeleteAclsRequest(filters=filters))
     removed: dict[Acl, None] = {}
     errors = []

@@ -3,11 +3,11 @@
 import os
 import socket
 
-from quorate.admin.cli.logs import configure_logs
 from quorate.admin.cli.node_files import load_broker, warn_of_jvm_flags
 from quorate.admin.cli.options import ConfigArgument, command_group
 from quorate.admin.cli.output import warn
 from quorate.admin.cli.serving import StopAtEof, serve
+from quorate.admin.logs import configure_logs
 from quorate.broker.main import run_broker
 from quorate.metadata.server.config.files import read
 from quorate.metadata.server.config.settings import RawSettings

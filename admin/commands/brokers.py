@@ -7,12 +7,13 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from quorate.admin.cli import parsing
-from quorate.admin.cli.command import Session, cluster_command
-from quorate.admin.cli.node_client import call_node
+from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.output import Table, plural
-from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
+from quorate.admin.client.node_client import call_node
+from quorate.admin.client.results import ItemError, check_items, check_response, error_document
+from quorate.admin.text import parsing
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address
@@ -40,7 +41,7 @@ IdsOption = Annotated[
 
 @app.command("list")
 @cluster_command
-async def list_brokers(session: Session) -> None:
+async def list_brokers(session: CommandSession) -> None:
     """Lists the registered brokers, including fenced ones."""
     brokers = await _registered(session)
     rows = [(one.broker_id, f"{one.host}:{one.port}", one.rack, _state(one)) for one in brokers]
@@ -54,7 +55,7 @@ async def list_brokers(session: Session) -> None:
 
 @app.command("describe")
 @cluster_command
-async def describe_brokers(session: Session, id: IdsOption = None) -> None:
+async def describe_brokers(session: CommandSession, id: IdsOption = None) -> None:
     """Describes all or the given brokers, and their partitions."""
     wanted = parsing.broker_ids("--id", id) if id else None
     registered = {one.broker_id: one for one in await _registered(session)}
@@ -99,7 +100,7 @@ async def describe_brokers(session: Session, id: IdsOption = None) -> None:
 @app.command("unregister")
 @cluster_command
 async def unregister_broker(
-    session: Session,
+    session: CommandSession,
     id: Annotated[int, typer.Option("--id", "-i", metavar="ID", min=0, help="The broker's id.")],
 ) -> None:
     """Removes a broker's registration. Stop the broker first: a running broker registers again."""
@@ -117,7 +118,7 @@ async def unregister_broker(
     check_response(f"Broker {id} was not unregistered.", response.error_code, response.error_message)
 
 
-async def _registered(session: Session) -> Sequence[DescribeClusterBroker]:
+async def _registered(session: CommandSession) -> Sequence[DescribeClusterBroker]:
     """A controller lists itself as a broker for clients that ask for brokers; here it is left out. It is recognized by
     id and address: a broker may have the id of a present or past controller."""
     response, with_fenced = await session.brokers()
@@ -133,7 +134,7 @@ async def _registered(session: Session) -> Sequence[DescribeClusterBroker]:
     return sorted(brokers, key=lambda one: one.broker_id)
 
 
-async def _problems(session: Session) -> dict[int, list[str]]:
+async def _problems(session: CommandSession) -> dict[int, list[str]]:
     """The active controller's report of ids that two processes use, by id; empty if it does not respond."""
     try:
         quorum = await session.client.call_controller(

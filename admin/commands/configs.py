@@ -7,13 +7,14 @@ from typing import Annotated, Any, Final
 import attrs
 import typer
 
-from quorate.admin.cli import completion, parsing, value_warnings
-from quorate.admin.cli.command import Session, cluster_command
-from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.cli import completion
+from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.make_command import OptionGroup
 from quorate.admin.cli.options import ValidateOnly, command_group
-from quorate.admin.cli.output import Table
-from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
+from quorate.admin.client.results import ItemError, check_items, check_response, error_document
+from quorate.admin.errors import WrongUsage
+from quorate.admin.text import parsing, value_warnings
+from quorate.admin.text.table import Table
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ConfigType, ResourceType
 from quorate.metadata.configs.keys import (
     BROKER_KEYS,
@@ -158,7 +159,7 @@ class _EntityOptions(OptionGroup):
 @app.command("describe")
 @cluster_command
 async def describe_configs(
-    session: Session,
+    session: CommandSession,
     named: _EntityOptions,
     all: Annotated[
         bool, typer.Option("--all", help="Show all effective values, not only dynamic ones.")
@@ -183,7 +184,7 @@ async def describe_configs(
 
 
 async def _describe(
-    session: Session, entities: Sequence[_Entity], *, documentation: bool
+    session: CommandSession, entities: Sequence[_Entity], *, documentation: bool
 ) -> list[DescribeConfigsResult]:
     """A broker's configs are requested from that broker: only it knows its static ones."""
     brokers = {}
@@ -293,7 +294,7 @@ def _source(number: int) -> str:
 @app.command("alter")
 @cluster_command
 async def alter_configs(
-    session: Session,
+    session: CommandSession,
     named: _EntityOptions,
     add_config: AddConfig = None,
     add_config_file: Annotated[
@@ -334,7 +335,7 @@ async def alter_configs(
     await _alter(session, entities, changes, validate_only=validate_only)
 
 
-async def _altered(session: Session, request: IncrementalAlterConfigsRequest) -> list[Any]:
+async def _altered(session: CommandSession, request: IncrementalAlterConfigsRequest) -> list[Any]:
     """The result of each resource. Kafka's brokers reject another broker's configs: these go to that broker."""
     results = []
     for result in (await session.write(request)).responses:
@@ -355,7 +356,7 @@ async def _altered(session: Session, request: IncrementalAlterConfigsRequest) ->
 
 
 async def _alter(
-    session: Session,
+    session: CommandSession,
     entities: Sequence[_Entity],
     changes: tuple[IncrementalAlterableConfig, ...],
     *,
@@ -390,7 +391,9 @@ def _deletions(texts: list[str] | None) -> list[IncrementalAlterableConfig]:
     ]
 
 
-async def _check_deletions(session: Session, entities: Sequence[_Entity], names: Sequence[str]) -> None:
+async def _check_deletions(
+    session: CommandSession, entities: Sequence[_Entity], names: Sequence[str]
+) -> None:
     """Controllers accept the removal of any key, as Kafka's do; kafka-configs refuses keys that are not set.
 
     Raises:
@@ -493,7 +496,7 @@ def _type(word: str) -> ResourceType:
     raise parsing.unknown("--entity-type", "type", word, _TYPES)
 
 
-async def _all_of_type(session: Session, entities: list[_Entity]) -> list[_Entity]:
+async def _all_of_type(session: CommandSession, entities: list[_Entity]) -> list[_Entity]:
     """A type without a name means all its entities."""
     if not any(entity.name == _ALL for entity in entities):
         return entities
@@ -511,7 +514,7 @@ async def _all_of_type(session: Session, entities: list[_Entity]) -> list[_Entit
     return expanded
 
 
-async def _listed(session: Session, type: ResourceType) -> list[_Entity]:
+async def _listed(session: CommandSession, type: ResourceType) -> list[_Entity]:
     """The entities that have configs (KIP-714, KIP-1142)."""
     response = await session.read(ListConfigResourcesRequest(resource_types=(type,)))
     check_response("Could not list the entities.", response.error_code, None)

@@ -9,11 +9,11 @@ import typer
 
 from quorate.admin.cli import options
 from quorate.admin.cli.command import open_session
-from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.output import Form, Printer
 from quorate.admin.console.actions import Actions
 from quorate.admin.console.site import console_site
 from quorate.admin.console.sources import LiveSource, Source, stored_sources
+from quorate.admin.errors import WrongUsage
 from quorate.admin.web.options import NoBrowserOption, PortOption
 from quorate.admin.web.server import show
 

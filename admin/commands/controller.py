@@ -1,9 +1,9 @@
 """`quorate controller`: run a controller in this process."""
 
-from quorate.admin.cli.logs import configure_logs
 from quorate.admin.cli.node_files import load_controller
 from quorate.admin.cli.options import ConfigArgument, command_group
 from quorate.admin.cli.serving import StopAtEof, serve
+from quorate.admin.logs import configure_logs
 from quorate.controller.main import run_controller
 
 app = command_group("Run a controller.")

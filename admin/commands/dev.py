@@ -12,10 +12,8 @@ from typing import Annotated, Any
 import trio
 import typer
 
-from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.make_command import offline_command
-from quorate.admin.cli.output import Printer, plural
-from quorate.admin.cli.ports import HeldPorts
+from quorate.admin.cli.output import Printer
 from quorate.admin.clusters import zookeeper_cluster
 from quorate.admin.clusters.cluster import Cluster, exit_error, report_exits, running, stop_on_signals
 from quorate.admin.clusters.cluster_files import (
@@ -29,7 +27,10 @@ from quorate.admin.clusters.cluster_files import (
 from quorate.admin.clusters.ensemble import MAX_MEMBERS, Ensemble, MemberFiles, MemberProcess
 from quorate.admin.clusters.readiness import READY_WITHIN_S, Readiness
 from quorate.admin.clusters.security_files import ADMIN, APP
+from quorate.admin.errors import WrongUsage
+from quorate.admin.ports import HeldPorts
 from quorate.admin.process import stop_signals
+from quorate.admin.text.wording import plural
 from quorate.metadata.network.background import background_tasks
 
 app = typer.Typer(rich_markup_mode=None, add_completion=False)

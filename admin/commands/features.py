@@ -7,14 +7,14 @@ from typing import Annotated, Any, Final
 import trio
 import typer
 
-from quorate.admin.cli import parsing
-from quorate.admin.cli.command import Session, cluster_command
-from quorate.admin.cli.errors import WrongUsage
-from quorate.admin.cli.node_client import API_VERSIONS, failure_text
+from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.output import Table
-from quorate.admin.cli.quorum_view import call_nodes
-from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
+from quorate.admin.client.node_client import API_VERSIONS, failure_text
+from quorate.admin.client.quorum_view import call_nodes
+from quorate.admin.client.results import ItemError, check_items, check_response, error_document
+from quorate.admin.errors import WrongUsage
+from quorate.admin.text import parsing
+from quorate.admin.text.table import Table
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address
@@ -62,7 +62,7 @@ UnsafeOption = Annotated[
 
 @app.command("describe")
 @cluster_command
-async def describe_features(session: Session) -> None:
+async def describe_features(session: CommandSession) -> None:
     """Shows each feature's finalized level and supported levels.
 
     The supported levels are those of the node that responds.
@@ -106,7 +106,7 @@ async def describe_features(session: Session) -> None:
 @app.command("upgrade")
 @cluster_command
 async def upgrade(
-    session: Session,
+    session: CommandSession,
     feature: LevelsOption = None,
     metadata: MetadataOption = None,
     dry_run: DryRunOption = False,
@@ -118,7 +118,7 @@ async def upgrade(
 @app.command("downgrade")
 @cluster_command
 async def downgrade(
-    session: Session,
+    session: CommandSession,
     feature: LevelsOption = None,
     metadata: MetadataOption = None,
     unsafe: UnsafeOption = False,
@@ -132,7 +132,7 @@ async def downgrade(
 @app.command("disable")
 @cluster_command
 async def disable(
-    session: Session,
+    session: CommandSession,
     feature: Annotated[
         list[str] | None, typer.Option(metavar="NAME", help="Feature; comma-separated or repeated.")
     ] = None,
@@ -170,7 +170,7 @@ def _level(name: str, text: str) -> int:
 
 
 async def _update(
-    session: Session, levels: Mapping[str, int], kind: int, verb: str, *, dry_run: bool
+    session: CommandSession, levels: Mapping[str, int], kind: int, verb: str, *, dry_run: bool
 ) -> None:
     before = {
         one.name: one.max_version_level for one in (await session.write(API_VERSIONS)).finalized_features
@@ -215,7 +215,7 @@ async def _update(
     check_items(verb, errors, len(levels))
 
 
-async def _brokers_min_isr(session: Session) -> dict[int, int | None]:
+async def _brokers_min_isr(session: CommandSession) -> dict[int, int | None]:
     """Each listed broker's min.insync.replicas, apart from the cluster's value. None: it did not respond in time."""
     try:
         brokers = (await session.brokers())[0].brokers

@@ -5,10 +5,10 @@ from typing import Annotated, Any
 
 import typer
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.output import plural
 from quorate.admin.directories.log_source import LogSource, log_command
+from quorate.admin.errors import Refused
+from quorate.admin.text.wording import plural
 from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.ids import Offset
 from quorate.metadata.image import tree

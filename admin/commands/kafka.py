@@ -11,13 +11,10 @@ import attrs
 import trio
 import typer
 
-from quorate.admin.cli.command import Session, cluster_command
-from quorate.admin.cli.errors import Refused, TimedOut
-from quorate.admin.cli.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
+from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.output import plural
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
-from quorate.admin.cli.results import check_response
+from quorate.admin.client.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
+from quorate.admin.client.results import check_response
 from quorate.admin.clusters import kafka_distribution
 from quorate.admin.clusters.cluster import report_exits, stop_on_signals
 from quorate.admin.clusters.kafka_process import KafkaProcess
@@ -27,7 +24,10 @@ from quorate.admin.directories.kafka_broker_files import (
     find_broker,
     lay_out_broker,
 )
+from quorate.admin.errors import Refused, TimedOut
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.admin.process import stop_signals
+from quorate.admin.text.wording import plural
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.background import background_tasks
@@ -60,7 +60,7 @@ def kafka() -> None:
 @app.command("up")
 @cluster_command
 async def up(
-    session: Session,
+    session: CommandSession,
     dir: Annotated[
         pathlib.Path,
         typer.Option(
@@ -120,7 +120,7 @@ class _Quorum:
     voters: frozenset[int]
 
 
-async def _describe_quorum(session: Session) -> _Quorum:
+async def _describe_quorum(session: CommandSession) -> _Quorum:
     cluster = await session.read(DescribeClusterRequest(include_fenced_brokers=True))
     check_response("Could not describe the cluster.", cluster.error_code, cluster.error_message)
     response = await session.write(DESCRIBE_QUORUM)
@@ -168,7 +168,7 @@ def _broker_files(
     return lay_out_broker(plan, rng)
 
 
-async def _run(session: Session, quorum: _Quorum, processes: Sequence[KafkaProcess]) -> None:
+async def _run(session: CommandSession, quorum: _Quorum, processes: Sequence[KafkaProcess]) -> None:
     """Until the first signal. After a second one the brokers are not waited for."""
     began = time.monotonic()
     with trio.open_signal_receiver(*stop_signals()) as signals:
@@ -189,7 +189,7 @@ async def _run(session: Session, quorum: _Quorum, processes: Sequence[KafkaProce
                     await _stop(processes)
 
 
-async def _ready(session: Session, processes: Sequence[KafkaProcess]) -> None:
+async def _ready(session: CommandSession, processes: Sequence[KafkaProcess]) -> None:
     """Waits until all brokers are unfenced.
 
     Raises:
@@ -213,7 +213,7 @@ async def _ready(session: Session, processes: Sequence[KafkaProcess]) -> None:
     )
 
 
-async def _unfenced(session: Session) -> set[int]:
+async def _unfenced(session: CommandSession) -> set[int]:
     try:
         found = await session.read(DescribeClusterRequest(include_fenced_brokers=True))
     except (NoResponse, RequestRejected):  # no leader at the moment; retried
@@ -223,7 +223,7 @@ async def _unfenced(session: Session) -> set[int]:
     return {one.broker_id for one in found.brokers if not one.is_fenced}
 
 
-async def _feature_warnings(session: Session, broker: KafkaBrokerFiles) -> list[str]:
+async def _feature_warnings(session: CommandSession, broker: KafkaBrokerFiles) -> list[str]:
     """The features that clients will miss; empty if the broker requires authentication, as its user configured."""
     address, request_options = Address(LOOPBACK, broker.port), RequestOptions(timeout_ms=session.timeout_ms)
     with trio.move_on_after(_LISTENS_WITHIN_S):

@@ -8,9 +8,10 @@ from typing import Annotated
 import typer
 
 from quorate.admin.cli.alias_group import AliasGroup
-from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.make_command import offline_command
-from quorate.admin.cli.output import Printer, plural
+from quorate.admin.cli.output import Printer
+from quorate.admin.errors import Refused
+from quorate.admin.text.wording import plural
 from quorate.admin.web.options import NoBrowserOption, PortOption
 
 app = typer.Typer(cls=AliasGroup, rich_markup_mode=None, add_completion=False)

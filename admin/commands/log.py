@@ -10,13 +10,20 @@ import attrs
 import typer
 
 from quorate.admin.cli import completion
-from quorate.admin.cli.errors import CommandError, Refused, Unhealthy, WrongUsage
 from quorate.admin.cli.explain import translate
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.options import PathArgument, command_group
-from quorate.admin.cli.output import Form, Printer, plural
-from quorate.admin.cli.parsing import names
-from quorate.admin.cli.record_text import (
+from quorate.admin.cli.output import Form, Printer
+from quorate.admin.directories.backup_file import is_backup, read_backup_file
+from quorate.admin.directories.diff import Divergence, compare
+from quorate.admin.directories.export import exported
+from quorate.admin.directories.log_format import Piece, UnreadableTail
+from quorate.admin.directories.log_source import LogSource, log_command, newest
+from quorate.admin.directories.offline_log import KeptChanging, LogFiles, described_either, note_running
+from quorate.admin.directories.verify import Verified, verify_directory
+from quorate.admin.errors import CommandError, Refused, Unhealthy, WrongUsage
+from quorate.admin.text.parsing import names
+from quorate.admin.text.record_text import (
     batch_document,
     batch_line,
     kind_name,
@@ -26,13 +33,7 @@ from quorate.admin.cli.record_text import (
     type_name,
     type_names,
 )
-from quorate.admin.directories.backup_file import is_backup, read_backup_file
-from quorate.admin.directories.diff import Divergence, compare
-from quorate.admin.directories.export import exported
-from quorate.admin.directories.log_format import Piece, UnreadableTail
-from quorate.admin.directories.log_source import LogSource, log_command, newest
-from quorate.admin.directories.offline_log import KeptChanging, LogFiles, described_either, note_running
-from quorate.admin.directories.verify import Verified, verify_directory
+from quorate.admin.text.wording import plural
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.raft.log.errors import StorageRefused

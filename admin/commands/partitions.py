@@ -14,12 +14,13 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from quorate.admin.cli import parsing
-from quorate.admin.cli.command import Session, cluster_command
-from quorate.admin.cli.errors import Refused, Unhealthy, WrongUsage
+from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.output import Table, plural
-from quorate.admin.cli.partition_files import (
+from quorate.admin.client.results import ItemError, check_items, check_response, error_document
+from quorate.admin.errors import Refused, Unhealthy, WrongUsage
+from quorate.admin.offline_migration import running_brokers
+from quorate.admin.text import parsing
+from quorate.admin.text.partition_files import (
     Assignments,
     Place,
     assignments_document,
@@ -27,8 +28,8 @@ from quorate.admin.cli.partition_files import (
     read_places,
     read_topics,
 )
-from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
-from quorate.admin.offline_migration import running_brokers
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 from quorate.controller.handlers.placement import Candidate, Placer
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import (
@@ -75,7 +76,7 @@ _NUMBERS: Final = {ElectionType.PREFERRED: 0, ElectionType.UNCLEAN: 1}
 @reassign.command("generate")
 @cluster_command
 async def generate(
-    session: Session,
+    session: CommandSession,
     topics_to_move_json_file: Annotated[
         pathlib.Path,
         typer.Option(
@@ -135,7 +136,7 @@ async def generate(
 @reassign.command("execute")
 @cluster_command
 async def execute(
-    session: Session,
+    session: CommandSession,
     reassignment_json_file: ReassignmentFile,
     additional: Annotated[
         bool, typer.Option("--additional", help="Start even if other reassignments are in progress.")
@@ -182,7 +183,7 @@ async def execute(
 
 
 async def _check_receivers(
-    session: Session, wanted: Assignments, current: Assignments, is_allowed: bool
+    session: CommandSession, wanted: Assignments, current: Assignments, is_allowed: bool
 ) -> None:
     """Raises: Refused: a broker that would get a new replica does not apply the cluster's configs."""
     receivers = {
@@ -201,7 +202,7 @@ async def _check_receivers(
 
 @reassign.command("verify")
 @cluster_command
-async def verify(session: Session, reassignment_json_file: ReassignmentFile) -> None:
+async def verify(session: CommandSession, reassignment_json_file: ReassignmentFile) -> None:
     """Reports the progress of a reassignment. Exit code 10 until it is complete."""
     wanted = read_assignments(reassignment_json_file)
     ongoing = await _ongoing(session)
@@ -228,7 +229,7 @@ async def verify(session: Session, reassignment_json_file: ReassignmentFile) -> 
 
 @reassign.command("cancel")
 @cluster_command
-async def cancel(session: Session, reassignment_json_file: ReassignmentFile) -> None:
+async def cancel(session: CommandSession, reassignment_json_file: ReassignmentFile) -> None:
     """Cancels reassignments and restores the original replicas."""
     wanted = read_assignments(reassignment_json_file)
     ongoing = await _ongoing(session)
@@ -241,7 +242,7 @@ async def cancel(session: Session, reassignment_json_file: ReassignmentFile) -> 
 
 @reassign.command("list")
 @cluster_command
-async def list_reassignments(session: Session) -> None:
+async def list_reassignments(session: CommandSession) -> None:
     """Lists reassignments in progress."""
     ongoing = sorted((await _ongoing(session)).items())
     documents = [
@@ -274,7 +275,7 @@ ElectionTypeOption = Annotated[
 @app.command("elect-leaders")
 @cluster_command
 async def elect_leaders(
-    session: Session,
+    session: CommandSession,
     election_type: ElectionTypeOption,
     all_topic_partitions: Annotated[
         bool, typer.Option("--all-topic-partitions", help="Elect leaders for all partitions that need it.")
@@ -338,7 +339,7 @@ _Outcomes = Mapping[Place, tuple[ErrorCode, str | None]]
 
 
 async def _alter(
-    session: Session, wanted: Mapping[Place, tuple[int, ...] | None], *, may_resize: bool = True
+    session: CommandSession, wanted: Mapping[Place, tuple[int, ...] | None], *, may_resize: bool = True
 ) -> _Outcomes:
     response = await session.write(
         AlterPartitionReassignmentsRequest(
@@ -364,18 +365,20 @@ async def _alter(
     }
 
 
-async def _ongoing(session: Session) -> dict[Place, OngoingPartitionReassignment]:
+async def _ongoing(session: CommandSession) -> dict[Place, OngoingPartitionReassignment]:
     response = await session.write(ListPartitionReassignmentsRequest(timeout_ms=session.timeout_ms))
     check_response("Could not list the reassignments.", response.error_code, response.error_message)
     return {(topic.name, one.partition_index): one for topic in response.topics for one in topic.partitions}
 
 
-async def _current(session: Session, topics: Iterable[str], *, allow_absent: bool = False) -> Assignments:
+async def _current(
+    session: CommandSession, topics: Iterable[str], *, allow_absent: bool = False
+) -> Assignments:
     return _replicas(await _described(session, topics, allow_absent=allow_absent))
 
 
 async def _described(
-    session: Session, topics: Iterable[str], *, allow_absent: bool = False
+    session: CommandSession, topics: Iterable[str], *, allow_absent: bool = False
 ) -> dict[Place, MetadataResponsePartition]:
     names = tuple(MetadataRequestTopic(name=name) for name in sorted(topics))
     response = await session.write(MetadataRequest(topics=names, allow_auto_topic_creation=False))

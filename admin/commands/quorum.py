@@ -9,18 +9,19 @@ import attrs
 import trio
 import typer
 
-from quorate.admin.cli import quorum_voters as voters
-from quorate.admin.cli.client_settings import load_client_settings
-from quorate.admin.cli.command import Session, cluster_command
-from quorate.admin.cli.errors import CommandError, Refused, TimedOut, Unhealthy, option_value
+from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.explain import translate
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.output import Table, plural
-from quorate.admin.cli.quorum_health import SHOWN_WORDS, QuorumView, Replica
-from quorate.admin.cli.quorum_view import describe_quorum, quorum_view, recovery_id, replicas_of
-from quorate.admin.cli.quorum_voters import check_stopped
-from quorate.admin.cli.results import check_response, error_document
+from quorate.admin.client import quorum_voters as voters
+from quorate.admin.client.client_settings import load_client_settings
+from quorate.admin.client.quorum_health import SHOWN_WORDS, QuorumView, Replica
+from quorate.admin.client.quorum_view import describe_quorum, quorum_view, recovery_id, replicas_of
+from quorate.admin.client.quorum_voters import check_stopped
+from quorate.admin.client.results import check_response, error_document
+from quorate.admin.errors import CommandError, Refused, TimedOut, Unhealthy, option_value
 from quorate.admin.offline_migration.running_brokers import with_broker_findings
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, uuid_from_text, uuid_to_text
 from quorate.metadata.network import cluster_client
@@ -32,7 +33,7 @@ app = command_group("Show quorum status; add, remove and replace voters.")
 
 @app.command("status")
 @cluster_command
-async def status(session: Session) -> None:
+async def status(session: CommandSession) -> None:
     """Shows the quorum's status. Exit code 10 if it is unhealthy, 3 if no node responds."""
     view = await with_broker_findings(session, await quorum_view(session))
     lines: list[str | Table] = [_headline(view), Table(_TITLES, [_row(one) for one in view.replicas])]
@@ -94,7 +95,7 @@ def _end(view: QuorumView) -> None:
 @app.command("check-recovery")
 @cluster_command
 async def check_recovery(
-    session: Session,
+    session: CommandSession,
     inventory: Annotated[
         list[pathlib.Path] | None,
         typer.Option(
@@ -148,7 +149,7 @@ async def check_recovery(
 @app.command("describe")
 @cluster_command
 async def describe(
-    session: Session,
+    session: CommandSession,
     replication: Annotated[
         bool, typer.Option("--replication", help="Show each replica's log end offset and lag.")
     ] = False,
@@ -247,7 +248,7 @@ def _status_lines(
 @app.command("watch")
 @cluster_command
 async def watch(
-    session: Session,
+    session: CommandSession,
     interval: Annotated[float, typer.Option(metavar="SECONDS", help="Time between two status lines.")] = 1.0,
     count: Annotated[int | None, typer.Option(metavar="N", min=1, help="Exit after N status lines.")] = None,
     until_healthy: Annotated[
@@ -278,7 +279,7 @@ async def watch(
         raise failure
 
 
-def _watch_line(session: Session, view: QuorumView) -> CommandError | None:
+def _watch_line(session: CommandSession, view: QuorumView) -> CommandError | None:
     """Prints one line. Returns the error to exit with if it is the last line."""
     problems = view.problems()
     lags = " ".join(
@@ -332,7 +333,7 @@ Force = Annotated[
 @app.command("add-controller")
 @cluster_command
 async def add_controller(
-    session: Session,
+    session: CommandSession,
     node_id: NodeArgument,
     directory_id: DirectoryIdOption = None,
     address: AddressOption = None,
@@ -352,7 +353,7 @@ async def add_controller(
 @app.command("remove-controller")
 @cluster_command
 async def remove_controller(
-    session: Session,
+    session: CommandSession,
     node_id: NodeArgument,
     directory_id: DirectoryIdOption = None,
     dry_run: DryRun = False,
@@ -371,7 +372,7 @@ async def remove_controller(
 @app.command("replace-controller")
 @cluster_command
 async def replace_controller(
-    session: Session,
+    session: CommandSession,
     node_id: NodeArgument,
     directory_id: DirectoryIdOption = None,
     address: AddressOption = None,
@@ -398,7 +399,7 @@ async def replace_controller(
 @app.command("unregister-controller")
 @cluster_command
 async def unregister_controller(
-    session: Session,
+    session: CommandSession,
     id: Annotated[int, typer.Option("--id", "-i", metavar="ID", min=0, help="The controller's node.id.")],
 ) -> None:
     """Unregisters a permanently removed controller.
@@ -434,7 +435,7 @@ async def unregister_controller(
 
 
 async def _change(
-    session: Session, steps: tuple[voters.Step, ...], nothing: str, *, dry_run: bool, force: bool
+    session: CommandSession, steps: tuple[voters.Step, ...], nothing: str, *, dry_run: bool, force: bool
 ) -> None:
     if not force:
         await voters.check_majority(session, steps)

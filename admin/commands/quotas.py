@@ -7,13 +7,14 @@ from typing import Annotated, Any, Final, TypeAlias
 import attrs
 import typer
 
-from quorate.admin.cli import parsing, value_warnings
-from quorate.admin.cli.command import Session, cluster_command
-from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.make_command import OptionGroup
 from quorate.admin.cli.options import ValidateOnly, command_group
-from quorate.admin.cli.output import Table, plural
-from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
+from quorate.admin.client.results import ItemError, check_items, check_response, error_document
+from quorate.admin.errors import WrongUsage
+from quorate.admin.text import parsing, value_warnings
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.quotas import (
     AlterClientQuotasRequest,
@@ -73,14 +74,14 @@ class _EntityOptions(OptionGroup):
 
 @app.command("list")
 @cluster_command
-async def list_quotas(session: Session) -> None:
+async def list_quotas(session: CommandSession) -> None:
     """Lists all quotas."""
     await _show(session, [])
 
 
 @app.command("describe")
 @cluster_command
-async def describe_quotas(session: Session, named: _EntityOptions) -> None:
+async def describe_quotas(session: CommandSession, named: _EntityOptions) -> None:
     """Describes all quotas, or those of the given entities.
 
     A quota of a user and client id is shown only if both are given.
@@ -88,7 +89,7 @@ async def describe_quotas(session: Session, named: _EntityOptions) -> None:
     await _show(session, _entities(named))
 
 
-async def _show(session: Session, named: Sequence[_Parts]) -> None:
+async def _show(session: CommandSession, named: Sequence[_Parts]) -> None:
     found: dict[_Parts, DescribedEntry] = {}
     for parts in named or [()]:
         components = tuple(
@@ -124,7 +125,7 @@ def _rows(shown: Sequence[tuple[_Parts, DescribedEntry]]) -> list[tuple[str, str
 @app.command("alter")
 @cluster_command
 async def alter_quotas(
-    session: Session,
+    session: CommandSession,
     named: _EntityOptions,
     add_config: Annotated[
         list[str] | None,

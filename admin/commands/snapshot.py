@@ -8,16 +8,17 @@ import trio
 import typer
 
 from quorate.admin.cli.command import CLUSTER_OPTIONS, open_session
-from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.first_voters import LostClusterIdOption, check_cluster_id
 from quorate.admin.cli.make_command import make_command, offline_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.output import Printer, plural
+from quorate.admin.cli.output import Printer
 from quorate.admin.directories.backup import Backup, replay_backup
 from quorate.admin.directories.backup_file import check_is_new, read_backup_file
+from quorate.admin.errors import WrongUsage
 from quorate.admin.recovery.member_backup import TreeBackup, replay_tree_backup
 from quorate.admin.recovery.rotation import Rotation
 from quorate.admin.recovery.saving import ReadState, read_directory, read_from_leader
+from quorate.admin.text.wording import plural
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.network.cluster_client import NoResponse
 

@@ -8,12 +8,13 @@ from typing import Annotated, Any
 
 import typer
 
-from quorate.admin.cli.command import Session, cluster_command
-from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.output import Table, plural
-from quorate.admin.cli.parsing import principal
-from quorate.admin.cli.results import check_response
+from quorate.admin.client.results import check_response
+from quorate.admin.errors import WrongUsage
+from quorate.admin.text.parsing import principal
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 from quorate.metadata.protocol.tokens import (
     CreateDelegationTokenRequest,
     DescribedDelegationToken,
@@ -37,7 +38,7 @@ OwnerOption = Annotated[
 @app.command("create")
 @cluster_command
 async def create_token(
-    session: Session,
+    session: CommandSession,
     owner_principal: Annotated[
         str | None,
         typer.Option(metavar="User:NAME", help="Owner of the new token. Default: the authenticated user."),
@@ -85,7 +86,7 @@ async def create_token(
 @app.command("renew")
 @cluster_command
 async def renew_token(
-    session: Session,
+    session: CommandSession,
     hmac: HmacOption,
     renew_time_period: Annotated[
         int, typer.Option(metavar="MS", help="Renewal period from now; -1: the cluster's maximum.")
@@ -102,7 +103,7 @@ async def renew_token(
 @app.command("expire")
 @cluster_command
 async def expire_token(
-    session: Session,
+    session: CommandSession,
     hmac: HmacOption,
     expiry_time_period: Annotated[
         int, typer.Option(metavar="MS", help="Time from now until it expires; -1: remove it immediately.")
@@ -122,7 +123,7 @@ async def expire_token(
 
 @app.command("describe")
 @cluster_command
-async def describe_tokens(session: Session, owner_principal: OwnerOption = None) -> None:
+async def describe_tokens(session: CommandSession, owner_principal: OwnerOption = None) -> None:
     """Describes the delegation tokens you may see.
 
     These are your own tokens, tokens you may renew, and tokens that an ACL on them or their owners lets you describe.

@@ -7,13 +7,12 @@ from typing import Annotated, Any
 
 import typer
 
-from quorate.admin.cli import parsing, value_warnings
-from quorate.admin.cli.command import Session, cluster_command
-from quorate.admin.cli.errors import Refused, WrongUsage
+from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.output import Table, plural
-from quorate.admin.cli.results import ItemError, check_items, check_response, error_document
-from quorate.admin.cli.scram_text import (
+from quorate.admin.client.results import ItemError, check_items, check_response, error_document
+from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.text import parsing, value_warnings
+from quorate.admin.text.scram_text import (
     ScramText,
     mechanism_number,
     password_warnings,
@@ -21,6 +20,8 @@ from quorate.admin.cli.scram_text import (
     user_credential,
     user_credentials,
 )
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.credentials import (
     AlterUserScramCredentialsRequest,
@@ -47,19 +48,19 @@ UserOption = Annotated[
 
 @app.command("list")
 @cluster_command
-async def list_users(session: Session) -> None:
+async def list_users(session: CommandSession) -> None:
     """Lists all users and their SCRAM mechanisms."""
     await _show(session, [])
 
 
 @app.command("describe")
 @cluster_command
-async def describe_users(session: Session, user: UserOption = None) -> None:
+async def describe_users(session: CommandSession, user: UserOption = None) -> None:
     """Describes users and their SCRAM mechanisms."""
     await _show(session, _names(user))
 
 
-async def _show(session: Session, names: Sequence[str]) -> None:
+async def _show(session: CommandSession, names: Sequence[str]) -> None:
     request = DescribeUserScramCredentialsRequest(users=tuple(UserName(name=name) for name in names) or None)
     response = await session.read(request)
     check_response("Could not describe the users.", response.error_code, response.error_message)
@@ -116,7 +117,7 @@ PasswordOption = Annotated[
 @app.command("create")
 @cluster_command
 async def create_users(
-    session: Session,
+    session: CommandSession,
     user: UserOption = None,
     password: PasswordOption = None,
     add_config: AddConfig = None,
@@ -143,7 +144,7 @@ async def create_users(
 @app.command("alter")
 @cluster_command
 async def alter_users(
-    session: Session,
+    session: CommandSession,
     user: UserOption = None,
     password: PasswordOption = None,
     add_config: AddConfig = None,
@@ -169,7 +170,7 @@ async def alter_users(
 
 @app.command("delete")
 @cluster_command
-async def delete_users(session: Session, user: UserOption = None) -> None:
+async def delete_users(session: CommandSession, user: UserOption = None) -> None:
     """Deletes users' passwords for all mechanisms."""
     names = _required(user)
     request = DescribeUserScramCredentialsRequest(users=tuple(UserName(name=name) for name in names))
@@ -189,7 +190,7 @@ async def delete_users(session: Session, user: UserOption = None) -> None:
 
 
 async def _alter(
-    session: Session,
+    session: CommandSession,
     names: Sequence[str],
     added: Sequence[ScramText],
     removed: Mapping[int, Sequence[str]],

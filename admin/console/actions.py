@@ -11,11 +11,11 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.cli import parsing
-from quorate.admin.cli.errors import Refused, WrongUsage
-from quorate.admin.cli.output import plural
-from quorate.admin.cli.partition_files import assignments_document
 from quorate.admin.console.state import min_isr
+from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.text import parsing
+from quorate.admin.text.partition_files import assignments_document
+from quorate.admin.text.wording import plural
 from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage

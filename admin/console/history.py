@@ -10,12 +10,12 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.errors import Refused, WrongUsage
-from quorate.admin.cli.record_text import REDACTED, time_text, without_secrets
 from quorate.admin.console.changes import Change, changes_between, topic_of
 from quorate.admin.console.memory import unshared_bytes
 from quorate.admin.console.state import Quorum, State, advance
 from quorate.admin.console.subjects import Subject
+from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.text.record_text import REDACTED, time_text, without_secrets
 from quorate.metadata import records as r
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta

@@ -6,11 +6,11 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.output import plural
 from quorate.admin.console.changes import Change, changes_between, describe
 from quorate.admin.console.history import Step
 from quorate.admin.console.query import Document, Query
 from quorate.admin.console.subjects import acl_covers
+from quorate.admin.text.wording import plural
 from quorate.metadata.image.configs import BROKER
 
 _STEPS_OF_A_PAGE: Final = 30

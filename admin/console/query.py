@@ -6,9 +6,9 @@ from typing import Any, TypeVar
 
 import attrs
 
-from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.console.history import Window
 from quorate.admin.console.state import State
+from quorate.admin.errors import WrongUsage
 
 Document = dict[str, Any]
 T = TypeVar("T")

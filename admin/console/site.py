@@ -6,13 +6,13 @@ from typing import Any, Final
 
 import trio
 
-from quorate.admin.cli.errors import WrongUsage
-from quorate.admin.cli.quorum_health import SHOWN_WORDS
+from quorate.admin.client.quorum_health import SHOWN_WORDS
 from quorate.admin.console import history_views, state_views
 from quorate.admin.console.actions import Actions
 from quorate.admin.console.query import Document, Query
 from quorate.admin.console.sources import Source
 from quorate.admin.console.subjects import KINDS
+from quorate.admin.errors import WrongUsage
 from quorate.admin.web.site import Handler, Site
 
 _VIEWS_AT_ONCE: Final = 4

@@ -10,16 +10,16 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.cli.command import Session
-from quorate.admin.cli.errors import CommandError, Refused
 from quorate.admin.cli.explain import translate
-from quorate.admin.cli.quorum_view import quorum_view
+from quorate.admin.client.quorum_view import quorum_view
+from quorate.admin.client.session import Session
 from quorate.admin.console.history import History
 from quorate.admin.console.query import Document
 from quorate.admin.directories.image import LoadedSnapshot
 from quorate.admin.directories.live_log import LiveLog
 from quorate.admin.directories.offline_log import names_of, node_directories
 from quorate.admin.directories.stored_log import StoredLog
+from quorate.admin.errors import CommandError, Refused
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records.batch import RecordBatch

@@ -6,11 +6,11 @@ import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final, TypeVar
 
-from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.console.history_views import Filter, newest_steps, step_document
 from quorate.admin.console.query import Document, Query
 from quorate.admin.console.state import State, min_isr, partition_health
 from quorate.admin.console.subjects import FIELDS, Fields, acl_covers, acl_fields, name_of, partition_fields
+from quorate.admin.errors import WrongUsage
 from quorate.metadata.configs.codes import ConfigSource
 from quorate.metadata.configs.effective import NodeConfigs, effective_topic_configs
 from quorate.metadata.image.configs import BROKER, TOPIC

@@ -7,8 +7,8 @@ import enum
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
-from quorate.admin.cli.record_text import time_text
 from quorate.admin.console.state import State
+from quorate.admin.text.record_text import time_text
 from quorate.metadata.acls.permissions import Acl, Operation, Pattern, Permission, Resource
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.ids import NodeId, uuid_to_text

@@ -17,8 +17,6 @@ import attrs
 import trio
 import typer
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import QuorateProcess
 from quorate.admin.clusters.ensemble import Ensemble, MemberProcess, plan_members, write_members
 from quorate.admin.clusters.readiness import READY_WITHIN_S
@@ -26,6 +24,8 @@ from quorate.admin.clusters.scratch import scratch_directory
 from quorate.admin.demos import election_worker
 from quorate.admin.demos.election_worker import ELECTION, SESSION_S
 from quorate.admin.demos.runs import chapter, run_until_stopped
+from quorate.admin.errors import Refused
+from quorate.admin.ports import HeldPorts
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.paths import child_of

@@ -12,9 +12,6 @@ from typing import Final
 import trio
 import typer
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.output import plural
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, lay_out
 from quorate.admin.clusters.readiness import READY_WITHIN_S
@@ -31,6 +28,9 @@ from quorate.admin.demos.failover_parts import (
 )
 from quorate.admin.demos.runs import chapter, run_until_stopped
 from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.errors import Refused
+from quorate.admin.ports import HeldPorts
+from quorate.admin.text.wording import plural
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.writer import digest
 

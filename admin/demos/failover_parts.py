@@ -12,15 +12,15 @@ from typing import Any, Final, Self
 import attrs
 import trio
 
-from quorate.admin.cli.command import Session
-from quorate.admin.cli.errors import Refused, TimedOut
-from quorate.admin.cli.node_client import RequestOptions, call_node, connected_node, failure_text
 from quorate.admin.cli.output import Form, Printer
-from quorate.admin.cli.ports import LOOPBACK
-from quorate.admin.cli.quorum_view import describe_quorum
+from quorate.admin.client.node_client import RequestOptions, call_node, connected_node, failure_text
+from quorate.admin.client.quorum_view import describe_quorum
+from quorate.admin.client.session import Session
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
 from quorate.admin.directories.image import LoadedSnapshot
 from quorate.admin.directories.live_log import LiveLog
+from quorate.admin.errors import Refused, TimedOut
+from quorate.admin.ports import LOOPBACK
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import NodeId
@@ -291,7 +291,7 @@ async def controller_session(files: ClusterFiles, timeout_ms: int = _TIMEOUT_MS)
             client_id="quorate-demo",
             security=security,
             client=client,
-            printer=Printer(Form.JSON),
+            reporter=Printer(Form.JSON),
         )
 
 

@@ -16,14 +16,14 @@ import attrs
 import trio
 import typer
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters import kafka_distribution, moving_kafka
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.moving_kafka import MovingKafka, Release, initial_controllers, output_of
 from quorate.admin.clusters.scratch import scratch_directory
 from quorate.admin.demos.runs import run_until_stopped
+from quorate.admin.errors import Refused
 from quorate.admin.offline_migration.formats import BACKUP_FILE, MANIFEST_FILE, Target
+from quorate.admin.ports import HeldPorts
 
 NEW_RELEASE: Final = "4.4.0"
 _OLD_RELEASES: Final = re.compile(r"(2\.[0-8]|3\.[0-9])\.[0-9]{1,2}")

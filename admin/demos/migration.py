@@ -14,10 +14,7 @@ import attrs
 import trio
 import typer
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.make_command import refuse_dash
-from quorate.admin.cli.output import plural
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.ensemble import MAX_MEMBERS
 from quorate.admin.clusters.scratch import scratch_directory
 from quorate.admin.clusters.zookeeper_cluster import SESSION_MS
@@ -27,6 +24,9 @@ from quorate.admin.demos.failover_parts import KEY, TOPIC, Writer
 from quorate.admin.demos.kafka_migration import kafka_demo
 from quorate.admin.demos.migration_parts import Deployment
 from quorate.admin.demos.runs import run_until_stopped
+from quorate.admin.errors import Refused
+from quorate.admin.ports import HeldPorts
+from quorate.admin.text.wording import plural
 from quorate.controller.migration.plan import Plan, PlanOptions, planned
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.protocol import migration

@@ -7,7 +7,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.output import Table
+from quorate.admin.text.table import Table
 
 
 @attrs.frozen

@@ -10,9 +10,7 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.cli.config_text import toml_text
-from quorate.admin.cli.errors import Refused, TimedOut
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.cli.output import Form, Printer
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterSpec, NodeFiles, lay_out
 from quorate.admin.clusters.ensemble import Ensemble
@@ -21,6 +19,9 @@ from quorate.admin.clusters.zookeeper_cluster import CHROOT, SESSION_MS, running
 from quorate.admin.clusters.zookeeper_cluster import lay_out as lay_out_on_zookeeper
 from quorate.admin.demos.failover_parts import KEY, TOPIC, Writer, config_request, controller_session
 from quorate.admin.directories.log_source import ClusterSource
+from quorate.admin.errors import Refused, TimedOut
+from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.admin.text.config_text import toml_text
 from quorate.controller.migration.checks import Facts
 from quorate.controller.migration.verify import Phase, Verification, VerifyOptions
 from quorate.controller.migration.verify import verify as compare
@@ -95,7 +96,7 @@ class Deployment:
         """The committed metadata up to an offset."""
         assert self.controllers is not None
         async with controller_session(self.controllers.files, _TIMEOUT_MS) as session:
-            return await ClusterSource(session).image(last)
+            return await ClusterSource(session, Printer(Form.JSON)).image(last)
 
     async def compare_metadata(self) -> Verification:
         """Compares as `quorate migrate verify` does. Repeated if something was written while both were read."""

@@ -5,9 +5,9 @@ from collections.abc import Awaitable, Callable
 import trio
 import typer
 
-from quorate.admin.cli.errors import CommandError, Interrupted, Refused
 from quorate.admin.cli.explain import translate
 from quorate.admin.clusters.cluster import stop_on_signals
+from quorate.admin.errors import CommandError, Interrupted, Refused
 from quorate.admin.process import stop_signals
 from quorate.metadata.network.background import background_tasks
 

@@ -5,8 +5,6 @@ from typing import Any
 
 import attrs
 
-from quorate.admin.cli.errors import belongs_to_ensemble
-from quorate.admin.cli.output import plural
 from quorate.admin.directories.backup_file import (
     BackupFile,
     backup_content,
@@ -16,6 +14,8 @@ from quorate.admin.directories.backup_file import (
     write_backup_file,
 )
 from quorate.admin.directories.new_directory import sealed
+from quorate.admin.errors import belongs_to_ensemble
+from quorate.admin.text.wording import plural
 from quorate.metadata.ids import (
     Epoch,
     Offset,

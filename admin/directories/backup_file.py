@@ -18,7 +18,7 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.cli.errors import Refused
+from quorate.admin.errors import Refused
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.raft.log.files import RealFiles, replace_file

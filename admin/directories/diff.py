@@ -11,11 +11,11 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.output import plural
-from quorate.admin.cli.record_text import kind_name, record_document
 from quorate.admin.directories.offline_log import LogFiles, described_either
 from quorate.admin.directories.salvage import batches_between
+from quorate.admin.errors import Refused
+from quorate.admin.text.record_text import kind_name, record_document
+from quorate.admin.text.wording import plural
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.image.changes import difference
 from quorate.metadata.image.image import MetadataImage

@@ -12,10 +12,10 @@ import pathlib
 from collections.abc import Iterator
 from typing import Any
 
-from quorate.admin.cli.record_text import placed_record_document
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.member_log import TreeBuilder
 from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.text.record_text import placed_record_document
 from quorate.metadata.ids import LOG_START
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.directory import DirectoryInfo

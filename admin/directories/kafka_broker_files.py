@@ -17,9 +17,9 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.config_text import properties_text
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.ports import LOOPBACK
+from quorate.admin.errors import Refused
+from quorate.admin.ports import LOOPBACK
+from quorate.admin.text.config_text import properties_text
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.raft.log.files import RealFiles, replace_file
 from quorate.metadata.server.config import files as config_files

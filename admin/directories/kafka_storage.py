@@ -7,9 +7,10 @@ import pathlib
 import random
 from typing import Any, Final
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.output import Printer, plural
+from quorate.admin.cli.output import Printer
 from quorate.admin.directories.kafka_broker_files import META, read_properties, write_meta
+from quorate.admin.errors import Refused
+from quorate.admin.text.wording import plural
 from quorate.metadata.network.security.file_names import parse_path
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.server.config.files import read

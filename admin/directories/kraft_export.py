@@ -17,12 +17,12 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.output import plural
 from quorate.admin.directories.kraft_directory import KraftPlan, make_kraft_directory, read_kraft_directory
 from quorate.admin.directories.kraft_import import check_copy, interpret, opening_batches
 from quorate.admin.directories.new_directory import sealed
 from quorate.admin.directories.offline_log import LogFiles, refuse_kafka_directory
+from quorate.admin.errors import Refused
+from quorate.admin.text.wording import plural
 from quorate.controller.handlers.recovery import holds_kafka_brokers, is_raising
 from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch, random_uuid, uuid_to_text
 from quorate.metadata.image.image import MetadataImage, Provenance

@@ -13,12 +13,12 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.output import plural
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.kraft_directory import KraftDirectory, read_kraft_directory
 from quorate.admin.directories.new_directory import creating_directory
 from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.errors import Refused
+from quorate.admin.text.wording import plural
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, OffsetAndEpoch, parse_cluster_id, uuid_to_text
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance

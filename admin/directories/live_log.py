@@ -9,10 +9,10 @@ from typing import Final
 
 import trio
 
-from quorate.admin.cli.command import Session
-from quorate.admin.cli.errors import Refused
+from quorate.admin.client.session import Session
 from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
 from quorate.admin.directories.log_leader import Leader, LeaderMoved, find_leader
+from quorate.admin.errors import Refused
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import LOG_START, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage

@@ -8,11 +8,11 @@ from typing import Any, Final, cast
 import attrs
 import trio
 
-from quorate.admin.cli.command import Session
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.node_client import API_VERSIONS, is_kafka_controller
-from quorate.admin.cli.quorum_view import NO_REPLICA, describe_quorum
+from quorate.admin.client.node_client import API_VERSIONS, is_kafka_controller
+from quorate.admin.client.quorum_view import NO_REPLICA, describe_quorum
+from quorate.admin.client.session import Session
 from quorate.admin.directories.image import LoadedSnapshot
+from quorate.admin.errors import Refused
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
 from quorate.metadata.ids import LOG_START, METADATA_TOPIC, METADATA_TOPIC_ID, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.packed import PACKED_FORMAT, RECORDS_FORMAT
@@ -107,7 +107,7 @@ class Leader:
 
     async def snapshot(self, id: OffsetAndEpoch) -> LoadedSnapshot:
         data, size = bytearray(), 1
-        with self.session.printer.progress(f"Fetching snapshot {id}") as progress:
+        with self.session.reporter.progress(f"Fetching snapshot {id}") as progress:
             while len(data) < size:
                 request = raft.FetchSnapshotRequest(
                     replica=NO_REPLICA,

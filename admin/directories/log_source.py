@@ -15,15 +15,16 @@ from typing import Any, Concatenate, Final, ParamSpec, Protocol
 
 import trio
 
-from quorate.admin.cli.command import CLUSTER_OPTIONS, Session, open_session
-from quorate.admin.cli.errors import Refused
+from quorate.admin.cli.command import CLUSTER_OPTIONS, open_session
 from quorate.admin.cli.make_command import make_command
 from quorate.admin.cli.options import DirectoryOption
 from quorate.admin.cli.output import Printer
+from quorate.admin.client.session import Session
 from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
 from quorate.admin.directories.live_log import LiveLog
 from quorate.admin.directories.log_format import Piece
 from quorate.admin.directories.offline_log import LogFiles, note_running
+from quorate.admin.errors import Refused
 from quorate.metadata.ids import LOG_START, Offset
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.batch import RecordBatch
@@ -90,8 +91,8 @@ class DirectorySource:
 class ClusterSource:
     """The committed log of a running cluster, read from its leader."""
 
-    def __init__(self, session: Session) -> None:
-        self.printer = session.printer
+    def __init__(self, session: Session, printer: Printer) -> None:
+        self.printer = printer
         self._session = session
         self._log = LiveLog(session)
 
@@ -147,7 +148,7 @@ def log_command(function: Callable[Concatenate[LogSource, P], Awaitable[None]]) 
                 await function(DirectorySource(printer, directory), **own)  # type: ignore[call-arg]
                 return
             async with open_session(printer, common) as session:
-                await function(ClusterSource(session), **own)  # type: ignore[call-arg]  # as in cluster_command
+                await function(ClusterSource(session, printer), **own)  # type: ignore[call-arg]  # as in cluster_command
 
         trio.run(main)
 

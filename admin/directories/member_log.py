@@ -5,7 +5,6 @@ import pathlib
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.backup_file import (
     BackupFile,
     check_digest,
@@ -15,6 +14,7 @@ from quorate.admin.directories.backup_file import (
 )
 from quorate.admin.directories.offline_log import LogFiles, read_consistently
 from quorate.admin.directories.salvage import Salvage, salvage
+from quorate.admin.errors import Refused
 from quorate.ensemble.records import read_entry, write_node
 from quorate.ensemble.snapshot import load_state
 from quorate.metadata.errors import InvariantViolated, RemoteProtocolError

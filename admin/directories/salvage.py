@@ -21,11 +21,11 @@ from typing import Final, Protocol
 
 import attrs
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.directories import kraft_log
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.log_format import Piece, UnreadableTail
 from quorate.admin.directories.offline_log import KeptChanging, LogFiles, locate, read_consistently
+from quorate.admin.errors import Refused
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import LOG_START, ZERO_UUID, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.replay import ReplayError

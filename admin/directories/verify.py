@@ -13,12 +13,12 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.image_differences import image_differences
 from quorate.admin.directories.kraft_snapshots import KafkaAllowances
 from quorate.admin.directories.offline_log import LogFiles, described_member, locate, read_consistently
 from quorate.admin.directories.stored_index import has_wrong_index
+from quorate.admin.errors import Refused
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
 from quorate.metadata.image.chunks import CHUNKS_FORMAT
 from quorate.metadata.image.image import MetadataImage

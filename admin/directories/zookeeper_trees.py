@@ -18,12 +18,13 @@ import attrs
 import trio
 import typer
 
-from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.cli.make_command import make_command
 from quorate.admin.cli.options import OutputOption, TimeoutOption
-from quorate.admin.cli.output import Form, Printer, plural, warn
+from quorate.admin.cli.output import Form, Printer, warn
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption, check_hosts
-from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.client.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.text.wording import plural
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config.files import read
 from quorate.metadata.zookeeper.client import connected

@@ -8,7 +8,7 @@ import runpy
 import traceback
 from typing import Any
 
-from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.errors import WrongUsage
 from quorate.lab.lesson import Lesson, Step
 from quorate.lab.lessons.raft import ROLES, WORDS
 from quorate.lab.model import LabError

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import trio
 
-from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.errors import WrongUsage
 from quorate.admin.web import pages
 from quorate.admin.web.site import Site
 from quorate.lab.lesson import Lesson

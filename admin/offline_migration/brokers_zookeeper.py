@@ -8,11 +8,11 @@ from typing import Final, TypeVar
 import attrs
 import trio
 
-from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.cli.output import Printer
 from quorate.admin.cli.zookeeper_option import check_hosts
-from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.client.zookeeper_settings import load_zookeeper_settings
 from quorate.admin.directories.zookeeper_trees import encoder_secrets
+from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.offline_migration import log_dirs
 from quorate.admin.offline_migration.host_blockers import Blocked
 from quorate.metadata.server.config.settings import InvalidSettings

@@ -13,7 +13,6 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.config_text import properties_text
 from quorate.admin.offline_migration import server_properties
 from quorate.admin.offline_migration.effective import (
     UNCLEAN_ELECTION,
@@ -26,6 +25,7 @@ from quorate.admin.offline_migration.effective import (
 from quorate.admin.offline_migration.formats import Controller, ControllersOf, Inventory, Target, secret_mark
 from quorate.admin.offline_migration.server_properties import Choices, Protocol
 from quorate.admin.offline_migration.survey import Survey
+from quorate.admin.text.config_text import properties_text
 from quorate.metadata.configs.keys import BROKER_KEYS, base_name
 from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER

@@ -12,8 +12,8 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.backup import backup_bytes, read_backup
+from quorate.admin.errors import Refused
 from quorate.admin.offline_migration import controller_config, conversion, server_properties
 from quorate.admin.offline_migration.claims import Claim, claim_in
 from quorate.admin.offline_migration.formats import (

@@ -18,7 +18,7 @@ from typing import Annotated, Any, Final, NamedTuple, TypeVar, cast
 
 import attrs
 
-from quorate.admin.cli.errors import Refused
+from quorate.admin.errors import Refused
 from quorate.admin.offline_migration.effective import Configs, OldConfig, ran_with
 from quorate.admin.offline_migration.typed_json import ADDED, Mismatch, Rule, decoder, plain
 from quorate.metadata.ids import is_uuid_text

@@ -5,8 +5,8 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.output import plural
+from quorate.admin.errors import Refused
+from quorate.admin.text.wording import plural
 
 REPAIR: Final = (
     "stop all brokers, and delete no TOPIC-N.HEX-stray: it may be the last copy of the messages. Then run "

@@ -7,8 +7,7 @@ from collections.abc import Iterator, Mapping
 
 import attrs
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.output import plural
+from quorate.admin.errors import Refused
 from quorate.admin.offline_migration import log_dirs, segments
 from quorate.admin.offline_migration.effective import without_secrets
 from quorate.admin.offline_migration.formats import (
@@ -24,6 +23,7 @@ from quorate.admin.offline_migration.formats import (
 from quorate.admin.offline_migration.host_blockers import REPAIR, Blocked, Blocker, raise_if_any
 from quorate.admin.offline_migration.log_dirs import Broker, Fingerprint, LogDir, Progress
 from quorate.admin.offline_migration.segments import Unreadable
+from quorate.admin.text.wording import plural
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.server.config.settings import InvalidSettings
 

@@ -4,8 +4,9 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from quorate.admin.cli.errors import Unhealthy
-from quorate.admin.cli.output import Table, plural
+from quorate.admin.errors import Unhealthy
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 from quorate.controller.migration.plan import issue_document
 from quorate.metadata.zookeeper.kafka_znodes.issues import Issue, Severity
 

@@ -7,11 +7,11 @@ from typing import Any, Final, TypeVar
 
 import attrs
 
-from quorate.admin.cli.command import Session
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.node_client import ACCEPTED_CONNECTION, RequestOptions
-from quorate.admin.cli.quorum_view import call_nodes
-from quorate.admin.cli.results import check_response
+from quorate.admin.client.node_client import ACCEPTED_CONNECTION, RequestOptions
+from quorate.admin.client.quorum_view import call_nodes
+from quorate.admin.client.results import check_response
+from quorate.admin.client.session import Session
+from quorate.admin.errors import Refused
 from quorate.admin.offline_migration.config_checks import Running
 from quorate.admin.offline_migration.effective import Configs
 from quorate.admin.offline_migration.formats import Acl, Manifest

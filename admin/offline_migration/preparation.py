@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterator, Mapping
 
 import attrs
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.backup import read_backup
+from quorate.admin.errors import Refused
 from quorate.admin.offline_migration import host_files, log_dirs, segments, server_properties
 from quorate.admin.offline_migration.effective import HOLD, Configs, OldConfig, ran_with
 from quorate.admin.offline_migration.formats import (

@@ -10,9 +10,9 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.command import Session
-from quorate.admin.cli.quorum_health import QuorumView
-from quorate.admin.cli.quorum_view import call_nodes
+from quorate.admin.client.quorum_health import QuorumView
+from quorate.admin.client.quorum_view import call_nodes
+from quorate.admin.client.session import Session
 from quorate.admin.offline_migration.effective import HOLD, HOLD_MS
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.configs.keys import key_for

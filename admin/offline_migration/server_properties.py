@@ -13,7 +13,6 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.config_text import properties_text
 from quorate.admin.offline_migration.config_rules import JMX_REPORTER
 from quorate.admin.offline_migration.effective import (
     CHOSEN,
@@ -27,6 +26,7 @@ from quorate.admin.offline_migration.effective import (
 )
 from quorate.admin.offline_migration.formats import Manifest, Target
 from quorate.admin.offline_migration.host_blockers import Blocker
+from quorate.admin.text.config_text import properties_text
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import InvalidConfigValue, base_name, key_for
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity

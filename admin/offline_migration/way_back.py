@@ -12,8 +12,8 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.backup import Backup
+from quorate.admin.errors import Refused
 from quorate.admin.offline_migration.broker_rules import parse_release
 from quorate.admin.offline_migration.claims import Claim, Wait, check_no_quorum, check_stopped, claim_in
 from quorate.admin.offline_migration.config_rules import converted_configs

@@ -9,12 +9,12 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.output import Table
+from quorate.admin.errors import Refused
 from quorate.admin.offline_migration.formats import Inventory
 from quorate.admin.recovery import disks_comparison
 from quorate.admin.recovery.disks import Disks, kafka_brokers
 from quorate.admin.recovery.remarks import Kind, Remark, remark_lines
+from quorate.admin.text.table import Table
 from quorate.controller.handlers import migration_guard, recovery
 from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage

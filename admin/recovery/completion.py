@@ -4,9 +4,9 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import attrs
 
-from quorate.admin.cli.output import plural
-from quorate.admin.cli.quorum_health import QuorumView
+from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.recovery.disks import Disks, StoredReplica
+from quorate.admin.text.wording import plural
 from quorate.controller.handlers import recovery
 from quorate.controller.wording import listed
 from quorate.metadata.errors import ErrorCode

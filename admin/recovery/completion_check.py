@@ -4,9 +4,9 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from quorate.admin.cli.command import Session
-from quorate.admin.cli.node_client import RequestOptions, call_node
-from quorate.admin.cli.quorum_health import QuorumView
+from quorate.admin.client.node_client import RequestOptions, call_node
+from quorate.admin.client.quorum_health import QuorumView
+from quorate.admin.client.session import Session
 from quorate.admin.directories.live_log import committed_image
 from quorate.admin.offline_migration.observation import offsets_request
 from quorate.admin.recovery.completion import (
@@ -31,7 +31,12 @@ _PARTITIONS_PER_REQUEST: Final = 5_000
 
 
 async def recovery_problems(
-    session: Session, view: QuorumView, *, voters: int | None, disks: Disks | None, at_brokers: RequestOptions
+    session: Session,
+    view: QuorumView,
+    *,
+    voters: int | None,
+    disks: Disks | None,
+    at_brokers: RequestOptions,
 ) -> list[str]:
     """Returns nothing if the recovery is finished."""
     problems = view.problems()
@@ -44,7 +49,7 @@ async def recovery_problems(
     if disks is not None and not recovery.holds_kafka_brokers(image):
         missing, removed = await compare_offsets(image, disks, at_brokers)
         problems += missing
-        session.printer.warn(removed)
+        session.reporter.warn(removed)
     return problems
 
 

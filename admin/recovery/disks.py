@@ -8,7 +8,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.errors import Refused
+from quorate.admin.errors import Refused
 from quorate.admin.offline_migration.effective import is_true
 from quorate.admin.offline_migration.formats import Extent, Inventory, Replica
 from quorate.metadata.ids import UNASSIGNED_DIRECTORY, uuid_from_text

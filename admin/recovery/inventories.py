@@ -12,7 +12,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.errors import Refused
+from quorate.admin.errors import Refused
 from quorate.admin.offline_migration import log_dirs, segments
 from quorate.admin.offline_migration.effective import without_secrets
 from quorate.admin.offline_migration.formats import (

@@ -9,8 +9,6 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.output import plural
 from quorate.admin.directories.backup_file import (
     BackupFile,
     backup_content,
@@ -20,7 +18,9 @@ from quorate.admin.directories.backup_file import (
 from quorate.admin.directories.member_log import TreeBuilder, replay_tree
 from quorate.admin.directories.new_directory import check_is_empty
 from quorate.admin.directories.salvage import UNKNOWN_CLUSTER, salvage
+from quorate.admin.errors import Refused
 from quorate.admin.recovery.new_quorum import SourceChanged
+from quorate.admin.text.wording import plural
 from quorate.ensemble.agreement import ask_peers, responses
 from quorate.ensemble.config import NO_ENDPOINT, MemberConfig
 from quorate.ensemble.peers import PeerSecurity

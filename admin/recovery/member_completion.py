@@ -6,9 +6,9 @@ The new log knows only the members that have joined. So the server lines say who
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from quorate.admin.cli.command import Session
-from quorate.admin.cli.quorum_health import EMPTY_MEMBER, QuorumView
-from quorate.admin.cli.quorum_view import call_nodes
+from quorate.admin.client.quorum_health import EMPTY_MEMBER, QuorumView
+from quorate.admin.client.quorum_view import call_nodes
+from quorate.admin.client.session import Session
 from quorate.ensemble.agreement import servers_of
 from quorate.ensemble.settings import Server
 from quorate.metadata.ids import NodeId

@@ -13,10 +13,9 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.cli.first_voters import check_cluster_id
-from quorate.admin.cli.node_client import ACCEPTED_CONNECTION, RequestOptions, failure_text
-from quorate.admin.cli.quorum_view import IDENTITY_REQUEST, call_nodes
+from quorate.admin.client.node_client import ACCEPTED_CONNECTION, RequestOptions, failure_text
+from quorate.admin.client.quorum_view import IDENTITY_REQUEST, call_nodes
 from quorate.admin.directories.diff import (
     Divergence,
     TopicChanges,
@@ -39,6 +38,7 @@ from quorate.admin.directories.salvage import (
     salvage,
 )
 from quorate.admin.directories.verify import verify_directory
+from quorate.admin.errors import Refused, WrongUsage
 from quorate.ensemble.config import NO_ENDPOINT
 from quorate.ensemble.storage.new_ensemble import first_zxid, source_of_recovery
 from quorate.metadata.clock import wall_ms

@@ -12,10 +12,10 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.cli.first_voters import controller_endpoint
 from quorate.admin.directories.new_directory import check_is_empty
 from quorate.admin.directories.salvage import UNKNOWN_NODE, salvage
+from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.recovery.beginning import Beginning, Uncompared, begin
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.new_quorum import (

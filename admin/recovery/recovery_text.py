@@ -3,13 +3,14 @@
 from collections.abc import Iterable
 from typing import Any, Final
 
-from quorate.admin.cli.output import Table, plural
-from quorate.admin.cli.record_text import time_text
 from quorate.admin.directories.diff import log_range_text
 from quorate.admin.recovery.beginning import Beginning
 from quorate.admin.recovery.member_backup import TreeSummary
 from quorate.admin.recovery.recover import Choice, Comparison
 from quorate.admin.recovery.recovered_controller import NewVoter, Recovered
+from quorate.admin.text.record_text import time_text
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 from quorate.metadata.ids import NodeId, ReplicaKey, uuid_to_text
 
 _TOPICS_NAMED: Final = 20

@@ -9,12 +9,12 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.output import Table
 from quorate.admin.directories.backup import Backup
+from quorate.admin.errors import Refused
 from quorate.admin.recovery.beginning import Beginning, Uncompared, begin
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.new_quorum import Restoration, restore_directory, with_recovery
+from quorate.admin.text.table import Table
 from quorate.metadata.ids import (
     FIRST_FREE_UUID,
     ZERO_UUID,

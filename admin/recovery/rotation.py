@@ -13,8 +13,8 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.directories.backup_file import BackupHeader, check_is_new, read_backup_header
+from quorate.admin.errors import Refused, WrongUsage
 from quorate.metadata.raft.log.files import RealFiles, replace_file
 
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")

@@ -11,8 +11,7 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.cli.command import Session
-from quorate.admin.cli.errors import Refused
+from quorate.admin.client.session import Session
 from quorate.admin.directories.backup import Backup, write_backup
 from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
 from quorate.admin.directories.live_log import LiveLog
@@ -20,6 +19,7 @@ from quorate.admin.directories.log_leader import Leader, find_leader
 from quorate.admin.directories.member_log import TreeBuilder, salvaged_tree
 from quorate.admin.directories.offline_log import read_consistently
 from quorate.admin.directories.salvage import Salvage, cluster_unknown, salvage
+from quorate.admin.errors import Refused
 from quorate.admin.recovery.member_backup import TreeBackup, write_tree_backup
 from quorate.metadata.ids import ReplicaKey
 from quorate.metadata.network.cluster_client import NoResponse

@@ -9,7 +9,7 @@ from starlette.datastructures import Headers, MutableHeaders
 from starlette.responses import JSONResponse, Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from quorate.admin.cli.errors import Refused
+from quorate.admin.errors import Refused
 
 TOKEN_HEADER: Final = "x-quorate-token"
 RESPONSE_HEADERS: Final = {

@@ -17,8 +17,8 @@ import hypercorn
 import hypercorn.trio
 import trio
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.ports import LOOPBACK
+from quorate.admin.errors import Refused
+from quorate.admin.ports import LOOPBACK
 from quorate.admin.process import stop_signals
 from quorate.admin.web.pages import render
 from quorate.admin.web.site import Site, application

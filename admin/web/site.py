@@ -13,7 +13,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import ASGIApp
 
-from quorate.admin.cli.errors import CommandError, Fault, WrongUsage
+from quorate.admin.errors import CommandError, Fault, WrongUsage
 from quorate.admin.web.guards import Guarded
 from quorate.admin.web.pages import MEDIA_TYPES, render, static_files
 

@@ -10,7 +10,7 @@ from benchmarks.controllers.channel import Controllers, back_off, prepare
 from benchmarks.controllers.fetcher import Fetcher
 from benchmarks.kafka_sides import LEVEL
 from benchmarks.load import LoadFailed
-from quorate.admin.cli.ports import LOOPBACK
+from quorate.admin.ports import LOOPBACK
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.brokers import (
     BrokerHeartbeatRequest,

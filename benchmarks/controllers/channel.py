@@ -6,7 +6,7 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.cli.ports import LOOPBACK
+from quorate.admin.ports import LOOPBACK
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.protocol.table import APIS, decode_response, encode_request, has_error

@@ -14,8 +14,8 @@ import trio
 
 from benchmarks.kafka_sides import LEVEL, kafka_controllers
 from benchmarks.load import LoadFailed
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.child_process import ChildProcess
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.ids import random_uuid, uuid_to_text
 
 VOTERS: Final = (1, 2, 3)

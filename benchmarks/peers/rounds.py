@@ -28,7 +28,7 @@ from benchmarks.peers.generator import Sample, generate
 from benchmarks.peers.report import summarize
 from benchmarks.peers.sessions import FIRST_VALUE
 from benchmarks.peers.systems import SYSTEMS, Programs, System
-from quorate.admin.cli.errors import Refused, TimedOut
+from quorate.admin.errors import Refused, TimedOut
 
 CLIENTS: Final = (1, 16, 64, 256)
 _RESUME_S: Final = 0.7

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from benchmarks.load import LoadFailed
-from quorate.admin.cli.ports import LOOPBACK
+from quorate.admin.ports import LOOPBACK
 from quorate.metadata.protocol.framing import framed
 
 SESSION_MS: Final = 18_000

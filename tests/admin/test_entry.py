@@ -4,7 +4,7 @@ import pytest
 
 from quorate.admin import app, entry
 from quorate.admin.cli import explain
-from quorate.admin.cli.errors import INTERRUPTED
+from quorate.admin.errors import INTERRUPTED
 
 
 def interrupt(*_: object) -> int:

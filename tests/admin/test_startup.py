@@ -33,10 +33,10 @@ _CLIENT: Final = _PARSER | {"idna", "kio", "outcome", "sniffio", "sortedcontaine
     ("words", "code", "packages", "ours"),
     [
         (("--version",), 0, set(), 4),
-        (("--help",), 0, _PARSER, 10),
-        (("storage", "random-uuid"), 0, _PARSER, 16),
-        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 53),
-        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 72),
+        (("--help",), 0, _PARSER, 12),
+        (("storage", "random-uuid"), 0, _PARSER, 18),
+        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 58),
+        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 75),
     ],
     ids=lambda value: " ".join(value[:2]) if isinstance(value, tuple) else "",
 )

@@ -15,9 +15,9 @@ import typer
 
 from quorate.admin.app import root
 from quorate.admin.cli.node_files import load_either
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import running
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
+from quorate.admin.ports import HeldPorts
 from tests import ROOT, unpack
 from tests.admin.command import quorate
 from tests.admin.commands.test_documented_shapes import EXAMPLES, documents_in

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 import structlog
 
-from quorate.admin.cli.logs import LogForm, configure_process_logs
+from quorate.admin.logs import LogForm, configure_process_logs
 from quorate.controller.loggers import alter_log_levels, is_about_loggers
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permits, Resource, permit_everything
 from quorate.metadata.configs.codes import AlterOperation, ResourceType

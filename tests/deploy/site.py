@@ -20,7 +20,7 @@ from typing import IO, Any, Final
 
 import yaml
 
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import Address
 from tests.deploy.files import CONTROLLERS, DEPLOY, Deployment, instruction, pod_variables, prometheus_file

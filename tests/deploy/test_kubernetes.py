@@ -10,7 +10,7 @@ import subprocess
 
 import pytest
 
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from tests.deploy.files import BOTH, DEPLOY
 from tests.deploy.site import until
 

@@ -12,8 +12,8 @@ from typing import Final
 
 import pytest
 
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.kafka_distribution import from_maven
+from quorate.admin.ports import HeldPorts
 from quorate.metadata.network.addresses import Address
 from tests import ROOT
 from tests.deploy.site import until

@@ -14,9 +14,9 @@ from typing import Any, NoReturn
 
 import pytest
 
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
+from quorate.admin.ports import HeldPorts
 from tests.ports import PORTS
 from tests.secured import Secured, secured
 from tests.sizes import FULL

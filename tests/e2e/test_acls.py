@@ -11,7 +11,7 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.cli.client_settings import load_client_settings
+from quorate.admin.client.client_settings import load_client_settings
 from quorate.admin.clusters.cluster import running
 from quorate.admin.clusters.cluster_files import ClusterFiles, lay_out
 from quorate.metadata.acls.permissions import ANY, Operation, Pattern, Permission, Resource

@@ -8,9 +8,9 @@ import sys
 import pytest
 import trio
 
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import running
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
+from quorate.admin.ports import HeldPorts
 from tests import ROOT, unpack
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S

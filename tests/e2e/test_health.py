@@ -8,7 +8,7 @@ from functools import partial
 import attrs
 import trio
 
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.broker.main import run_broker
 from quorate.controller.handlers.policy_checks import NO_POLICIES
 from quorate.controller.main import run_controller

@@ -8,10 +8,10 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import with_spare_controller
 from quorate.admin.demos.failover_parts import Writer, create_topics, replicated_to, values_in_log
+from quorate.admin.ports import HeldPorts
 from quorate.metadata.network.addresses import parse_servers
 from quorate.metadata.network.cluster_client import CONTROLLERS, open_client
 from quorate.metadata.protocol.cluster import DescribeClusterRequest

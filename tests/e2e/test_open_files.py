@@ -8,9 +8,9 @@ import socket
 import pytest
 import trio
 
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, command
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import CallFailed, ConnectFailed, connect

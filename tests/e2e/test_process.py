@@ -14,10 +14,10 @@ import urllib.request
 import pytest
 import trio
 
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import command
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.clusters.readiness import poll_readiness
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.admin.process import stop_signals
 from tests.e2e.conftest import WITHIN_S
 

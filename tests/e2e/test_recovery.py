@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 import trio
 
-from quorate.admin.cli.client_settings import load_client_settings
-from quorate.admin.cli.node_client import RequestOptions, call_node
+from quorate.admin.client.client_settings import load_client_settings
+from quorate.admin.client.node_client import RequestOptions, call_node
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import format_spare
 from quorate.admin.demos.failover_parts import (

@@ -7,11 +7,11 @@ from typing import Final
 import pytest
 import trio
 
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, NodeFiles, lay_out
 from quorate.admin.clusters.readiness import poll_readiness
 from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.ids import Offset
 from quorate.metadata.network.addresses import Address, parse_servers
 from quorate.metadata.network.cluster_client import open_client

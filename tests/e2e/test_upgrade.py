@@ -7,11 +7,11 @@ import sys
 import pytest
 import trio
 
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.directories.verify import verify_directory
+from quorate.admin.ports import HeldPorts
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.writer import digest
 from quorate.metadata.network.addresses import parse_servers

@@ -11,7 +11,7 @@ from typing import Any
 
 import trio
 
-from quorate.admin.cli.ports import HeldPorts
+from quorate.admin.ports import HeldPorts
 from quorate.ensemble.main import Running, running_member
 from quorate.ensemble.zoo_cfg import read_zoo_cfg
 from quorate.metadata.network.background import background_tasks

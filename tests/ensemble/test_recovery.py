@@ -10,9 +10,9 @@ import pytest
 import trio
 from kazoo.protocol import serialization as kazoo
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.backup import read_backup
 from quorate.admin.directories.member_log import read_state
+from quorate.admin.errors import Refused
 from quorate.admin.recovery import recover
 from quorate.admin.recovery.member_backup import recover_member
 from quorate.admin.recovery.recovery_text import loss_warnings

@@ -10,7 +10,7 @@ import textwrap
 import pytest
 
 from quorate.admin import app
-from quorate.admin.cli.errors import Refused, WrongUsage
+from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.lab_page.scenario_file import load_scenario
 from quorate.lab.lessons.menu import lessons
 from tests import ROOT

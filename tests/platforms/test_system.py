@@ -21,8 +21,8 @@ import threading
 import pytest
 import trustme
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.errors import Refused
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata import system
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.reserve import Reserve

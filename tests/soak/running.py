@@ -15,9 +15,9 @@ import random
 import attrs
 import trio
 
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
+from quorate.admin.ports import HeldPorts
 from tests.soak.judgement import Bound, Verdict, judge
 from tests.soak.load import Load
 from tests.soak.sampling import DIRECTORY, FILES, MEMORY, MIB, THREADS, Lives

@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.ensemble import plan_members, write_members
+from quorate.admin.ports import HeldPorts
 from quorate.ensemble.child import MemberError, member
 from tests.testing.test_local_ensemble import client_of
 

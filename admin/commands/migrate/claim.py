@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from quorate.admin.cli.errors import option_value
+from quorate.admin.errors import option_value
 from quorate.metadata.ids import uuid_from_text
 
 ReplaceOption = Annotated[

@@ -10,8 +10,6 @@ from typing import Annotated
 import attrs
 import typer
 
-from quorate.admin.cli.errors import WrongUsage
-from quorate.admin.cli.output import Table, plural
 from quorate.admin.commands.migrate.claim import ReplaceOption, claim_named
 from quorate.admin.commands.migrate.offline_options import (
     ControllerSecurityOption,
@@ -22,6 +20,7 @@ from quorate.admin.commands.migrate.offline_options import (
     is_java_store,
 )
 from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes, tree_command
+from quorate.admin.errors import WrongUsage
 from quorate.admin.offline_migration import log_dirs, server_properties
 from quorate.admin.offline_migration.broker_rules import check_settings
 from quorate.admin.offline_migration.brokers_zookeeper import secrets_of
@@ -36,6 +35,8 @@ from quorate.admin.offline_migration.formats import ControllersOf, Target
 from quorate.admin.offline_migration.issue_text import issue_lines, issues_document, raise_blockers
 from quorate.admin.offline_migration.lost_brokers import check_absent, check_lost
 from quorate.admin.offline_migration.survey import Survey, forecast, survey
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 from quorate.controller.migration.plan import Estimate, Plan, PlanOptions, Sample, planned
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, IssueCollector, Severity, in_order

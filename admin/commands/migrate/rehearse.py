@@ -6,11 +6,12 @@ from typing import Annotated
 import trio
 import typer
 
-from quorate.admin.cli.errors import Unhealthy
-from quorate.admin.cli.output import Table, plural
 from quorate.admin.clusters.migrate_rehearsal import Rehearsal, rehearse_migration
 from quorate.admin.commands.migrate.claim import ReplaceOption, claim_named
 from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes, tree_command
+from quorate.admin.errors import Unhealthy
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 from quorate.controller.migration.readiness import kafka_znodes
 
 _SHOWN = 20

@@ -12,13 +12,14 @@ from typing import Annotated, Any, Final
 import trio
 import typer
 
-from quorate.admin.cli.command import Session, cluster_command
-from quorate.admin.cli.errors import Refused
+from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.make_command import confirm
 from quorate.admin.cli.options import YesOption
-from quorate.admin.cli.output import Table, plural
-from quorate.admin.cli.results import check_response
+from quorate.admin.client.results import check_response
 from quorate.admin.commands.migrate.claim import ReplaceOption, claim_named
+from quorate.admin.errors import Refused
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, uuid_to_text
 from quorate.metadata.network.cluster_client import NoResponse, OutcomeUnknown
@@ -45,7 +46,7 @@ DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show what blocks 
 
 
 @cluster_command
-async def status(session: Session) -> None:
+async def status(session: CommandSession) -> None:
     """Shows the migration's state and the next step.
 
     Also shows what it waits for, since when, and the last error.
@@ -56,7 +57,7 @@ async def status(session: Session) -> None:
 
 @cluster_command
 async def run(
-    session: Session,
+    session: CommandSession,
     force: Annotated[
         bool, typer.Option("--force", help="Do not wait for unregistered ZooKeeper brokers.")
     ] = False,
@@ -107,7 +108,7 @@ def _blocker(found: Status, claim: uuid.UUID | None) -> Refused | None:
 
 
 @cluster_command
-async def finalize(session: Session, dry_run: DryRunOption = False, yes: YesOption = False) -> None:
+async def finalize(session: CommandSession, dry_run: DryRunOption = False, yes: YesOption = False) -> None:
     """Finalizes the migration. Rollback is impossible afterwards.
 
     Refused while a broker runs in ZooKeeper mode or the two sides differ. Waits for steps that complete on their own.
@@ -129,7 +130,7 @@ async def finalize(session: Session, dry_run: DryRunOption = False, yes: YesOpti
 
 @cluster_command
 async def rollback(
-    session: Session,
+    session: CommandSession,
     force: Annotated[bool, typer.Option("--force", help="Do not wait for brokers in KRaft mode.")] = False,
     withdraw: Annotated[
         bool, typer.Option("--withdraw", help="Cancel the rollback while it is still waiting.")
@@ -168,7 +169,7 @@ async def rollback(
 
 
 async def _steer(
-    session: Session,
+    session: CommandSession,
     step: str,
     *,
     forced: bool = False,
@@ -205,7 +206,7 @@ async def _steer(
         return document
 
 
-def _migration_api_missing(session: Session) -> Refused:
+def _migration_api_missing(session: CommandSession) -> Refused:
     """Brokers in ZooKeeper mode, and controllers without the flag, do not support this request."""
     return Refused(
         "These nodes are not configured for a migration.",
@@ -215,7 +216,7 @@ def _migration_api_missing(session: Session) -> Refused:
     )
 
 
-async def _status_with_estimate(session: Session, step: str) -> dict[str, Any]:
+async def _status_with_estimate(session: CommandSession, step: str) -> dict[str, Any]:
     """The status before a request, once it has the estimate of how long writes are blocked; prints that."""
     found = await _steer(session, step, dry_run=True)
     if "standstill" not in found:
@@ -235,7 +236,7 @@ async def _status_with_estimate(session: Session, step: str) -> dict[str, Any]:
     return found
 
 
-def _print_progress(session: Session, words: str) -> None:
+def _print_progress(session: CommandSession, words: str) -> None:
     if session.printer.for_people:
         typer.echo(words, err=True)
 
@@ -257,7 +258,7 @@ _FAILED: Final[Mapping[str, str]] = {
 
 
 async def _follow(
-    session: Session, found: dict[str, Any], is_reached: Callable[[Status], bool]
+    session: CommandSession, found: dict[str, Any], is_reached: Callable[[Status], bool]
 ) -> dict[str, Any]:
     """Polls until a state is reached; prints the progress for people."""
     shown = ""

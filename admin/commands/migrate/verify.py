@@ -11,10 +11,9 @@ import trio
 import typer
 
 from quorate.admin.cli.command import CLUSTER_OPTIONS, open_session
-from quorate.admin.cli.errors import Unhealthy
 from quorate.admin.cli.make_command import make_command
 from quorate.admin.cli.options import DirectoryOption
-from quorate.admin.cli.output import Printer, Table, plural
+from quorate.admin.cli.output import Printer
 from quorate.admin.commands.migrate.plan import LenientOption
 from quorate.admin.directories.log_source import ClusterSource, DirectorySource
 from quorate.admin.directories.zookeeper_trees import (
@@ -23,6 +22,9 @@ from quorate.admin.directories.zookeeper_trees import (
     changed_tree_notes,
     load_tree_from_options,
 )
+from quorate.admin.errors import Unhealthy
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 from quorate.controller.migration.checks import Facts, Outcome
 from quorate.controller.migration.difference import Difference
 from quorate.controller.migration.verify import Phase, Verification, VerifyOptions
@@ -142,7 +144,7 @@ async def _read_log(printer: Printer, common: dict[str, Any]) -> tuple[MetadataI
             return image, _cluster_of(directory)
         async with open_session(printer, common) as session:
             cluster_id = await session.cluster_id()
-            return await ClusterSource(session).image(None), cluster_id
+            return await ClusterSource(session, session.printer).image(None), cluster_id
 
 
 def _cluster_of(directory: pathlib.Path) -> str | None:

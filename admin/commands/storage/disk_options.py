@@ -6,8 +6,8 @@ from typing import Annotated
 
 import typer
 
-from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.output import Printer
+from quorate.admin.errors import WrongUsage
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.inventories import INSPECT, check_still_true, read_inventories
 from quorate.metadata.ids import is_uuid_text

@@ -5,10 +5,9 @@ from typing import Annotated
 
 import typer
 
-from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_either
-from quorate.admin.cli.output import Printer, plural
+from quorate.admin.cli.output import Printer
 from quorate.admin.directories.backup_file import is_backup
 from quorate.admin.directories.earlier_releases import (
     FIRST_RELEASE,
@@ -18,6 +17,8 @@ from quorate.admin.directories.earlier_releases import (
     obstacles,
 )
 from quorate.admin.directories.offline_log import described, described_either, refuse_kafka_directory
+from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.text.wording import plural
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.packed import RECORDS_FORMAT
 from quorate.metadata.raft.log.files import Files, RealFiles, failing_storage

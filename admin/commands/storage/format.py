@@ -5,8 +5,6 @@ from typing import Annotated
 
 import typer
 
-from quorate.admin.cli import parsing
-from quorate.admin.cli.errors import WrongUsage, option_value
 from quorate.admin.cli.first_voters import (
     InitialControllersOption,
     check_cluster_id,
@@ -18,8 +16,10 @@ from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_either
 from quorate.admin.cli.options import ConfigArgument
 from quorate.admin.cli.output import Printer, warn
-from quorate.admin.cli.scram_text import password_warnings, salt_and_hash, scram_text
 from quorate.admin.directories.kafka_storage import format_kafka_broker
+from quorate.admin.errors import WrongUsage, option_value
+from quorate.admin.text import parsing
+from quorate.admin.text.scram_text import password_warnings, salt_and_hash, scram_text
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.credentials import scram_record
 from quorate.metadata.ids import uuid_to_text

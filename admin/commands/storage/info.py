@@ -8,9 +8,10 @@ import typer
 
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_either
-from quorate.admin.cli.output import Printer, plural
+from quorate.admin.cli.output import Printer
 from quorate.admin.directories.backup_file import is_backup
 from quorate.admin.directories.offline_log import described_either, is_kafka_log
+from quorate.admin.text.wording import plural
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.server.config.files import read

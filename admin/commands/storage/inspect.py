@@ -8,10 +8,11 @@ from typing import Annotated
 import typer
 
 from quorate.admin.cli.make_command import offline_command
-from quorate.admin.cli.output import Printer, Table
+from quorate.admin.cli.output import Printer
 from quorate.admin.offline_migration.formats import write_inventory
 from quorate.admin.offline_migration.inspection import check_outside, check_replaceable
 from quorate.admin.recovery.inventories import inspect_kraft_broker, metadata_log_of
+from quorate.admin.text.table import Table
 from quorate.metadata.clock import wall_ms
 
 

@@ -6,7 +6,6 @@ from typing import Annotated
 
 import typer
 
-from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.first_voters import (
     InitialControllersOption,
     controller_endpoint,
@@ -17,6 +16,7 @@ from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_controller
 from quorate.admin.cli.output import Printer
 from quorate.admin.directories import kraft_export, kraft_import
+from quorate.admin.errors import WrongUsage
 from quorate.metadata.ids import NodeId
 
 

@@ -7,8 +7,6 @@ from typing import Annotated, Any
 
 import typer
 
-from quorate.admin.cli.client_settings import load_client_settings
-from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.first_voters import (
     InitialControllersOption,
     LostClusterIdOption,
@@ -20,8 +18,9 @@ from quorate.admin.cli.first_voters import (
 from quorate.admin.cli.make_command import confirm, offline_command
 from quorate.admin.cli.node_files import load_controller
 from quorate.admin.cli.options import YesOption
-from quorate.admin.cli.output import Printer, Table
+from quorate.admin.cli.output import Printer
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption
+from quorate.admin.client.client_settings import load_client_settings
 from quorate.admin.commands.storage.disk_options import (
     InventoryOption,
     LostBrokerOption,
@@ -32,6 +31,7 @@ from quorate.admin.commands.storage.disk_options import (
 from quorate.admin.directories.backup import Backup, replay_backup
 from quorate.admin.directories.backup_file import BackupFile, read_backup_file
 from quorate.admin.directories.kraft_import import check_levels
+from quorate.admin.errors import WrongUsage
 from quorate.admin.recovery import recover, recovered_controller, restore
 from quorate.admin.recovery.beginning import Beginning
 from quorate.admin.recovery.disks import Disks
@@ -49,6 +49,7 @@ from quorate.admin.recovery.recovery_text import (
     done_lines,
     loss_warnings,
 )
+from quorate.admin.text.table import Table
 from quorate.controller.config import ControllerConfig
 from quorate.ensemble.zoo_cfg import read_zoo_cfg
 from quorate.metadata.clock import wall_ms

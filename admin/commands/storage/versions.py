@@ -4,9 +4,9 @@ from typing import Annotated, Any
 
 import typer
 
-from quorate.admin.cli.errors import WrongUsage, option_value
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Printer
+from quorate.admin.errors import WrongUsage, option_value
 from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.features import (
     DEFAULT_METADATA_VERSION,

@@ -5,13 +5,14 @@ from typing import Annotated, Any
 
 import typer
 
-from quorate.admin.cli import completion, parsing
-from quorate.admin.cli.command import Session, cluster_command
-from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.cli import completion
+from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import ValidateOnly
-from quorate.admin.cli.output import plural
-from quorate.admin.cli.results import ItemError, check_items, error_document
 from quorate.admin.cli.topic_names import ABSENT, IfExists, TopicsOption, literal, required
+from quorate.admin.client.results import ItemError, check_items, error_document
+from quorate.admin.errors import WrongUsage
+from quorate.admin.text import parsing
+from quorate.admin.text.wording import plural
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ZERO_UUID, uuid_to_text
 from quorate.metadata.protocol.topics import (
@@ -40,7 +41,7 @@ ReplicationFactorOption = Annotated[
 
 @cluster_command
 async def create_topics(
-    session: Session,
+    session: CommandSession,
     topic: TopicsOption = None,
     partitions: PartitionsOption = None,
     replication_factor: ReplicationFactorOption = None,
@@ -98,7 +99,11 @@ async def create_topics(
 
 
 def _print_created(
-    session: Session, results: Sequence[CreatableTopicResult], *, if_not_exists: bool, validate_only: bool
+    session: CommandSession,
+    results: Sequence[CreatableTopicResult],
+    *,
+    if_not_exists: bool,
+    validate_only: bool,
 ) -> None:
     documents, lines, errors = [], [], []
     for result in results:
@@ -141,7 +146,7 @@ def _created_document(result: CreatableTopicResult, code: ErrorCode, *, existed:
 
 @cluster_command
 async def alter_topics(
-    session: Session,
+    session: CommandSession,
     topic: TopicsOption = None,
     partitions: Annotated[
         int | None,
@@ -198,7 +203,9 @@ async def alter_topics(
 
 
 @cluster_command
-async def delete_topics(session: Session, topic: TopicsOption = None, if_exists: IfExists = False) -> None:
+async def delete_topics(
+    session: CommandSession, topic: TopicsOption = None, if_exists: IfExists = False
+) -> None:
     """Deletes topics and their data. Names are taken literally, never as patterns."""
     wanted = await literal(session, "delete", topic, if_exists=if_exists)
     request = DeleteTopicsRequest(

@@ -7,12 +7,12 @@ from typing import Annotated, Any, Final
 import attrs
 import typer
 
-from quorate.admin.cli import parsing
-from quorate.admin.cli.command import Session, cluster_command
-from quorate.admin.cli.errors import Refused, option_value
-from quorate.admin.cli.output import Table
-from quorate.admin.cli.results import ItemError, check_items, error_document
+from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.topic_names import ABSENT, ExcludeInternal, IfExists, PatternsOption, expanded
+from quorate.admin.client.results import ItemError, check_items, error_document
+from quorate.admin.errors import Refused, option_value
+from quorate.admin.text import parsing
+from quorate.admin.text.table import Table
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ZERO_UUID, uuid_from_text, uuid_to_text
@@ -41,7 +41,7 @@ class _Described:
 
 @cluster_command
 async def describe_topics(
-    session: Session,
+    session: CommandSession,
     topic: PatternsOption = None,
     topic_id: Annotated[
         list[str] | None, typer.Option(metavar="ID", help="Topic id instead of a name.")
@@ -94,7 +94,7 @@ async def describe_topics(
     _print_described(session, described, kept)
 
 
-def _print_described(session: Session, described: Sequence[_Described], kept: "_Kept | None") -> None:
+def _print_described(session: CommandSession, described: Sequence[_Described], kept: "_Kept | None") -> None:
     """All topics; with filters only those with a matching partition."""
     shown = list(described)
     if kept is not None:
@@ -115,7 +115,7 @@ def _print_described(session: Session, described: Sequence[_Described], kept: "_
 
 
 async def _names_to_describe(
-    session: Session, topics: list[str] | None, topic_ids: list[str] | None, *, if_exists: bool
+    session: CommandSession, topics: list[str] | None, topic_ids: list[str] | None, *, if_exists: bool
 ) -> list[str]:
     if topics:
         return await expanded(session, parsing.names(topics), if_exists=if_exists)
@@ -140,7 +140,7 @@ def _id(text: str) -> uuid.UUID:
         return uuid_from_text(text)
 
 
-async def _describe(session: Session, names: Sequence[str]) -> list[_Described]:
+async def _describe(session: CommandSession, names: Sequence[str]) -> list[_Described]:
     """In pages, as the API requires; a topic may span two pages."""
     if not names:
         return []
@@ -169,7 +169,7 @@ async def _describe(session: Session, names: Sequence[str]) -> list[_Described]:
     ]
 
 
-async def _configs_of(session: Session, names: Sequence[str]) -> dict[str, tuple[dict[str, str], int]]:
+async def _configs_of(session: CommandSession, names: Sequence[str]) -> dict[str, tuple[dict[str, str], int]]:
     """name -> (the topic's overridden configs, min.insync.replicas)."""
     request = DescribeConfigsRequest(
         resources=tuple(

@@ -1,15 +1,16 @@
 """`quorate topics list`."""
 
-from quorate.admin.cli import parsing
-from quorate.admin.cli.command import Session, cluster_command
-from quorate.admin.cli.output import Table, plural
+from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.topic_names import ExcludeInternal, PatternsOption, all_topics, globs, matches
+from quorate.admin.text import parsing
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 from quorate.metadata.ids import uuid_to_text
 
 
 @cluster_command
 async def list_topics(
-    session: Session, topic: PatternsOption = None, exclude_internal: ExcludeInternal = False
+    session: CommandSession, topic: PatternsOption = None, exclude_internal: ExcludeInternal = False
 ) -> None:
     """Lists all topics, or the given ones."""
     wanted = parsing.names(topic or ())

@@ -13,8 +13,8 @@ from functools import partial
 
 import trio
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.commands.zookeeper import guard
+from quorate.admin.errors import Refused
 from quorate.metadata import system
 from quorate.metadata.network.workers import run_blocking
 

@@ -6,10 +6,11 @@ from typing import Annotated
 
 import typer
 
-from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.make_command import offline_command
-from quorate.admin.cli.output import Printer, plural
+from quorate.admin.cli.output import Printer
 from quorate.admin.commands.zookeeper.start import OverridesOption, overrides
+from quorate.admin.errors import WrongUsage
+from quorate.admin.text.wording import plural
 from quorate.ensemble.config import MemberConfig
 from quorate.ensemble.storage.apache_directory import VERSION_2, has_apache_data, read_apache_directory
 from quorate.ensemble.storage.conversion import import_tree

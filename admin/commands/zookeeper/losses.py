@@ -5,7 +5,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.output import plural, printable
+from quorate.admin.text.wording import plural, printable
 from quorate.metadata.zookeeper.tree_dump import Dump
 from quorate.metadata.zookeeper.tree_loading import COUNTER_STEPS, Ephemerals, counter_steps, loaded_paths
 from quorate.metadata.zookeeper.znodes import shortened

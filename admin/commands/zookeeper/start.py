@@ -9,11 +9,12 @@ from typing import Annotated, Final
 import structlog
 import typer
 
-from quorate.admin.cli.errors import WrongUsage
-from quorate.admin.cli.logs import LogForm, configure_process_logs
 from quorate.admin.cli.make_command import offline_command
-from quorate.admin.cli.output import Printer, plural
+from quorate.admin.cli.output import Printer
 from quorate.admin.cli.serving import StopAtEof, serve
+from quorate.admin.errors import WrongUsage
+from quorate.admin.logs import LogForm, configure_process_logs
+from quorate.admin.text.wording import plural
 from quorate.ensemble.config import MemberConfig, standalone_config
 from quorate.ensemble.main import Running, run_member
 from quorate.ensemble.zoo_cfg import read_zoo_cfg

@@ -11,16 +11,18 @@ import attrs
 import trio
 import typer
 
-from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.cli.make_command import make_command
 from quorate.admin.cli.options import CommandConfigOption, OutputOption
-from quorate.admin.cli.output import Form, Printer, Table, plural, printable
+from quorate.admin.cli.output import Form, Printer
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption, check_hosts
-from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.client.zookeeper_settings import load_zookeeper_settings
 from quorate.admin.commands.zookeeper.losses import BACKUP, Loss, dump_losses, load_losses, masked_acls, some
 from quorate.admin.directories.member_log import read_state
 from quorate.admin.directories.offline_log import note_running
 from quorate.admin.directories.zookeeper_trees import read_dump_file
+from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural, printable
 from quorate.ensemble.storage.log_trace import traced_directory
 from quorate.metadata.raft.log.files import RealFiles, replace_file
 from quorate.metadata.raft.log.layout import META_PROPERTIES

@@ -15,9 +15,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 import attrs
 
-from quorate.admin.cli.errors import Refused, WrongUsage
-from quorate.admin.cli.output import plural
 from quorate.admin.directories.backup import read_backup
+from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.offline_migration import host_files, log_dirs, segments
 from quorate.admin.offline_migration.formats import BACKUP_FILE, BrokerPlan, Manifest, content_digest
 from quorate.admin.offline_migration.host_blockers import Blocked, Blocker, raise_if_any
@@ -29,6 +28,7 @@ from quorate.admin.offline_migration.repairs.damage import Holding, Log, read_ho
 from quorate.admin.offline_migration.repairs.exchange import Exchange
 from quorate.admin.offline_migration.repairs.replacement import Replacement
 from quorate.admin.offline_migration.segments import Unreadable
+from quorate.admin.text.wording import plural
 
 
 @attrs.frozen(kw_only=True)

@@ -11,7 +11,7 @@ import pathlib
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from quorate.admin.cli.errors import Refused
+from quorate.admin.errors import Refused
 from quorate.admin.offline_migration.formats import (
     Manifest,
     RepairReport,

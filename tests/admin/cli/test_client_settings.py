@@ -4,10 +4,10 @@ import pathlib
 
 import pytest
 
-from quorate.admin.cli.client_settings import ClientSettings, load_client_settings
-from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.zookeeper_option import check_hosts
-from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.client.client_settings import ClientSettings, load_client_settings
+from quorate.admin.client.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.errors import WrongUsage
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.security.settings import ClientSettings as SecuritySettings
 from quorate.metadata.server.config.settings import InvalidSettings

@@ -3,8 +3,8 @@
 import pytest
 
 from quorate.admin.cli import command
-from quorate.admin.cli.errors import Refused
 from quorate.admin.console.actions import Actions
+from quorate.admin.errors import Refused
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.zookeeper.client import KazooZooKeeper
 

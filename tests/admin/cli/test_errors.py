@@ -16,9 +16,9 @@ import threading
 
 import pytest
 
-from quorate.admin.cli.ports import LOOPBACK
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.entry import main
+from quorate.admin.ports import LOOPBACK
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import DirectoryLock
 from tests.admin.command import Ran, check_golden, quorate

@@ -5,7 +5,7 @@ import pkgutil
 
 import pytest
 
-from quorate.admin.cli import errors
+from quorate.admin import errors
 from quorate.admin.cli.explain import TRANSLATIONS, translate
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
 from quorate.metadata.network.addresses import Address

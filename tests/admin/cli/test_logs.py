@@ -6,7 +6,7 @@ import json
 import pytest
 import structlog
 
-from quorate.admin.cli.logs import LogForm, configure_process_logs
+from quorate.admin.logs import LogForm, configure_process_logs
 
 
 class Unprintable:

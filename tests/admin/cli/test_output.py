@@ -4,7 +4,9 @@ import io
 import json
 import sys
 
-from quorate.admin.cli.output import Form, Printer, Table, plural
+from quorate.admin.cli.output import Form, Printer
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 
 
 def test_columns_are_as_wide_as_their_widest_cell_and_nothing_is_cut():

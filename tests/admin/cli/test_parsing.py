@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.admin.cli import parsing
-from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.errors import WrongUsage
+from quorate.admin.text import parsing
 
 
 @pytest.mark.parametrize(

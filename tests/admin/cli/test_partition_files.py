@@ -4,8 +4,13 @@ import json
 
 import pytest
 
-from quorate.admin.cli.errors import WrongUsage
-from quorate.admin.cli.partition_files import assignments_document, read_assignments, read_places, read_topics
+from quorate.admin.errors import WrongUsage
+from quorate.admin.text.partition_files import (
+    assignments_document,
+    read_assignments,
+    read_places,
+    read_topics,
+)
 
 
 @pytest.fixture

@@ -5,8 +5,8 @@ import socket
 
 import pytest
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.errors import Refused
+from quorate.admin.ports import LOOPBACK, HeldPorts
 
 
 def _listen(port):

@@ -5,9 +5,8 @@ import uuid
 import attrs
 import pytest
 
-from quorate.admin.cli.command import Session
-from quorate.admin.cli.quorum_health import LAGGING_MS, QuorumView, Replica
-from quorate.admin.cli.quorum_view import (
+from quorate.admin.client.quorum_health import LAGGING_MS, QuorumView, Replica
+from quorate.admin.client.quorum_view import (
     quorum_view,
     remarks,
     replicas_of,
@@ -16,6 +15,7 @@ from quorate.admin.cli.quorum_view import (
     with_flushes,
     with_identity,
 )
+from quorate.admin.client.session import Session
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC, NodeId, ReplicaKey
 from quorate.metadata.network.addresses import Address
@@ -415,7 +415,7 @@ async def test_slow_dns_is_not_reported_as_a_quorum_without_a_leader(names, auto
 
     async with open_client(servers) as client:
         session = Session(
-            servers=servers, timeout_ms=10_000, client_id="test", security=None, client=client, printer=None
+            servers=servers, timeout_ms=10_000, client_id="test", security=None, client=client, reporter=None
         )
         view = await quorum_view(session)
 

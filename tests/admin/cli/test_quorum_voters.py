@@ -5,8 +5,8 @@ import random
 import pytest
 import trio
 
-from quorate.admin.cli import quorum_voters as voters
-from quorate.admin.cli.errors import Refused
+from quorate.admin.client import quorum_voters as voters
+from quorate.admin.errors import Refused
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, ReplicaKey, random_uuid
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.raft import AddRaftVoterRequest, RemoveRaftVoterRequest

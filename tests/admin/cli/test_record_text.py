@@ -2,7 +2,7 @@
 
 import uuid
 
-from quorate.admin.cli.record_text import batch_document, record_document, record_line, type_name
+from quorate.admin.text.record_text import batch_document, record_document, record_line, type_name
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.records import (

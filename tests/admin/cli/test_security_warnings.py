@@ -2,9 +2,9 @@
 
 import pytest
 
-from quorate.admin.cli import value_warnings
-from quorate.admin.cli.client_settings import load_client_settings
-from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.client.client_settings import load_client_settings
+from quorate.admin.client.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.text import value_warnings
 from quorate.broker.config import BrokerConfig
 from quorate.metadata.network.security.jaas import PLAIN, SCRAM
 from quorate.metadata.server.config.settings import InvalidSettings, RawSettings

@@ -8,9 +8,9 @@ import pytest
 import structlog
 import trio
 
-from quorate.admin.cli.errors import INTERRUPTED
 from quorate.admin.cli.explain import translate
 from quorate.admin.cli.serving import serve
+from quorate.admin.errors import INTERRUPTED
 from quorate.metadata.errors import InvariantViolated
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.admin.cli import value_warnings
+from quorate.admin.text import value_warnings
 from quorate.metadata.acls.permissions import Operation, Pattern, Resource
 
 LITERAL, PREFIXED = Pattern.LITERAL, Pattern.PREFIXED

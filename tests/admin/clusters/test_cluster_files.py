@@ -5,9 +5,9 @@ import random
 
 import pytest
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
+from quorate.admin.errors import Refused
+from quorate.admin.ports import HeldPorts
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.raft.log.directory import describe_directory
 

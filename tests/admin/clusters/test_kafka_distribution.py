@@ -6,8 +6,8 @@ import stat
 
 import pytest
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.clusters import kafka_distribution
+from quorate.admin.errors import Refused
 
 
 @pytest.fixture

@@ -4,8 +4,8 @@ import tempfile
 
 import pytest
 
-from quorate.admin.cli.errors import TimedOut
 from quorate.admin.clusters.scratch import scratch_directory
+from quorate.admin.errors import TimedOut
 
 
 @pytest.mark.parametrize("is_named", [True, False])

@@ -4,8 +4,8 @@ import json
 import random
 import shutil
 
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.zookeeper_cluster import lay_out
+from quorate.admin.ports import HeldPorts
 from quorate.ensemble.zoo_cfg import read_zoo_cfg
 
 

@@ -10,8 +10,8 @@ import sys
 import pytest
 import trio
 
-from quorate.admin.cli.errors import TimedOut
 from quorate.admin.demos.runs import demo_failure
+from quorate.admin.errors import TimedOut
 from tests.admin.command import Ran, environment, quorate
 from tests.admin.commands.test_documented_shapes import check_documented
 from tests.e2e.caught_up import until_caught_up

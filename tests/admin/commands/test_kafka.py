@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 import trio
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.commands import kafka
+from quorate.admin.errors import Refused
+from quorate.admin.ports import HeldPorts
 from quorate.metadata.protocol.cluster import DescribeClusterResponse
 from quorate.metadata.protocol.raft import (
     DescribeQuorumNode,

@@ -7,7 +7,7 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.cli.node_client import RequestOptions, call_node
+from quorate.admin.client.node_client import RequestOptions, call_node
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.commands.features import _min_isr_warnings
 from quorate.metadata.errors import ErrorCode

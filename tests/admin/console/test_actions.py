@@ -1,8 +1,8 @@
 import pytest
 
-from quorate.admin.cli.errors import CommandError, Refused
 from quorate.admin.console.actions import Actions, plan
 from quorate.admin.console.query import Query
+from quorate.admin.errors import CommandError, Refused
 from tests.admin.console.logs import Log, config
 
 

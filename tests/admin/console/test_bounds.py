@@ -178,7 +178,7 @@ async def test_a_fetched_snapshot_is_decoded_outside_the_event_loop(log, monkeyp
     monkeypatch.setattr(
         log_leader, "decode_batches", lambda data: threads.append(threading.current_thread()) or decode(data)
     )
-    session = types.SimpleNamespace(printer=Printer(Form.JSON))
+    session = types.SimpleNamespace(reporter=Printer(Form.JSON))
     leader = log_leader.Leader(
         session=session,
         address=None,

@@ -10,7 +10,7 @@ import urllib.parse
 import pytest
 from playwright.sync_api import Page, expect
 
-from quorate.admin.cli.quorum_health import SHOWN_WORDS
+from quorate.admin.client.quorum_health import SHOWN_WORDS
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER

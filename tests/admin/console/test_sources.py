@@ -2,8 +2,8 @@ import pathlib
 
 import pytest
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.console.sources import StoredSource, stored_sources
+from quorate.admin.errors import Refused
 from tests.admin.command import quorate
 from tests.admin.disks import BATCHES, Disk, topic
 

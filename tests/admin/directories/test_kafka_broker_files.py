@@ -5,13 +5,13 @@ import random
 import attrs
 import pytest
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.kafka_broker_files import (
     KafkaBrokerPlan,
     find_broker,
     lay_out_broker,
     read_properties,
 )
+from quorate.admin.errors import Refused
 
 CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
 

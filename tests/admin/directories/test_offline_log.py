@@ -6,10 +6,10 @@ import os
 
 import pytest
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.directories import offline_log, quorate_log
 from quorate.admin.directories.offline_log import LogFiles, Piece, UnreadableTail
 from quorate.admin.directories.verify import verify_directory
+from quorate.admin.errors import Refused
 from quorate.metadata.ids import NodeId, Offset
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.log import identity

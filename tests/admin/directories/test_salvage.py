@@ -6,13 +6,13 @@ import shutil
 
 import pytest
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.backup import read_backup
 from quorate.admin.directories.member_log import read_state, salvaged_tree
 from quorate.admin.directories.offline_log import LogFiles, described_either
 from quorate.admin.directories.salvage import salvage
 from quorate.admin.directories.verify import verify_directory
 from quorate.admin.entry import main
+from quorate.admin.errors import Refused
 from quorate.admin.recovery import recover
 from quorate.admin.recovery.recovery_text import loss_warnings
 from quorate.metadata.image.writer import digest

@@ -6,9 +6,9 @@ import uuid
 import attrs
 import pytest
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.kraft_log import PARTITION
 from quorate.admin.directories.verify import verify_directory
+from quorate.admin.errors import Refused
 from quorate.metadata import records as r
 from quorate.metadata.records.kafka_format import decode_batches, encode_batch
 from tests.admin.directories.test_kraft_log import ARTEFACTS

@@ -14,8 +14,8 @@ import uuid
 import attrs
 import trio
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.backup import Backup, read_backup
+from quorate.admin.errors import Refused
 from quorate.admin.offline_migration import segments
 from quorate.admin.offline_migration.claims import claim_in
 from quorate.admin.offline_migration.convert import converted, publish

@@ -12,9 +12,9 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.directories import kraft_export
 from quorate.admin.directories.backup import Backup, read_backup
+from quorate.admin.errors import Refused
 from quorate.admin.offline_migration.convert import converted, publish
 from quorate.admin.offline_migration.formats import (
     BACKUP_FILE,

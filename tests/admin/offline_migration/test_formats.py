@@ -5,7 +5,7 @@ import pathlib
 import attrs
 import pytest
 
-from quorate.admin.cli.errors import Refused
+from quorate.admin.errors import Refused
 from quorate.admin.offline_migration.formats import (
     Replica,
     read_inventory,

@@ -11,8 +11,8 @@ import sys
 import attrs
 import pytest
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.backup import write_backup
+from quorate.admin.errors import Refused
 from quorate.admin.offline_migration.formats import Controller, write_manifest
 from quorate.metadata import system
 from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret

@@ -9,8 +9,8 @@ import shutil
 import attrs
 import pytest
 
-from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.entry import main
+from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.offline_migration.repairs.early_start import (
     RepairOrder,
     first_kraft_epochs,

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import trio
 
-from quorate.admin.cli.quorum_health import QuorumView, Replica
+from quorate.admin.client.quorum_health import QuorumView, Replica
 from quorate.admin.recovery import completion_check
 from quorate.admin.recovery.completion import expected_ends, missing_messages, unfinished_steps
 from quorate.admin.recovery.disks import Disks

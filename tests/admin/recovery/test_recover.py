@@ -9,13 +9,13 @@ import shutil
 import attrs
 import pytest
 
-from quorate.admin.cli.errors import Refused, WrongUsage
 from quorate.admin.directories.backup import read_backup, write_backup
 from quorate.admin.directories.diff import compare
 from quorate.admin.directories.export import exported
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.directories.verify import verify_directory
 from quorate.admin.entry import main
+from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.recovery import recover, recovered_controller, restore
 from quorate.admin.recovery.beginning import OFFSETS_SKIPPED
 from quorate.admin.recovery.new_quorum import SourceChanged

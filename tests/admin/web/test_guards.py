@@ -6,7 +6,7 @@ import webbrowser
 import pytest
 import trio
 
-from quorate.admin.cli.errors import Refused
+from quorate.admin.errors import Refused
 from quorate.admin.web.server import Served, entry_files, serving, show
 from quorate.admin.web.site import MAX_BODY_BYTES, Site
 from tests.browser import served_site

@@ -11,8 +11,8 @@ from uuid import UUID
 
 import attrs
 
-from quorate.admin.cli.command import Session
 from quorate.admin.cli.output import Form, Printer
+from quorate.admin.client.session import Session
 from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
 from quorate.admin.directories.live_log import LiveLog
 from quorate.metadata.configs.codes import ResourceType
@@ -76,7 +76,7 @@ async def side_at(server: str, cluster_id: str) -> AsyncIterator["Side"]:
             client_id="differential",
             security=Plaintext(),
             client=client,
-            printer=Printer(form=Form.TABLE),
+            reporter=Printer(form=Form.TABLE),
         )
         side = Side(session, cluster_id)
         await side.catch_up()

@@ -6,7 +6,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.ports import HeldPorts
+from quorate.admin.ports import HeldPorts
 from tests.e2e.disasters import jvms
 from tests.e2e.disasters.clients import Clients, Complaint
 from tests.e2e.disasters.drawing import THIRD_BROKER, Drawn, Event, OpenTransaction, Runbook, draw

@@ -11,12 +11,12 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import STOP_AT_EOF, QuorateProcess
 from quorate.admin.clusters.kafka_distribution import java
 from quorate.admin.clusters.kafka_process import KafkaProcess
 from quorate.admin.clusters.moving_kafka import ServerFiles
 from quorate.admin.directories.kafka_broker_files import KafkaBrokerFiles, KafkaBrokerPlan, lay_out_broker
+from quorate.admin.ports import HeldPorts
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from tests.e2e.disasters import jvms
 from tests.e2e.disasters.drawing import THIRD_BROKER, Drawn

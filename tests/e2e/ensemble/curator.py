@@ -21,7 +21,7 @@ import threading
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from tests.e2e.ensemble.servers import Command, Server, apache, quorate
 from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, QUICK_START, class_path
 from tests.fork_server import forking

@@ -20,7 +20,7 @@ sys.modules["hypothesis"] = None  # trio would import it; kazoo counts all objec
 import kazoo
 import pytest
 
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from tests import pki
 from tests.e2e.ensemble.servers import Server
 from tests.fork_server import forking

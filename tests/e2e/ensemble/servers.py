@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, QUICK_START, class_path
 
 WITHIN_S: Final = 120.0

@@ -9,7 +9,7 @@ import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 from kazoo.client import KazooClient
 
-from quorate.admin.cli.ports import LOOPBACK
+from quorate.admin.ports import LOOPBACK
 from tests.e2e.conftest import needs
 from tests.e2e.ensemble.servers import WITHIN_S, Server, ensemble, wait_until
 from tests.e2e.java.artifacts import class_path

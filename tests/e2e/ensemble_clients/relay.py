@@ -7,7 +7,7 @@ import threading
 from collections.abc import Iterator
 from typing import Final, Self
 
-from quorate.admin.cli.ports import LOOPBACK
+from quorate.admin.ports import LOOPBACK
 
 
 class Relay(socketserver.ThreadingTCPServer):

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import pytest
 
-from quorate.admin.cli.ports import LOOPBACK
+from quorate.admin.ports import LOOPBACK
 from tests.e2e.conftest import needs
 from tests.e2e.ensemble.servers import wait_until
 from tests.e2e.ensemble_clients import software, web

@@ -15,7 +15,7 @@ from typing import Any
 import attrs
 import pytest
 
-from quorate.admin.cli.ports import LOOPBACK
+from quorate.admin.ports import LOOPBACK
 from tests.e2e.conftest import skip
 from tests.e2e.ensemble.servers import WITHIN_S, wait_until
 from tests.e2e.ensemble_clients import software, web

@@ -4,7 +4,7 @@ import urllib.error
 import urllib.request
 from typing import Final
 
-from quorate.admin.cli.ports import LOOPBACK
+from quorate.admin.ports import LOOPBACK
 from tests.e2e.ensemble.servers import WITHIN_S
 
 _WITHOUT_PROXY: Final = urllib.request.build_opener(urllib.request.ProxyHandler({}))

@@ -15,12 +15,12 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.cli.errors import Refused, TimedOut
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.cluster import Cluster
 from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, NodeFiles, lay_out
 from quorate.admin.clusters.proxy import Network, Party
 from quorate.admin.demos.failover_parts import replicated_to
+from quorate.admin.errors import Refused, TimedOut
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.lab.sim.images import ClientChanges
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.network.addresses import Address

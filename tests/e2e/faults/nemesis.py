@@ -13,7 +13,7 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.cli.node_client import API_VERSIONS, RequestOptions, call_node, failure_text
+from quorate.admin.client.node_client import API_VERSIONS, RequestOptions, call_node, failure_text
 from quorate.admin.clusters.cluster import Cluster
 from quorate.admin.clusters.proxy import CLIENTS, Network, Party, Rule
 from quorate.admin.clusters.readiness import poll_readiness

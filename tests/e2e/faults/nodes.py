@@ -10,9 +10,9 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.cli.ports import LOOPBACK
 from quorate.admin.clusters.cluster import NodeProcess
 from quorate.admin.clusters.cluster_files import NodeFiles
+from quorate.admin.ports import LOOPBACK
 from quorate.metadata.network.addresses import Address
 
 _FILLER: Final = b"\0"

@@ -8,8 +8,8 @@ import pytest
 import trio
 import trio.testing
 
-from quorate.admin.cli.ports import LOOPBACK
 from quorate.admin.clusters.proxy import CLIENTS, Admission, Network, Party, Rule, client_id_of
+from quorate.admin.ports import LOOPBACK
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.table import encode_request
 from tests.e2e.faults.parties import party_of

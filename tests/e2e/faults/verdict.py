@@ -10,10 +10,10 @@ from collections.abc import Iterator, Sequence
 
 import attrs
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.errors import Refused
 from quorate.lab.sim.history import VALUED, Ending
 from quorate.lab.sim.images import ClientChanges
 from quorate.metadata.image.writer import digest

@@ -9,7 +9,7 @@ import random
 import time
 from typing import Final
 
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from tests.e2e.java.jvm import Jvm
 from tests.e2e.java.walk import Place

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from quorate.admin.cli.client_settings import load_client_settings
+from quorate.admin.client.client_settings import load_client_settings
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.network.security.tls import TlsConfigError

@@ -13,7 +13,7 @@ from typing import Any, Final
 import attrs
 import pytest
 
-from quorate.admin.cli.client_settings import load_client_settings
+from quorate.admin.client.client_settings import load_client_settings
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from tests.e2e.caught_up import until_caught_up
 from tests.e2e.conftest import full, needs, started

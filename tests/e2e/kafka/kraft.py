@@ -9,7 +9,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from tests.e2e.java.jvm import Jvm
 

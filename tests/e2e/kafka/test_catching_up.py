@@ -10,9 +10,9 @@ import random
 import pytest
 import trio
 
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.directories.kraft_directory import PARTITION
 from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.lab.sim.history import Ending, History, Kind
 from quorate.lab.sim.sessions import ending_of, request_of
 from quorate.metadata.errors import ErrorCode

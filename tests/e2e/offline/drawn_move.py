@@ -8,8 +8,8 @@ from typing import Final
 import pytest
 import trio
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.clusters.moving_kafka import ServerFiles, initial_controllers
+from quorate.admin.errors import Refused
 from tests.e2e.offline import judge, steps
 from tests.e2e.offline.drawing import Mishap, WayBack
 from tests.e2e.offline.drawn_site import DrawnSite

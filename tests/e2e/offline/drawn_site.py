@@ -17,9 +17,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
 
-from quorate.admin.cli.config_text import properties_text
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters.moving_kafka import MovingKafka, Release, ServerFiles, moving_kafka, output_of
+from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.admin.text.config_text import properties_text
 from tests.e2e.offline import drawing, judge
 from tests.e2e.offline.drawing import FIRST_PASSWORD, PLAIN, SCRAM, USERS, Drawn, Security
 from tests.e2e.offline.judge import View

@@ -16,11 +16,11 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
 from kazoo.client import KazooClient
 
-from quorate.admin.cli.config_text import properties_text
-from quorate.admin.cli.ports import LOOPBACK, HeldPorts
 from quorate.admin.clusters import certificates, kafka_distribution
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.moving_kafka import MovingKafka, Release, ServerFiles, moving_kafka, output_of
+from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.admin.text.config_text import properties_text
 from tests.e2e.java import artifacts
 
 PASSWORD: Final = "a-password"

@@ -7,9 +7,9 @@ import subprocess
 
 import pytest
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.demos.kafka_migration import Order, check_orders
+from quorate.admin.errors import Refused
 from tests.e2e.conftest import needs
 
 

@@ -8,7 +8,7 @@ import pytest
 import trio
 from kazoo.exceptions import NoAuthError
 
-from quorate.admin.cli.errors import Refused
+from quorate.admin.errors import Refused
 from tests.e2e.conftest import needs
 from tests.e2e.offline import steps
 from tests.e2e.offline.site import PASSWORD, Site, new_site, release

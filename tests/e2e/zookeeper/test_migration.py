@@ -10,8 +10,6 @@ from collections.abc import AsyncIterator
 import pytest
 import trio
 
-from quorate.admin.cli.config_text import toml_text
-from quorate.admin.cli.ports import HeldPorts
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterFiles
 from quorate.admin.clusters.ensemble import Ensemble, member_files
@@ -19,6 +17,8 @@ from quorate.admin.clusters.zookeeper_cluster import CHROOT, SESSION_MS, node_fi
 from quorate.admin.demos import migration_parts as parts
 from quorate.admin.demos.failover_parts import KEY, TOPIC
 from quorate.admin.demos.migration_parts import Deployment
+from quorate.admin.ports import HeldPorts
+from quorate.admin.text.config_text import toml_text
 from quorate.metadata.ids import NodeId
 from quorate.metadata.protocol import migration
 from quorate.metadata.zookeeper.client import connected

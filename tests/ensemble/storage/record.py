@@ -21,7 +21,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 from kazoo.security import READ_ACL_UNSAFE, make_acl, make_digest_acl
 
-from quorate.admin.cli.ports import HeldPorts
+from quorate.admin.ports import HeldPorts
 from quorate.metadata.zookeeper.acls import OPEN
 from quorate.metadata.zookeeper.jute import Writer
 from tests.e2e.java.artifacts import QUICK_START, zookeeper_class_path

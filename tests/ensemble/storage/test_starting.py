@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import trio
 
-from quorate.admin.cli.ports import HeldPorts
+from quorate.admin.ports import HeldPorts
 from quorate.ensemble.config import MemberConfig
 from quorate.ensemble.limits import MAX_REQUEST_BYTES
 from quorate.ensemble.main import Running, running_member, running_server

@@ -8,9 +8,9 @@ from typing import Final
 
 from crc32c import crc32c
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.directories import kraft_log
 from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.errors import Refused
 from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.raft.log import layout
 from quorate.metadata.raft.log.errors import StorageRefused

@@ -12,10 +12,10 @@ from typing import Final
 
 from crc32c import crc32c
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.directories.backup import read_backup
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.directories.verify import verify_directory
+from quorate.admin.errors import Refused
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.replay import ReplayError

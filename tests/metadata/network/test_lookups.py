@@ -7,7 +7,7 @@ import pytest
 import structlog.testing
 import trio
 
-from quorate.admin.cli.node_client import RequestOptions, call_node
+from quorate.admin.client.node_client import RequestOptions, call_node
 from quorate.ensemble.main import running_server
 from quorate.metadata.network.address_cache import MAX_NAMES, REFRESH_WAIT_MS, AddressCache
 from quorate.metadata.network.addresses import Address

@@ -8,9 +8,9 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.cli.output import Form, Printer
 from quorate.admin.directories.zookeeper_trees import load_tree_from_options
+from quorate.admin.errors import Refused
 from quorate.metadata.zookeeper.acls import OPEN, READ_ONLY, Acl
 from quorate.metadata.zookeeper.embedded import EmbeddedServer, EmbeddedZooKeeper
 from quorate.metadata.zookeeper.tree_dump import Dump, DumpUnreadable, dump_lines, load_lines

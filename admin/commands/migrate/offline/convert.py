@@ -11,12 +11,11 @@ from typing import Annotated, Any, Final
 import trio
 import typer
 
-from quorate.admin.cli.errors import WrongUsage, option_value
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.options import TimeoutOption
-from quorate.admin.cli.output import Printer, Table, plural
+from quorate.admin.cli.output import Printer
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption, check_hosts
-from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.client.zookeeper_settings import load_zookeeper_settings
 from quorate.admin.commands.migrate.offline_options import (
     ControllerSecurityOption,
     ControllerSetOption,
@@ -31,6 +30,7 @@ from quorate.admin.directories.zookeeper_trees import (
     encoder_secrets,
     read_with_progress,
 )
+from quorate.admin.errors import WrongUsage, option_value
 from quorate.admin.offline_migration import controller_config, log_dirs
 from quorate.admin.offline_migration.brokers_zookeeper import secrets_of
 from quorate.admin.offline_migration.conversion import Order
@@ -55,6 +55,8 @@ from quorate.admin.offline_migration.formats import (
 )
 from quorate.admin.offline_migration.issue_text import issue_lines, issues_document, raise_blockers
 from quorate.admin.offline_migration.survey import derived_id
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.network.addresses import parse_server
 from quorate.metadata.server.config.settings import InvalidSettings

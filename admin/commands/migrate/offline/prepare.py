@@ -10,10 +10,8 @@ from typing import Annotated
 import attrs
 import typer
 
-from quorate.admin.cli.errors import WrongUsage
 from quorate.admin.cli.make_command import offline_command
-from quorate.admin.cli.output import Document, Printer, Table
-from quorate.admin.cli.parsing import one_pair_each
+from quorate.admin.cli.output import Document, Printer
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption
 from quorate.admin.commands.migrate.offline_options import (
     ControllerSecurityOption,
@@ -21,6 +19,7 @@ from quorate.admin.commands.migrate.offline_options import (
     ManifestOption,
 )
 from quorate.admin.directories.zookeeper_trees import ZooKeeperConfigOption, encoder_secrets
+from quorate.admin.errors import WrongUsage
 from quorate.admin.offline_migration.brokers_zookeeper import BrokersZooKeeper, secrets_of
 from quorate.admin.offline_migration.effective import Configs
 from quorate.admin.offline_migration.formats import BACKUP_FILE, Manifest, content_digest, read_manifest
@@ -32,6 +31,8 @@ from quorate.admin.offline_migration.preparation import (
 )
 from quorate.admin.offline_migration.server_properties import FIXED_KEYS, Choices
 from quorate.admin.offline_migration.way_back import read_claim, require_claim, withdraw_report
+from quorate.admin.text.parsing import one_pair_each
+from quorate.admin.text.table import Table
 
 _BackupOption = Annotated[
     pathlib.Path | None,

@@ -7,10 +7,10 @@ from typing import Annotated
 
 import typer
 
-from quorate.admin.cli.errors import Unhealthy
 from quorate.admin.cli.make_command import offline_command
-from quorate.admin.cli.output import Document, Printer, Table, plural
+from quorate.admin.cli.output import Document, Printer
 from quorate.admin.commands.migrate.offline_options import DryRunOption, LostBrokerOption, ManifestOption
+from quorate.admin.errors import Unhealthy
 from quorate.admin.offline_migration.formats import BACKUP_FILE, read_manifest
 from quorate.admin.offline_migration.repairs.early_start import (
     BrokerRepair,
@@ -19,6 +19,8 @@ from quorate.admin.offline_migration.repairs.early_start import (
     first_kraft_epochs,
     repair_brokers,
 )
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 
 _ConfigsArgument = Annotated[
     list[pathlib.Path],

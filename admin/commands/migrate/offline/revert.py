@@ -6,7 +6,6 @@ from typing import Annotated
 
 import typer
 
-from quorate.admin.cli.errors import WrongUsage, option_value
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.options import TimeoutOption
 from quorate.admin.cli.output import Printer
@@ -19,6 +18,7 @@ from quorate.admin.commands.migrate.offline.revert_disks import (
 from quorate.admin.commands.migrate.offline.revert_zookeeper import revert_zookeeper
 from quorate.admin.commands.migrate.offline_options import DryRunOption, LostBrokerOption
 from quorate.admin.directories.zookeeper_trees import ZooKeeperConfigOption
+from quorate.admin.errors import WrongUsage, option_value
 from quorate.admin.offline_migration.brokers_zookeeper import BrokersZooKeeper
 from quorate.admin.offline_migration.disk_revert import parse_release
 

@@ -7,10 +7,11 @@ from typing import Annotated, Final, TypeVar
 
 import typer
 
-from quorate.admin.cli.output import Printer, plural
+from quorate.admin.cli.output import Printer
 from quorate.admin.offline_migration.brokers_zookeeper import BrokersZooKeeper
 from quorate.admin.offline_migration.coordinator_logs import Release
 from quorate.admin.offline_migration.disk_revert import Reversal, revert_broker
+from quorate.admin.text.wording import plural
 from quorate.metadata.zookeeper.interface import ZooKeeper
 
 _UNREPORTED: Final = "ZooKeeper's claim does not learn of these disks"

@@ -10,10 +10,9 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.output import Printer, Table, plural
+from quorate.admin.cli.output import Printer
 from quorate.admin.cli.zookeeper_option import check_hosts
-from quorate.admin.cli.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.client.zookeeper_settings import load_zookeeper_settings
 from quorate.admin.commands.migrate.offline.newer_quorum import (
     QuorumAccess,
     require_newest,
@@ -21,6 +20,7 @@ from quorate.admin.commands.migrate.offline.newer_quorum import (
 )
 from quorate.admin.directories.backup import read_backup
 from quorate.admin.directories.zookeeper_trees import encoder_secrets, read_with_progress
+from quorate.admin.errors import Refused
 from quorate.admin.offline_migration import log_dirs
 from quorate.admin.offline_migration.brokers_zookeeper import secrets_of
 from quorate.admin.offline_migration.claims import Claim, claim_in
@@ -30,6 +30,8 @@ from quorate.admin.offline_migration.inspection import inspect_broker, local_bro
 from quorate.admin.offline_migration.issue_text import issue_lines, issues_document, raise_blockers
 from quorate.admin.offline_migration.way_back import Return, WayBack, go_back, plan_way_back, read_claim
 from quorate.admin.offline_migration.way_back_rules import Disks
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings

@@ -6,12 +6,14 @@ from typing import Annotated
 
 import typer
 
-from quorate.admin.cli.errors import Unhealthy
 from quorate.admin.cli.make_command import offline_command
-from quorate.admin.cli.output import Printer, Table, plural
+from quorate.admin.cli.output import Printer
 from quorate.admin.commands.migrate.offline_options import DryRunOption, ManifestOption
+from quorate.admin.errors import Unhealthy
 from quorate.admin.offline_migration.formats import read_manifest
 from quorate.admin.offline_migration.repairs.undeletion import undelete_broker
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 
 
 @offline_command

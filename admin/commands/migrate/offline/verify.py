@@ -10,12 +10,11 @@ import attrs
 import trio
 import typer
 
-from quorate.admin.cli.client_settings import load_client_settings
-from quorate.admin.cli.command import Session, cluster_command
-from quorate.admin.cli.errors import Refused, Unhealthy
-from quorate.admin.cli.node_client import RequestOptions
-from quorate.admin.cli.output import Table, plural
+from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.client.client_settings import load_client_settings
+from quorate.admin.client.node_client import RequestOptions
 from quorate.admin.commands.migrate.offline_options import ManifestOption
+from quorate.admin.errors import Refused, Unhealthy
 from quorate.admin.offline_migration.effective import HOLD, UNSEEN
 from quorate.admin.offline_migration.formats import Manifest, read_inventory, read_manifest
 from quorate.admin.offline_migration.inspection import local_brokers
@@ -34,6 +33,8 @@ from quorate.admin.offline_migration.verification import (
     risks_messages,
     suggests_early_start,
 )
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
 from quorate.controller.migration.checks import Outcome
 
 _IN_TEXT: Final = 10
@@ -81,7 +82,7 @@ _InventoriesOption = Annotated[
 
 @cluster_command
 async def verify(
-    session: Session,
+    session: CommandSession,
     manifest_path: ManifestOption,
     inventories: _InventoriesOption = None,
     more: Annotated[
@@ -136,14 +137,14 @@ async def verify(
         )
 
 
-def _ways_to_controllers(session: Session, config: pathlib.Path | None) -> list[RequestOptions]:
+def _ways_to_controllers(session: CommandSession, config: pathlib.Path | None) -> list[RequestOptions]:
     own = session.request_options
     if config is not None:
         return [attrs.evolve(own, security=load_client_settings(config).login())]
     return [own, attrs.evolve(own, security=None)]
 
 
-async def _started(session: Session, manifest: Manifest, wait_s: int) -> Placement:
+async def _started(session: CommandSession, manifest: Manifest, wait_s: int) -> Placement:
     deadline = trio.current_time() + wait_s
     total = sum(len(topic.partitions) for topic in manifest.topics.values())
     with session.printer.progress("Reading end offsets", total) as progress:

@@ -11,10 +11,10 @@ import shutil
 import attrs
 import pytest
 
-from quorate.admin.cli.errors import Refused
 from quorate.admin.directories import kraft_export, kraft_import
 from quorate.admin.directories.kraft_directory import KraftDirectoryRefused, read_kraft_directory
 from quorate.admin.directories.offline_log import LogFiles, Piece
+from quorate.admin.errors import Refused
 from quorate.metadata.ids import Endpoint, NodeId, random_uuid
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.directory import open_directory

@@ -4,7 +4,7 @@ import pathlib
 
 import pytest
 
-from quorate.admin.cli.client_settings import load_client_settings
+from quorate.admin.client.client_settings import load_client_settings
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.network.addresses import SecurityProtocol

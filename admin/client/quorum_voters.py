@@ -12,11 +12,11 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.cli.command import Session
-from quorate.admin.cli.errors import Refused, TimedOut
-from quorate.admin.cli.node_client import API_VERSIONS, call_node
-from quorate.admin.cli.quorum_health import EMPTY_MEMBER, QuorumView
-from quorate.admin.cli.quorum_view import describe_quorum, has_members, quorum_view
+from quorate.admin.client.node_client import API_VERSIONS, call_node
+from quorate.admin.client.quorum_health import EMPTY_MEMBER, QuorumView
+from quorate.admin.client.quorum_view import describe_quorum, has_members, quorum_view
+from quorate.admin.client.session import Session
+from quorate.admin.errors import Refused, TimedOut
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, ReplicaKey, uuid_to_text
 from quorate.metadata.network import cluster_client

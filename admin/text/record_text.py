@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.cli.output import printable
+from quorate.admin.text.wording import printable
 from quorate.ensemble.storage.operations import KINDS, operations
 from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.ids import uuid_to_text

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from quorate.admin.cli.node_client import CLIENT_ID
 from quorate.admin.cli.output import warn
+from quorate.admin.client.node_client import CLIENT_ID
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import ClientSecurity, Plaintext
@@ -49,7 +49,7 @@ def load_client_settings(path: pathlib.Path | None) -> ClientSettings:
     """
     if path is None:
         return ClientSettings()
-    from quorate.admin.cli.command_config import (
+    from quorate.admin.client.command_config import (
         read_command_config,  # imports all of Kafka's keys; needed only with a file
     )
 

@@ -8,9 +8,9 @@ import os
 import pathlib
 from typing import Any, Final
 
-from quorate.admin.cli.client_settings import ClientSettings
-from quorate.admin.cli.node_client import CLIENT_ID
 from quorate.admin.cli.output import warn
+from quorate.admin.client.client_settings import ClientSettings
+from quorate.admin.client.node_client import CLIENT_ID
 from quorate.metadata.configs.codes import ConfigType, ResourceType
 from quorate.metadata.configs.keys import ConfigKey, is_sensitive
 from quorate.metadata.network.addresses import SecurityProtocol, parse_servers

@@ -13,8 +13,8 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli import value_warnings
-from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.errors import WrongUsage
+from quorate.admin.text import value_warnings
 from quorate.metadata.network.security.salted import salted_password, saslprep_warning
 from quorate.metadata.records.mechanism_names import SCRAM
 

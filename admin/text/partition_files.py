@@ -13,7 +13,7 @@ import pathlib
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, TypeAlias
 
-from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.errors import WrongUsage
 from quorate.metadata.configs.spelling import closest
 from quorate.metadata.server.config.files import read_text
 from quorate.metadata.server.config.settings import InvalidSettings

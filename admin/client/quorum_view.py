@@ -16,16 +16,16 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.cli.command import Session
-from quorate.admin.cli.errors import Refused
-from quorate.admin.cli.node_client import (
+from quorate.admin.client.node_client import (
     ACCEPTED_CONNECTION,
     API_VERSIONS,
     RequestOptions,
     call_node,
     failure_text,
 )
-from quorate.admin.cli.quorum_health import QuorumView, Replica
+from quorate.admin.client.quorum_health import QuorumView, Replica
+from quorate.admin.client.session import Session
+from quorate.admin.errors import Refused
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import QUORATE_TOPIC_ID, ZERO_UUID, NodeId, ReplicaKey, uuid_to_text

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.cli.errors import CommandError, Refused, TimedOut
+from quorate.admin.errors import CommandError, Refused, TimedOut
 from quorate.metadata.errors import ErrorCode
 
 _REMEDIES: Final = {

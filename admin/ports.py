@@ -15,7 +15,7 @@ import random
 import socket
 from typing import Final, Self
 
-from quorate.admin.cli.errors import Refused
+from quorate.admin.errors import Refused
 from quorate.metadata import system
 
 LOOPBACK: Final = "127.0.0.1"

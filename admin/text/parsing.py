@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import accumulate
 from typing import Final
 
-from quorate.admin.cli.errors import WrongUsage
+from quorate.admin.errors import WrongUsage
 from quorate.metadata.configs.spelling import closest
 
 _QUOTED: Final = re.compile(r'"([^"]*,[^"]*)"(?=\s*(?:,|$))')

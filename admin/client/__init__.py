@@ -1,0 +1,1 @@
+"""Requests to a running cluster: the session, its settings, and the quorum's status and voters."""
