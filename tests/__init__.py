@@ -6,6 +6,16 @@ from typing import Final
 
 ROOT: Final = pathlib.Path(__file__).parents[1]
 """The root of the repository."""
+PACKAGES: Final = (
+    "metadata",
+    "controller",
+    "broker",
+    "ensemble",
+    "zookeeper_mode",
+    "lab",
+    "admin",
+    "testing",
+)
 
 
 def unpack(archive: pathlib.Path, into: pathlib.Path) -> None:

@@ -12,17 +12,7 @@ from typing import Any, Final
 
 import pytest
 
-ROOT: Final = pathlib.Path(__file__).parent.parent
-PACKAGES: Final = (
-    "metadata",
-    "controller",
-    "broker",
-    "ensemble",
-    "zookeeper_mode",
-    "lab",
-    "admin",
-    "testing",
-)
+from tests import PACKAGES, ROOT
 
 LINES_OF_A_FUNCTION: Final = 60
 LINES_OF_A_FILE: Final = 660

@@ -1,6 +1,5 @@
 """Authorization at a broker, for each API: it checks the reads that it serves, and forwards writes unchecked."""
 
-from collections.abc import Iterable
 from typing import Any
 
 import attrs
@@ -8,67 +7,22 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from quorate.broker.server import BrokerServer
-from quorate.metadata.acls.permissions import Operation, Permission
+from quorate.metadata.acls.permissions import Operation
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.image.delta import MetadataDelta
-from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.protocol import cluster
 from quorate.metadata.protocol.table import APIS, Access, has_error
 from quorate.metadata.protocol.tokens import DescribeDelegationTokenRequest
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.metadata.server.queries.read_scheduler import SLOW_PARTITIONS, ReadScheduler
-from tests.broker.test_server import CONFIG, QUORUM
-from tests.controller.test_server import Sent
+from tests.broker.authorizing_broker import CLUSTER, AuthorizingBroker, with_rights
+from tests.controller.server_rig import Sent
 from tests.metadata.network.security.cases import BROKER_READS, READS, SECRET, WRITES, Case
-from tests.metadata.network.security.rights import ALICE, Right, acl_records, on_cluster, on_topic
+from tests.metadata.network.security.rights import ALICE, Right, on_cluster, on_topic
 from tests.metadata.server.access import authorizers
-from tests.metadata.server.queries.small_clusters import Broker, Cluster, Partition
+from tests.metadata.server.queries.small_clusters import Cluster, Partition
 
 ANONYMOUS = "User:ANONYMOUS"
 ALL_READS = (*READS, *BROKER_READS)
-GUARDED = attrs.evolve(CONFIG, authorizer_class=STANDARD_AUTHORIZER, super_users=frozenset({"User:node"}))
-CLUSTER = Cluster(
-    brokers={1: Broker(listeners={"CONTROLLER": 9092})},  # the listener of the calls below
-    topics={SECRET: (Partition(replicas=(1,), isr=(1,), leader=1),)},
-)
 SECRET_ID = CLUSTER.topic_id(SECRET)
-
-
-def with_rights(
-    base: MetadataImage, rights: Iterable[Right], permission: Permission = Permission.ALLOW
-) -> MetadataImage:
-    delta = MetadataDelta(base)
-    delta.replay_all(list(acl_records(rights, permission=permission)))
-    return delta.apply(Provenance(offset=base.offset + 1, epoch=1, append_time_ms=0))
-
-
-class AuthorizingBroker:
-    """A broker with an authorizer; it only records what is forwarded."""
-
-    def __init__(self, *rights: Right, published: bool = True, **settings: Any) -> None:
-        self.image = with_rights(CLUSTER.image(), rights)
-        self.forwarded: list[Any] = []
-        forwarder: Any = self
-        self.server = BrokerServer(
-            config=attrs.evolve(GUARDED, **settings),
-            cluster_id="a-cluster",
-            image=lambda: self.image if published else MetadataImage.EMPTY,
-            published=lambda: self.image if published else None,
-            forwarder=forwarder,
-            scheduler=ReadScheduler(),
-            kraft_version=lambda: 1,
-            quorum=lambda: QUORUM,
-            controller_versions=lambda: None,
-        )
-
-    def forward(self, call: Any) -> None:
-        self.forwarded.append(call)
-
-    def ask(self, request: Any, principal: str = ALICE, version: int | None = None) -> Sent:
-        sent = Sent(request, version, principal=principal)
-        self.server.handle(sent.call)
-        return sent
 
 
 def test_the_cases_cover_every_api_that_the_broker_authorizes_by_resource() -> None:

@@ -1,10 +1,7 @@
 """A whole broker beside a whole controller, in one event loop, over loopback and real files."""
 
 import pathlib
-import random
 import socket
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from functools import partial
 from types import SimpleNamespace
 
@@ -12,14 +9,11 @@ import attrs
 import pytest
 import trio
 
-from quorate.broker.config import BrokerConfig
 from quorate.broker.main import CannotJoin, run_broker
-from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.ids import Endpoint, NodeId
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import ClusterClient, open_client
+from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, DescribeClusterRequest, MetadataRequest
 from quorate.metadata.protocol.raft import (
     DescribeQuorumRequest,
@@ -32,14 +26,23 @@ from quorate.metadata.protocol.topics import (
     DeleteTopicsRequest,
     DeleteTopicState,
 )
-from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
-from quorate.metadata.server.startup import CannotListen, Running
-from tests.ports import free_port
+from quorate.metadata.server.startup import CannotListen
+from tests.broker.running_nodes import (
+    BROKER,
+    CLUSTER_ID,
+    CONTROLLER,
+    LONGEST_S,
+    TIMEOUT_MS,
+    NodeDirectories,
+    broker_running,
+    client_of,
+    controller_running,
+    formatted,
+    place,
+)
 
-BROKER, CONTROLLER = NodeId(1), NodeId(3001)
-CLUSTER_ID = "abcdefghijklmnopqrstuA"
-TIMEOUT_MS = 20_000
-LONGEST_S = 40
+__all__ = ["place"]  # a fixture
+
 
 CANNOT_JOIN = """\
 Broker 1 ends: the registration did not succeed in time; the last attempt failed with: no active controller is known \
@@ -50,90 +53,6 @@ listens on this port.
   what to do: see that a majority of the controllers runs and that controller.quorum.bootstrap.servers names some of \
 them;
   if they reject this broker, their log and the text above say why"""
-
-
-@attrs.frozen
-class NodeDirectories:
-    """The directories of one controller and one broker, and the controller's port."""
-
-    root: pathlib.Path
-    port: int
-
-    def controller(self) -> ControllerConfig:
-        return ControllerConfig.of(
-            {
-                "process.roles": "controller",
-                "node.id": str(CONTROLLER),
-                "metadata.log.dir": str(self.root / "controller"),
-                "listeners": f"CONTROLLER://127.0.0.1:{self.port}",
-                "controller.listener.names": "CONTROLLER",
-                "controller.quorum.bootstrap.servers": f"127.0.0.1:{self.port}",
-                "quorate.free.space.floor.bytes": "0",
-            }
-        )
-
-    def broker(self, port: int = 0, **settings: str) -> BrokerConfig:
-        return BrokerConfig.of(
-            {
-                "process.roles": "broker",
-                "node.id": str(BROKER),
-                "metadata.log.dir": str(self.root / "broker"),
-                "listeners": f"PLAINTEXT://127.0.0.1:{port}",
-                "controller.listener.names": "CONTROLLER",
-                "controller.quorum.bootstrap.servers": f"127.0.0.1:{self.port}",
-                "quorate.free.space.floor.bytes": "0",
-                **{name.replace("_", "."): value for name, value in settings.items()},
-            }
-        )
-
-
-@pytest.fixture
-def place(tmp_path: pathlib.Path) -> NodeDirectories:
-    return formatted(tmp_path)
-
-
-def formatted(tmp_path: pathlib.Path) -> NodeDirectories:
-    """Formats both directories, as a separate quorum."""
-    port = free_port()
-    for name, node_id, is_controller in (("controller", CONTROLLER, True), ("broker", BROKER, False)):
-        plan = FormatPlan(
-            directory=tmp_path / name,
-            cluster_id=CLUSTER_ID,
-            node_id=node_id,
-            listener="CONTROLLER",
-            is_controller=is_controller,
-            quorum=Quorum.STANDALONE if is_controller else Quorum.NONE,
-            endpoint=Endpoint("CONTROLLER", "127.0.0.1", port) if is_controller else None,
-        )
-        format_directory(plan, random.Random(node_id + port))
-    return NodeDirectories(tmp_path, port)
-
-
-@asynccontextmanager
-async def broker_running(config: BrokerConfig) -> AsyncIterator[Running]:
-    """A broker that is stopped in order at the end of the block."""
-    async with trio.open_nursery() as nursery:
-        stop = trio.Event()
-        yield await nursery.start(lambda task_status: run_broker(config, stop=stop, task_status=task_status))
-        stop.set()
-
-
-@asynccontextmanager
-async def controller_running(place: NodeDirectories) -> AsyncIterator[None]:
-    async with trio.open_nursery() as nursery:
-        stop = trio.Event()
-        await nursery.start(
-            lambda task_status: run_controller(place.controller(), stop=stop, task_status=task_status)
-        )
-        yield
-        stop.set()
-
-
-@asynccontextmanager
-async def client_of(running: Running) -> AsyncIterator[ClusterClient]:
-    endpoint = running.endpoints["PLAINTEXT"]
-    async with open_client([Address(endpoint.host, endpoint.port)]) as client:
-        yield client
 
 
 async def test_a_broker_registers_serves_forwards_and_shuts_down(place: NodeDirectories) -> None:

@@ -16,7 +16,7 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import connect
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
-from tests.broker.test_main import LONGEST_S, TIMEOUT_MS, broker_running, client_of, place
+from tests.broker.running_nodes import LONGEST_S, TIMEOUT_MS, broker_running, client_of, place
 
 __all__ = ["place"]
 

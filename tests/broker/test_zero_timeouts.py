@@ -14,9 +14,10 @@ from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesR
 from quorate.metadata.protocol.raft import AddRaftVoterRequest
 from quorate.metadata.protocol.table import APIS, has_error
 from quorate.metadata.raft.core.events import TimePassed
-from tests.broker import test_server
-from tests.broker.test_main import LONGEST_S, TIMEOUT_MS, broker_running, controller_running, formatted
-from tests.paper import test_membership as membership
+from tests.broker import server_rig
+from tests.broker.running_nodes import LONGEST_S, TIMEOUT_MS, broker_running, controller_running, formatted
+from tests.broker.wire import leader
+from tests.paper import voter_changes
 from tests.zookeeper_mode.cluster import broker_cluster
 
 CREATE = topics.CreateTopicsRequest(
@@ -82,21 +83,21 @@ async def test_zookeeper_mode_executes_writes_without_a_timeout(autojump_clock):
 @pytest.mark.parametrize("timeout_ms", [0, -1])
 async def test_a_write_without_a_timeout_waits_at_the_broker_for_a_slow_election(autojump_clock, timeout_ms):
     request = attrs.evolve(CREATE, timeout_ms=timeout_ms)
-    async with test_server.serving(active=None) as rig:
+    async with server_rig.serving(active=None) as rig:
         await rig.client.send(request, 7, 1)
         await trio.sleep(20)
-        rig.forwarder.leader_changed(test_server.leader(3001))
+        rig.forwarder.leader_changed(leader(3001))
 
-        assert test_server.inner(await rig.forwarded()).body == request
+        assert server_rig.inner(await rig.forwarded()).body == request
 
 
 @pytest.mark.parametrize("timeout_ms", [0, -1])
 def test_add_voter_without_a_timeout_adds_the_voter(timeout_ms):
-    rig = membership.leading()
-    membership.ask(rig, attrs.evolve(membership.ADD_4, timeout_ms=timeout_ms))
+    rig = voter_changes.leading()
+    voter_changes.ask(rig, attrs.evolve(voter_changes.ADD_4, timeout_ms=timeout_ms))
     asked = rig.last
     rig.step(TimePassed(), later_ms=100)
     rig.last = asked
-    membership.say_versions(rig)
+    voter_changes.say_versions(rig)
 
     assert 4 in rig.core.voters.voters

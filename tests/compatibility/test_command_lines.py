@@ -14,7 +14,7 @@ from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.entry import main
 from tests import ROOT, unpack
 from tests.admin.command import dev_cluster
-from tests.admin.commands.zookeeper.test_commands import server
+from tests.admin.commands.zookeeper.server_process import server
 from tests.compatibility.record_directories import SETTINGS, documents
 from tests.ports import PORTS
 

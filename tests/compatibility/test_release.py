@@ -20,8 +20,8 @@ from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.ports import HeldPorts
 from tests import ROOT, unpack
 from tests.admin.command import quorate
-from tests.admin.commands.test_documented_shapes import EXAMPLES, documents_in
-from tests.admin.commands.zookeeper.test_commands import json_of, server
+from tests.admin.commands.documented_json import EXAMPLES, documents_in
+from tests.admin.commands.zookeeper.server_process import json_of, server
 from tests.compatibility.record import keys, members, metrics
 
 RELEASES: Final = ("0491d6f", "2c718cc", "7ec3180", "2ff1c58")

@@ -8,21 +8,19 @@ import attrs
 import pytest
 from structlog.testing import capture_logs
 
-from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult
 from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.server import ControllerServer
 from quorate.metadata.acls.permissions import Operation, Pattern, Permission
-from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.call import envelope_of
 from quorate.metadata.protocol import cluster, topics
-from quorate.metadata.protocol.error_responses import error_response
 from quorate.metadata.protocol.table import APIS, Access, has_error
 from quorate.metadata.protocol.tokens import CreateDelegationTokenRequest, DescribeDelegationTokenRequest
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
 from tests.controller.cluster_state import ClusterState, config
-from tests.controller.test_server import CLUSTER, FakeBackend, Sent
+from tests.controller.server_rig import CLUSTER, FakeBackend, Sent, decided
 from tests.metadata.network.security.cases import READS, SECRET, WRITES, Case
 from tests.metadata.network.security.rights import ALICE, Right, acl_records, on_cluster, on_topic
 
@@ -76,14 +74,6 @@ class Controller:
         result = decided(context, pending.request)
         sent.call.respond(result.response)
         return result.response, sent.frames[0], result
-
-
-def decided(context: Context, request: Any) -> ControllerResult[Any]:
-    """Runs the request's handler; a rejection becomes an error response, as on the active controller."""
-    try:
-        return HANDLERS[type(request)](context, request)
-    except RequestRejected as error:
-        return ControllerResult([], error_response(request, error.code, error.message))
 
 
 def without_own_words(case: Case, controller: Controller, frame: bytes) -> bytes:

@@ -22,8 +22,8 @@ from quorate.metadata.protocol.configs import IncrementalAlterConfigsRequest
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records import ClientQuotaRecord, QuotaEntity, TopicRecord, ZkMigrationStateRecord
 from tests.controller.cluster_state import ClusterState, config
-from tests.controller.handlers import test_quotas as quotas
-from tests.controller.handlers.test_alter_configs import (
+from tests.controller.handlers import quota_requests
+from tests.controller.handlers.config_requests import (
     BROKER,
     CLIENT_METRICS,
     DELETE,
@@ -104,14 +104,18 @@ def test_equal_values_are_parsed_once_and_every_invalid_one_is_named() -> None:
 
 @pytest.mark.parametrize(("address", "findings"), [("::1%nosuch", 1), ("host.example", 0)])
 def test_a_stored_quota_without_a_valid_address_can_only_be_removed(address: str, findings: int) -> None:
-    cluster, who = ClusterState(), quotas.entity(ip=address)
+    cluster, who = ClusterState(), quota_requests.entity(ip=address)
     entity = (QuotaEntity(entity_type="ip", entity_name=address),)
     cluster.replay(
         [ClientQuotaRecord(entity=entity, key="connection_creation_rate", value=1.0, remove=False)]
     )
     assert len(scanned(InvalidValues(), cluster)) == findings
-    assert quotas.alter(cluster, quotas.entry(who, connection_creation_rate=2)) == [ErrorCode.invalid_request]
-    assert quotas.alter(cluster, quotas.entry(who, connection_creation_rate=None)) == [ErrorCode.none]
+    assert quota_requests.alter(cluster, quota_requests.entry(who, connection_creation_rate=2)) == [
+        ErrorCode.invalid_request
+    ]
+    assert quota_requests.alter(cluster, quota_requests.entry(who, connection_creation_rate=None)) == [
+        ErrorCode.none
+    ]
     assert len(cluster.image.quotas) == 0
 
 

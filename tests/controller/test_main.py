@@ -16,7 +16,7 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.server.startup import CannotListen
-from tests.metadata.server.test_startup import can_be_bound, config
+from tests.metadata.server.listener_ports import can_be_bound, config
 from tests.ports import free_port
 
 LONGEST_S = 40

@@ -3,7 +3,6 @@
 Calls have real frames. The node and the state machine behind the server only record what reaches them.
 """
 
-from collections.abc import Callable
 from typing import Any
 
 import attrs
@@ -11,31 +10,25 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.controller.engine.requests import PendingRequest
 from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.server import ControllerServer
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset
-from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.call import Call, envelope_of, respond_to_read
+from quorate.metadata.network.call import Call, envelope_of
 from quorate.metadata.protocol import brokers, cluster, configs, raft, topics
 from quorate.metadata.protocol.envelope import EnvelopeRequest
-from quorate.metadata.protocol.table import APIS, decode_response, encode_request, encode_response
+from quorate.metadata.protocol.table import APIS, decode_response, encode_response
 from quorate.metadata.raft.core import messages
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.roles import Follower
 from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire, response_to_wire
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
-from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
-from tests.controller.cluster_state import config
+from tests.controller.server_rig import CLUSTER, NOW_MS, FakeBackend, Sent, leads, serving
 from tests.metadata.protocol.messages import values
-from tests.metadata.raft.node_rig import ReplicaQueries
-from tests.paper.rig import KEYS, CoreRig
+from tests.paper.rig import KEYS
 from tests.sizes import size
 
-CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
 ENVELOPE = EnvelopeRequest.api_key
 LEADER = LeaderAndEpoch(Epoch(4), NodeId(2), Endpoint("CONTROLLER", "host-2", 9002))
 CREATE = topics.CreateTopicsRequest(
@@ -45,7 +38,6 @@ HEARTBEAT = brokers.BrokerHeartbeatRequest(broker_id=1, broker_epoch=5, current_
 REGISTER_CONTROLLER = brokers.ControllerRegistrationRequest(
     controller_id=3, incarnation_id=KEYS[1].directory_id
 )
-NOW_MS = 50_000
 
 
 METADATA = cluster.MetadataRequest(topics=())
@@ -54,96 +46,9 @@ DESCRIBE_CONFIGS = configs.DescribeConfigsRequest(
 )
 
 
-class FakeBackend(ReplicaQueries):
-    """A fake of both the node and the active controller's state machine."""
-
-    def __init__(self) -> None:
-        self.core = CoreRig().core
-        self.active_epoch: Epoch | None = None
-        self.is_stalled = False
-        self.flush_overdue_ms: int | None = None
-        self.image = MetadataImage.EMPTY
-        self.caught_up_image: MetadataImage | None = self.image
-        self.leader = LeaderAndEpoch(Epoch(0))
-        self.received: list[tuple[messages.Request, str | None, Callable[[Any], None]]] = []
-        self.submitted: list[PendingRequest] = []
-        self.reads: list[Callable[[bool], None]] = []
-
-    def receive(
-        self, request: messages.Request, cluster_id: str | None, reply: Callable[[Any], None]
-    ) -> None:
-        self.received.append((request, cluster_id, reply))
-
-    def now_ms(self) -> int:
-        return NOW_MS
-
-    def submit(self, pending: PendingRequest) -> None:
-        self.submitted.append(pending)
-
-    def confirm_read(self, tell: Callable[[bool], None]) -> None:
-        self.reads.append(tell)
-
-    def answer(self, call: Call, work: Callable[[], Any], sources: Any) -> None:
-        call.respond(work())
-
-    def submit_quick(self, call: Call, read: Callable[[Call], Any], cost: int) -> None:
-        respond_to_read(call, read)
-
-
-class Sent:
-    """One call, and its response frames."""
-
-    def __init__(
-        self,
-        request: Any,
-        version: int | None = None,
-        *,
-        correlation_id: int = 42,
-        principal: str = "User:alice",
-    ) -> None:
-        api = APIS[request.api_key]
-        self.version = api.last if version is None else version
-        self.frames: list[bytes] = []
-        self.is_abandoned = False
-        self.call = Call(
-            self,
-            encode_request(request, self.version, correlation_id, "client-1")[4:],
-            principal=principal,
-            client_host="10.0.0.7",
-            listener_name="CONTROLLER",
-            connection_id=1,
-            received_ms=NOW_MS,
-        )
-
-    def deliver(self, call: Call, response: Any, data: bytes) -> None:
-        self.frames.append(data)
-
-    def abandon(self, call: Call) -> None:
-        self.is_abandoned = True
-
-    @property
-    def response(self) -> Any:
-        (frame,) = self.frames
-        return decode_response(self.call.api_key, self.version, frame[4:])
-
-
 @pytest.fixture
 def backend() -> FakeBackend:
     return FakeBackend()
-
-
-def serving(backend: FakeBackend) -> ControllerServer:
-    stands: Any = backend
-    # The sender of all calls here: test_access.py tests the ACLs.
-    trusting = config(authorizer_class=STANDARD_AUTHORIZER, super_users=frozenset({"User:alice"}))
-    return ControllerServer(
-        config=trusting,
-        machine=stands,
-        node=stands,
-        scheduler=stands,
-        kafka=KafkaBrokerService(stands, stands, CLUSTER),
-        cluster_id=CLUSTER,
-    )
 
 
 def handled(backend: FakeBackend, call: Call) -> None:
@@ -286,15 +191,6 @@ def test_reads_are_served_at_once_from_the_image(
 
     assert isinstance(sent.response, APIS[request_.api_key].response)
     assert (backend.received, backend.submitted) == ([], [])
-
-
-def leads(backend: FakeBackend) -> CoreRig:
-    rig = CoreRig()
-    rig.become_leader()
-    backend.core = rig.core
-    backend.leader = LeaderAndEpoch(rig.epoch, rig.core.id, Endpoint("CONTROLLER", "host-1", 9001))
-    backend.active_epoch = rig.epoch
-    return rig
 
 
 @pytest.mark.parametrize("request_", [METADATA, DESCRIBE_CONFIGS])

@@ -19,7 +19,7 @@ from tests import ROOT
 from tests.deploy.site import until
 from tests.deploy.terminal import Terminal, shows
 from tests.e2e.conftest import needs
-from tests.e2e.test_metrics import ask
+from tests.e2e.scraping import ask
 
 _PROMPT: Final = re.compile(r"^    \$ (.*)\n((?:    (?!\$ ).*\n)*)", re.MULTILINE)
 """A command, and the output below it."""

@@ -11,8 +11,8 @@ from quorate.admin.clusters.cluster_files import NodeFiles, format_spare, with_s
 from quorate.admin.demos.failover_parts import Writer, create_topics, replicated_to, values_in_log
 from quorate.admin.ports import HeldPorts
 from tests.e2e.conftest import WITHIN_S, MakeCluster
-from tests.e2e.test_failover import caught_up, progress
-from tests.e2e.test_membership import quorum, voters
+from tests.e2e.progress import caught_up, progress
+from tests.e2e.voters import quorum, voters
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.admin.demos.failover_parts import Writer, create_topics, replicated_to, values_in_log
+from quorate.admin.demos.failover_parts import Writer, create_topics, values_in_log
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.writer import digest
@@ -17,6 +17,7 @@ from quorate.metadata.protocol.quotas import DescribeClientQuotasRequest
 from tests.admin.command import quorate
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster, full
+from tests.e2e.progress import caught_up, progress
 
 pytestmark = pytest.mark.e2e
 
@@ -149,25 +150,10 @@ async def test_restarting_followers_never_unseats_the_leader(make_cluster: MakeC
     assert "leader -> " not in said.split("is shutting down")[0]
 
 
-async def progress(writer: Writer, more: int = 20) -> None:
-    """Waits until so many more writes are acknowledged."""
-    wanted = len(writer.acknowledged) + more
-    with trio.fail_after(WITHIN_S):
-        while len(writer.acknowledged) < wanted:
-            await writer.acknowledged_after(writer.acknowledged[-1].at if writer.acknowledged else 0.0)
-
-
 async def _leader(cluster: Cluster[NodeProcess]) -> NodeProcess:
     readiness = await cluster.ready(within_s=WITHIN_S)
     assert readiness.active is not None
     return cluster.node(readiness.active)
-
-
-async def caught_up(cluster: Cluster[NodeProcess]) -> int:
-    await cluster.ready(within_s=WITHIN_S)
-    return await replicated_to(
-        cluster.files, [node.files.id for node in cluster.nodes.values()], within_s=WITHIN_S
-    )
 
 
 async def _check_nothing_is_lost(cluster: Cluster[NodeProcess], writer: Writer) -> None:

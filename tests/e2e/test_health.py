@@ -18,8 +18,8 @@ from quorate.metadata.zookeeper.embedded import EmbeddedServer
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.zookeeper_mode.broker import run_zookeeper_broker
 from quorate.zookeeper_mode.node import controller_factory, zookeeper_node
-from tests.broker.test_main import NodeDirectories, place
-from tests.e2e.test_metrics import HERE, LONGEST_S, ask, running
+from tests.broker.running_nodes import NodeDirectories, place
+from tests.e2e.scraping import HERE, LONGEST_S, ask, running
 
 __all__ = ["place"]
 

@@ -1,34 +1,22 @@
 """Voter changes by command while a client writes: a quorum grows, shrinks, moves, and replaces a lost disk."""
 
-import json
 import random
 from typing import Any
 
 import attrs
 import pytest
-import trio
 
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import with_spare_controller
 from quorate.admin.demos.failover_parts import Writer, create_topics, replicated_to, values_in_log
 from quorate.admin.ports import HeldPorts
-from quorate.metadata.network.addresses import parse_servers
-from quorate.metadata.network.cluster_client import CONTROLLERS, open_client
-from quorate.metadata.protocol.cluster import DescribeClusterRequest
 from tests.e2e import commands
 from tests.e2e.commands import directory_id, put_new_disk
 from tests.e2e.conftest import WITHIN_S, MakeCluster
-from tests.e2e.test_failover import caught_up, progress
+from tests.e2e.progress import caught_up, progress
+from tests.e2e.voters import quorum, registered, voters
 
 pytestmark = pytest.mark.e2e
-
-
-async def quorum(cluster: Cluster[NodeProcess], *words: str, code: int = 0) -> dict[str, Any]:
-    """A `quorate quorum` command, its document, and the exit code that it must have."""
-    with trio.fail_after(WITHIN_S):
-        found, document = await commands.quorum(cluster, *words)
-    assert found == code, json.dumps(document)
-    return document
 
 
 async def spare(cluster: Cluster[NodeProcess], ports: HeldPorts) -> int:
@@ -41,19 +29,6 @@ async def spare(cluster: Cluster[NodeProcess], ports: HeldPorts) -> int:
     return files.id
 
 
-async def registered(cluster: Cluster[NodeProcess], node_id: int) -> None:
-    """A controller can have the whole log before it has registered; `add-controller` needs both."""
-    servers = parse_servers(cluster.files.bootstrap_controllers.split(","))
-    request = DescribeClusterRequest(endpoint_type=CONTROLLERS)
-    with trio.fail_after(WITHIN_S):
-        async with open_client(servers, security=cluster.files.login()) as client:
-            while True:
-                found = await client.call_controller(request, int(WITHIN_S * 1000))
-                if any(one.broker_id == node_id for one in found.brokers):
-                    return
-                await trio.sleep(0.02)
-
-
 async def forget(cluster: Cluster[NodeProcess], node_id: int) -> None:
     """Stops a removed controller permanently."""
     node = cluster.node(node_id)
@@ -61,10 +36,6 @@ async def forget(cluster: Cluster[NodeProcess], node_id: int) -> None:
     del cluster.nodes[node.files.id]
     left = tuple(one for one in cluster.files.controllers if one.id != node_id)
     cluster.files = attrs.evolve(cluster.files, controllers=left)
-
-
-def voters(document: dict[str, Any]) -> list[int]:
-    return [one["id"] for one in document["voters"]]
 
 
 @pytest.mark.slow

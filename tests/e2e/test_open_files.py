@@ -17,7 +17,7 @@ from quorate.metadata.network.connection import CallFailed, ConnectFailed, conne
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from tests.e2e.conftest import WITHIN_S
-from tests.e2e.test_process import QUORATE, process_of, serves, single, until
+from tests.e2e.single_process import QUORATE, process_of, serves, single, until
 
 __all__ = ["single"]
 

@@ -1,10 +1,8 @@
 """After the loss of a majority, a new quorum is created from one node's log or from a backup."""
 
-import json
 import pathlib
 import random
 import shutil
-import sys
 from typing import Any
 
 import pytest
@@ -27,23 +25,14 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC_ID
 from quorate.metadata.network.addresses import parse_server
 from quorate.metadata.protocol import raft
-from tests.admin.commands.test_documented_shapes import check_documented
+from tests.admin.commands.documented_json import check_documented
 from tests.e2e.commands import directory_id, reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster
-from tests.e2e.test_failover import caught_up, progress
-from tests.e2e.test_membership import quorum, registered, voters
+from tests.e2e.progress import caught_up, progress
+from tests.e2e.recovering import command, kill, settled, topics
+from tests.e2e.voters import quorum, registered, voters
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
-
-
-async def command(*words: object, code: int | None = 0) -> dict[str, Any]:
-    """A `quorate` command, its document, and the exit code that it must have."""
-    line = [sys.executable, "-m", "quorate.admin", *map(str, words), "--output", "json"]
-    with trio.fail_after(WITHIN_S):
-        done = await trio.run_process(line, capture_stdout=True, capture_stderr=True, check=False)
-    assert code in (None, done.returncode), done.stderr.decode()
-    document: dict[str, Any] = json.loads(done.stdout)
-    return document
 
 
 async def check_recovery(
@@ -52,29 +41,6 @@ async def check_recovery(
     document = await command("quorum", "check-recovery", *reach(cluster.files, node.files.address), code=code)
     check_documented("quorum check-recovery", document)
     return document
-
-
-async def kill(*nodes: NodeProcess) -> None:
-    for node in nodes:
-        node.kill()
-    for node in nodes:
-        await node.wait()
-
-
-async def settled(cluster: Cluster[NodeProcess]) -> None:
-    """There is a leader, and the brokers follow its log and no other."""
-    await cluster.ready(within_s=WITHIN_S)
-    await replicated_to(cluster.files, [node.files.id for node in cluster.brokers], within_s=WITHIN_S)
-    await cluster.ready(within_s=WITHIN_S)
-
-
-async def topics(cluster: Cluster[NodeProcess]) -> set[str]:
-    """The topics that each broker lists; all must agree."""
-    told = [
-        await command("topics", "list", *reach(cluster.files, node.files.address)) for node in cluster.brokers
-    ]
-    assert all(one == told[0] for one in told)
-    return {one["name"] for one in told[0]["topics"]}
 
 
 async def add_back(cluster: Cluster[NodeProcess], node_id: int) -> list[int]:

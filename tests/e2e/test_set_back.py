@@ -9,7 +9,7 @@ import trio
 from quorate.admin.clusters.cluster_files import format_spare
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster
-from tests.e2e.test_recovery import command, kill, settled, topics
+from tests.e2e.recovering import command, kill, settled, topics
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

@@ -18,8 +18,10 @@ from quorate.metadata.network.addresses import parse_servers
 from quorate.metadata.network.cluster_client import NoResponse, open_client
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.server.snapshot_formats import stored_format
-from tests.compatibility.releases import check_out
-from tests.e2e.conftest import WITHIN_S, needs
+from tests.e2e.conftest import WITHIN_S
+from tests.e2e.releases import release
+
+__all__ = ["release"]  # a fixture
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 
@@ -29,13 +31,6 @@ SETTINGS = {
     "metadata.max.retention.bytes": "0",
     "metadata.max.idle.interval.ms": "0",
 }
-
-
-@pytest.fixture(scope="module", params=["2c718cc", "7ec3180"])
-def release(tmp_path_factory, request):
-    """A directory for PYTHONPATH with the released source."""
-    needs("git")
-    return check_out(request.param, tmp_path_factory.mktemp("release"))
 
 
 class EitherRelease(NodeProcess):

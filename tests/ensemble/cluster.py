@@ -116,3 +116,7 @@ async def members(directory: Path) -> AsyncIterator[Members]:
         ports = [held.reserve(random.Random()) for _ in range(6)]
         async with contextlib.AsyncExitStack() as stack, background_tasks() as nursery:
             yield Members(directory, ports, nursery, stack)
+
+
+async def until_found(m: Members, member: int, why: str) -> None:
+    await until(lambda: member in m.running and why in "".join(m.running[member].findings.problems), 0.02)

@@ -5,8 +5,6 @@ import json
 import signal
 import subprocess
 import sys
-import urllib.error
-import urllib.request
 import weakref
 
 import pytest
@@ -25,27 +23,10 @@ from quorate.metadata.protocol.ensemble import ForwardRequest
 from quorate.metadata.zookeeper.acls import Identity
 from tests.admin.command import environment, quorate
 from tests.ensemble.cluster import members
+from tests.ensemble.operating import get
 from tests.ensemble.raw_client import PATIENCE_S, until
 from tests.ensemble.requests import PING, create, encoded, set_data
 from tests.metadata.server.metrics.page import declared_in
-
-
-async def get(port, path):
-    def ask():
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        try:
-            response = opener.open(f"http://127.0.0.1:{port}{path}", timeout=PATIENCE_S)
-        except urllib.error.HTTPError as error:
-            response = error
-        with response:
-            return response.status, response.read().decode()
-
-    with trio.fail_after(PATIENCE_S):
-        while True:
-            try:
-                return await trio.to_thread.run_sync(ask)
-            except OSError:
-                await trio.sleep(0.02)
 
 
 async def until_ready(port):

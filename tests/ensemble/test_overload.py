@@ -22,6 +22,7 @@ from quorate.ensemble.turns import Share, Turns
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.zookeeper.messages import PING_XID, Connect
 from quorate.metadata.zookeeper.znodes import EventType
+from tests.ensemble.limited_server import KIB, large_reads, serving, turns, with_large_znode
 from tests.ensemble.memory_rig import TIMEOUT_MS, MemoryRig
 from tests.ensemble.raw_client import until
 from tests.ensemble.requests import (
@@ -34,7 +35,6 @@ from tests.ensemble.requests import (
     multi,
     set_data,
 )
-from tests.ensemble.test_server_limits import KIB, large_reads, serving, turns, with_large_znode
 
 LIFE_MS = TIMEOUT_MS + grace_ms(TIMEOUT_MS)
 BULK = multi([set_data("/")] * 50)

@@ -12,10 +12,10 @@ from kazoo.protocol import serialization as kazoo
 from quorate.ensemble.metrics import readiness
 from quorate.metadata.raft.core import joining
 from tests.ensemble.cluster import members
+from tests.ensemble.operating import get
 from tests.ensemble.raw_client import PATIENCE_S, Port, RawClient, until
 from tests.ensemble.requests import create, set_data
-from tests.ensemble.test_operating import get
-from tests.ensemble.test_tls import CA, stores
+from tests.ensemble.tls_stores import CA, stores
 
 KEYS = {"4lw.commands.whitelist": "*", "quorate.fetch.timeout.ms": 4000}
 """No election interrupts a test on a busy machine."""

@@ -4,7 +4,6 @@ import itertools
 import json
 import random
 import shutil
-from functools import partial
 
 import pytest
 import trio
@@ -13,8 +12,6 @@ from kazoo.protocol import serialization as kazoo
 from quorate.admin.directories.backup import read_backup
 from quorate.admin.directories.member_log import read_state
 from quorate.admin.errors import Refused
-from quorate.admin.recovery import recover
-from quorate.admin.recovery.member_backup import recover_member
 from quorate.admin.recovery.recovery_text import loss_warnings
 from quorate.ensemble.settings import LISTENER
 from quorate.metadata.ids import NodeId
@@ -22,26 +19,15 @@ from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_direc
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT
 from quorate.metadata.zookeeper.znodes import ErrorCode
-from tests.admin.command import quorate
-from tests.admin.commands.test_documented_shapes import check_documented
+from tests.admin.commands.documented_json import check_documented
 from tests.ensemble.cluster import members
+from tests.ensemble.operating import PATIENT, choice_of, document, recover_in_place, run
 from tests.ensemble.raw_client import until
 from tests.ensemble.requests import CREATORS, EPHEMERAL, create, digest, multi, set_data
 from tests.ensemble.storage.artefacts import of_clients, picture
-from tests.ensemble.test_tls import stores
+from tests.ensemble.tls_stores import stores
 
 SEQUENTIAL = 2
-PATIENT = {"quorate.fetch.timeout.ms": 4000, "quorate.snapshot.after.bytes": 4096}
-
-
-async def run(*words):
-    return await trio.to_thread.run_sync(partial(quorate, *map(str, words)))
-
-
-async def document(*words):
-    ran = await run(*words, "--output", "json")
-    assert ran.code == 0, ran.err
-    return json.loads(ran.out)
 
 
 async def fill(m, at):
@@ -134,15 +120,6 @@ async def test_one_intact_directory_brings_the_ensemble_back(tmp_path):
         await m.until_voters(3, 1, 2, 3)
         assert without_the_lock(m.running[1].member.state) == without_the_lock(old)
         await check_goes_on(m, 1, session, old.last_zxid)
-
-
-def choice_of(*directories):
-    return recover.choose(recover.read_directories(directories), None, 0)
-
-
-def recover_in_place(directory, into=None):
-    choice = choice_of(directory)
-    return recover_member(directory, choice.info, choice.tree, choice.epoch << 32, into)
 
 
 async def test_each_directory_gives_its_own_tree(tmp_path):

@@ -13,7 +13,7 @@ from quorate.ensemble.metrics import readiness
 from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.protocol.ensemble import DescribeMemberResponse
 from quorate.metadata.zookeeper.lineage import successor_id
-from tests.ensemble.cluster import Members, members
+from tests.ensemble.cluster import Members, members, until_found
 from tests.ensemble.raw_client import until
 from tests.ensemble.requests import create
 
@@ -128,10 +128,6 @@ async def once_standalone(m: Members, *ids: int) -> None:
     for one in ids:
         await (await m.client(one)).do(create(f"/of-{one}"))
     await m.kill(*ids)
-
-
-async def until_found(m: Members, member: int, why: str) -> None:
-    await until(lambda: member in m.running and why in "".join(m.running[member].findings.problems), 0.02)
 
 
 @pytest.mark.slow

@@ -2,61 +2,22 @@
 
 import contextlib
 from collections import Counter
-from contextlib import AsyncExitStack
 
-import attrs
 import pytest
 import structlog.testing
 import trio
 from kazoo.protocol import serialization as kazoo
 
 from quorate.ensemble import four_letter_words
-from quorate.ensemble.limits import ServerLimits
-from quorate.ensemble.main import running_server
 from quorate.metadata.raft import node
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.jute import Reader
 from quorate.metadata.zookeeper.messages import PING_XID, WATCH_XID
 from quorate.metadata.zookeeper.znodes import Create
-from tests.ensemble.raw_client import PATIENCE_S, ServerRig, StallingDisk, until
+from tests.ensemble.limited_server import KIB, LARGE, large_reads, serving, turns, with_large_znode
+from tests.ensemble.raw_client import PATIENCE_S, StallingDisk, until
 from tests.ensemble.requests import PING, create, encoded, set_data
-
-KIB = 1024
-LARGE = 200 * KIB
-
-
-@contextlib.asynccontextmanager
-async def serving(directory, disk=None, tick_ms=60_000, **limits):
-    files = None if disk is None else disk.files()
-    async with (
-        running_server(directory, tick_ms=tick_ms, files=files, limits=ServerLimits(**limits)) as running,
-        AsyncExitStack() as stack,
-    ):
-        limits = running.node._applier._limits
-        running.node._applier._limits = attrs.evolve(limits, apply_ms=0)  # a step a turn, on any machine
-        try:
-            yield ServerRig(running, stack)
-        finally:
-            if disk is not None:
-                disk.running.set()
-
-
-async def turns(count: int = 300) -> None:
-    """Lets the server do what it would."""
-    for _ in range(count):
-        await trio.lowlevel.checkpoint()
-
-
-async def with_large_znode(rig):
-    client = await rig.connected()
-    await client.request(1, create("/large"))
-    assert await client.request(2, kazoo.SetData("/large", bytes(LARGE), -1)) == 0
-    return client
-
-
-def large_reads(count: int):
-    return [encoded(xid, kazoo.GetData("/large", None)) for xid in range(count)]
 
 
 def multi(count: int):

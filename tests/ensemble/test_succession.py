@@ -14,11 +14,10 @@ from quorate.ensemble.peers import PeerSecurity
 from quorate.ensemble.storage.log_trace import LogMissing
 from quorate.ensemble.zoo_cfg import read_zoo_cfg
 from quorate.metadata.zookeeper.znodes import ErrorCode
-from tests.ensemble.cluster import Members, members
+from tests.ensemble.cluster import Members, members, until_found
+from tests.ensemble.operating import PATIENT, document, recover_in_place
 from tests.ensemble.raw_client import PATIENCE_S, Port, until
 from tests.ensemble.requests import EPHEMERAL, create
-from tests.ensemble.test_recovery import PATIENT, document, recover_in_place
-from tests.ensemble.test_rivals import until_found
 
 REPLACED = "a recovery or a restore has replaced its ensemble"
 

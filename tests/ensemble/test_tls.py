@@ -14,19 +14,8 @@ from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import members
 from tests.ensemble.raw_client import RawClient, until
 from tests.ensemble.requests import create
-from tests.pki import authority, issue, p12
-
-CA = authority("ca")
-
-
-def stores(directory, prefix, name, issuer=CA):
-    (directory / "ca.pem").write_text(CA.pem)
-    (directory / f"{name}.p12").write_bytes(p12(issue(name, issuer)))
-    return {
-        f"{prefix}keyStore.location": directory / f"{name}.p12",
-        f"{prefix}keyStore.password": "sesame",
-        f"{prefix}trustStore.location": directory / "ca.pem",
-    }
+from tests.ensemble.tls_stores import CA, stores
+from tests.pki import authority, issue
 
 
 async def client_of(directory, port, name, issuer=CA):

@@ -18,7 +18,7 @@ from quorate.metadata.records import MigrationOrder
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 from tests.controller.migration.rig import SECRETS
-from tests.controller.migration.test_driver import both_sides_are_equal, copied
+from tests.controller.migration.stages import both_sides_are_equal, copied
 from tests.extremes import routes
 from tests.extremes.client import SETTINGS, Client
 from tests.extremes.scenarios import SCENARIOS, SHAPES

@@ -7,38 +7,24 @@ from hypothesis import strategies as st
 from quorate.controller.handlers import migration_guard
 from quorate.controller.migration.states import DriverState
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol import acls, credentials, quotas, tokens, topics
+from quorate.metadata.protocol import quotas, tokens, topics
 from quorate.metadata.protocol.table import has_error
 from quorate.metadata.records import MigrationOrder
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.writes import Notify, Put, Writer
-from tests.controller.migration.test_driver import copied
+from tests.controller.migration.stages import copied
 from tests.extremes.client import SETTINGS, Client
+from tests.extremes.large_requests import DELETE, LONG, new_acls, new_users, plugin_configs
 from tests.extremes.scenarios import BROKER, CLIENT_METRICS, acl, alter, create, credential, quota
 from tests.zookeeper_mode.cluster import broker_cluster
-
-LONG = "x" * 32_000
-DELETE = 1
-
-
-def new_acls(*creations):
-    return acls.CreateAclsRequest(creations=creations)
-
-
-def plugin_configs(count, operation=0):
-    return alter(BROKER, "", {f"plugin.{number}": LONG for number in range(count)}, operation)
 
 
 def new_quotas(entities):
     return quotas.AlterClientQuotasRequest(
         entries=tuple(quota(one, producer_byte_rate=1.0) for one in entities)
     )
-
-
-def new_users(*users):
-    return credentials.AlterUserScramCredentialsRequest(upsertions=users)
 
 
 REFUSED = {

@@ -41,6 +41,8 @@ KEYS = {n: ReplicaKey(NodeId(n), random_uuid(_RNG)) for n in (1, 2, 3, 4, 5)}
 LOG = OffsetAndEpoch(Offset(10), Epoch(3))
 """The default log end of the replica under test."""
 
+FIVE = (1, 2, 3, 4, 5)
+
 Kind = TypeVar("Kind")
 
 

@@ -30,10 +30,8 @@ from quorate.metadata.raft.core.messages import (
     VoteResponse,
 )
 from quorate.metadata.raft.core.roles import Candidate, Follower, Leader, Unattached
-from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
-from tests.paper.test_raft import answer_fetch, batch, following
-
-FIVE = (1, 2, 3, 4, 5)
+from tests.paper.rig import FIVE, KEYS, LOG, CoreRig, endpoint
+from tests.paper.roles import answer_fetch, batch, following
 
 
 def answer_later(rig: CoreRig, later_ms: int, **fields: object) -> None:

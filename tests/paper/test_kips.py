@@ -27,7 +27,7 @@ from quorate.metadata.raft.core.messages import (
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from tests.paper.rig import KEYS, CoreRig, endpoint
-from tests.paper.test_raft import answer_fetch, following
+from tests.paper.roles import answer_fetch, following
 
 # ---- KIP-595
 

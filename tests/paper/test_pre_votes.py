@@ -14,10 +14,8 @@ from quorate.metadata.raft.core.messages import (
     VoteResponse,
 )
 from quorate.metadata.raft.core.roles import Candidate, Prospective, Unattached
-from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
-from tests.paper.test_figure_2 import FIVE
-from tests.paper.test_raft import answer_fetch, following
-from tests.paper.test_requests import resigned
+from tests.paper.rig import FIVE, KEYS, LOG, CoreRig, endpoint
+from tests.paper.roles import answer_fetch, following, resigned
 
 
 def asking(voters: tuple[int, ...] = (1, 2, 3), election: ElectionState | None = None) -> CoreRig:

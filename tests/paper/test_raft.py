@@ -5,43 +5,18 @@ import pytest
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import LogFlushed, Proposed, ResponseReceived
+from quorate.metadata.raft.core.events import LogFlushed, Proposed
 from quorate.metadata.raft.core.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
     FetchRequest,
     FetchResponse,
-    LeaderAndEpoch,
     VoteRequest,
     VoteResponse,
 )
-from quorate.metadata.records import LeaderChangeRecord, NoOpRecord
-from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records import LeaderChangeRecord
 from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
-
-
-def batch(offset: int, epoch: int) -> RecordBatch:
-    return RecordBatch.seal(
-        [NoOpRecord(version=0)], base_offset=Offset(offset), epoch=Epoch(epoch), append_time_ms=0
-    )
-
-
-def following(leader: int = 2, epoch: int = 4) -> CoreRig:
-    """A follower with a Fetch under way."""
-    rig = CoreRig()
-    rig.receive(
-        BeginQuorumEpochRequest(
-            epoch=Epoch(epoch), leader_id=NodeId(leader), voter=KEYS[1], endpoints=(endpoint(leader),)
-        )
-    )
-    return rig
-
-
-def answer_fetch(rig: CoreRig, **fields: object) -> None:
-    one, _ = rig.sent(FetchRequest)[0]
-    leader = LeaderAndEpoch(rig.epoch, NodeId(2), endpoint(2))
-    rig.step(ResponseReceived(one.correlation, FetchResponse(leader=leader, **fields)))  # type: ignore[arg-type]
-
+from tests.paper.roles import answer_fetch, batch, following
 
 # ---- 5.1
 

@@ -20,9 +20,9 @@ from quorate.metadata.raft.core.messages import (
     RemoveVoterRequest,
 )
 from quorate.metadata.raft.core.roles import Leader
-from tests.paper import test_membership as membership
+from tests.paper import voter_changes
 from tests.paper.rig import KEYS, CoreRig, endpoint
-from tests.paper.test_raft import following
+from tests.paper.roles import following
 
 
 def leading(*, committed: bool = True) -> CoreRig:
@@ -146,9 +146,9 @@ def test_a_voter_that_knows_no_leader_confirms_no_read() -> None:
 
 
 def test_a_removed_voter_confirms_no_read() -> None:
-    rig = membership.leading()
-    membership.ask(rig, membership.ADD_4)
-    membership.say_versions(rig)
+    rig = voter_changes.leading()
+    voter_changes.ask(rig, voter_changes.ADD_4)
+    voter_changes.say_versions(rig)
     rig.flushed()
     rig.fetch(2)
     rig.fetch(4)

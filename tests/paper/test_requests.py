@@ -28,31 +28,11 @@ from quorate.metadata.raft.core.messages import (
 )
 from quorate.metadata.raft.core.roles import Follower, Leader, Prospective, Resigned, Unattached
 from quorate.metadata.records import KRaftVersionRecord, LeaderChangeRecord, VotersRecord
-from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
-from tests.paper.test_figure_2 import FIVE
-from tests.paper.test_raft import answer_fetch, following
+from tests.paper.rig import FIVE, KEYS, LOG, CoreRig, endpoint
+from tests.paper.roles import answer_fetch, following, leading, resigned
 
 BEGIN = BeginQuorumEpochRequest(epoch=Epoch(4), leader_id=NodeId(2), voter=KEYS[1], endpoints=(endpoint(2),))
 END = EndQuorumEpochRequest(epoch=Epoch(4), leader_id=NodeId(2), preferred=())
-
-
-def leading(voters: tuple[int, ...] = (1, 2, 3)) -> CoreRig:
-    """The others have heard of it; nothing of its epoch is committed."""
-    rig = CoreRig(voters=voters)
-    wanted = voters[1 : len(voters) // 2 + 1]
-    while rig.role not in ("prospective", "leader"):
-        rig.until_timeout()
-    rig.win_votes(*wanted)
-    rig.win_votes(*wanted)
-    assert rig.role == "leader"
-    return rig
-
-
-def resigned() -> CoreRig:
-    rig = leading()
-    rig.step(TimePassed(), rig.core.config.fetch_timeout_ms * 3 // 2)
-    assert rig.role == "resigned"
-    return rig
 
 
 # ---- at the start (KIP-595, "Quorum State")

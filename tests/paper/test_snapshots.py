@@ -28,8 +28,8 @@ from quorate.metadata.raft.core.messages import (
 from quorate.metadata.raft.core.roles import Leader
 from quorate.metadata.records import KRaftVersionRecord, VotersRecord
 from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
-from tests.paper.test_membership import leading
-from tests.paper.test_raft import answer_fetch, batch, following
+from tests.paper.roles import answer_fetch, batch, following
+from tests.paper.voter_changes import leading
 
 OLD = OffsetAndEpoch(Offset(6), Epoch(3))
 NEW = OffsetAndEpoch(Offset(8), Epoch(3))

@@ -8,12 +8,12 @@ import sys
 
 import pytest
 
+from tests.platforms.environments import AS_MACOS
 from tests.sizes import size
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
 ROOT = pathlib.Path(__file__).parents[2]
-AS_MACOS = {"PYTHONPATH": str(pathlib.Path(__file__).with_name("macos"))}
 EXAMPLES = size(
     [
         "examples/test_kafka_python.py::test_a_user_without_acls_cannot_create_topics",

@@ -26,7 +26,7 @@ from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata import system
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.reserve import Reserve
-from tests.test_house_rules import PACKAGES, ROOT
+from tests import PACKAGES, ROOT
 
 F_FULLFSYNC = 51
 MIB = 2**20

@@ -13,7 +13,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.writer import digest, image_records
 from quorate.metadata.records import NO_LEADER, RECOVERING
 from tests.controller.cluster_state import ClusterState
-from tests.controller.handlers.test_eligible_leaders import cluster_with, fence, in_sync, restart, unfence
+from tests.controller.handlers.eligible_cluster import cluster_with, fence, in_sync, restart, unfence
 from tests.metadata.records.building import image_of
 from tests.sizes import size
 

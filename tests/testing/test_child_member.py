@@ -7,7 +7,7 @@ import pytest
 from quorate.admin.clusters.ensemble import plan_members, write_members
 from quorate.admin.ports import HeldPorts
 from quorate.ensemble.child import MemberError, member
-from tests.testing.test_local_ensemble import client_of
+from tests.testing.kazoo_client import client_of
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

@@ -1,29 +1,12 @@
 """`quorate.testing.ensemble`: each fault has its effect on a real client."""
 
-import contextlib
-import queue
-
 import pytest
-from kazoo.client import KazooClient, KazooState
+from kazoo.client import KazooState
 
 from quorate.testing import ClusterError, ensemble
+from tests.testing.kazoo_client import WITHIN_S, client_of
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
-
-WITHIN_S = 60
-
-
-@contextlib.contextmanager
-def client_of(hosts, timeout=10):
-    """A client, and the queue of its later states."""
-    client, states = KazooClient(hosts, timeout=timeout), queue.SimpleQueue()
-    client.start(WITHIN_S)
-    client.add_listener(states.put)
-    try:
-        yield client, states
-    finally:
-        client.stop()
-        client.close()
 
 
 def test_each_fault_of_the_leader_elects_another_and_keeps_the_data(tmp_path):

@@ -29,11 +29,16 @@ from quorate.metadata.protocol.topics import (
 )
 from quorate.metadata.records.features import LIGHTWEIGHT
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.nodes import BrokerListener, decode_controller
+from quorate.metadata.zookeeper.kafka_znodes.nodes import (
+    BrokerListener,
+    ControllerZnode,
+    decode_controller,
+    encode_controller,
+)
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import Reading, ReadOptions
 from quorate.metadata.zookeeper.kafka_znodes.topics import PartitionState, decode_state
-from quorate.metadata.zookeeper.znodes import Tree
+from quorate.metadata.zookeeper.znodes import Create, Delete, SetData, Tree
 from quorate.zookeeper_mode.controller import ZooKeeperController
 from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
 from quorate.zookeeper_mode.loading import Loaded, load
@@ -311,3 +316,19 @@ def same_but_for_ids(one: MetadataImage, other: MetadataImage) -> list[str]:
     }:
         found.append("brokers")
     return found
+
+
+def claim_as_another_controller(broker_cluster: BrokerCluster) -> int:
+    """Elects another controller, without a process, and without notice to the former one; returns its session."""
+    client = broker_cluster.server.connect()
+    epoch = broker_cluster.tree[paths.CONTROLLER_EPOCH]
+    znode = encode_controller(ControllerZnode(broker_id=77, timestamp_ms=0))
+    broker_cluster.server.multi(
+        client.session_id,
+        [
+            Delete(paths.CONTROLLER),
+            Create(paths.CONTROLLER, znode, ephemeral=True),
+            SetData(paths.CONTROLLER_EPOCH, str(int(epoch.data or b"0") + 1).encode(), epoch.stat.version),
+        ],
+    )
+    return client.session_id

@@ -19,16 +19,16 @@ from quorate.metadata.records import NO_LEADER
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.nodes import ControllerZnode, encode_controller
 from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
-from quorate.metadata.zookeeper.znodes import Create, Delete, SetData
+from quorate.metadata.zookeeper.znodes import Create, Delete
 from quorate.zookeeper_mode.claim import Taken, claim_controller
 from quorate.zookeeper_mode.core import CHANGES
 from tests.metadata.zookeeper.faulty import Call, Fault, FaultyServer
 from tests.zookeeper_mode.cluster import (
     SESSION_MS,
     Broker,
-    BrokerCluster,
     NotController,
     broker_cluster,
+    claim_as_another_controller,
     same_but_for_ids,
     until,
 )
@@ -45,22 +45,6 @@ def image_of(broker: Broker) -> MetadataImage:
 def _creating(name: str) -> CreateTopicsRequest:
     topic = CreatableTopic(name=name, num_partitions=1, replication_factor=1)
     return CreateTopicsRequest(topics=(topic,), timeout_ms=30_000)
-
-
-def claim_as_another_controller(broker_cluster: BrokerCluster) -> int:
-    """Elects another controller, without a process, and without notice to the former one; returns its session."""
-    client = broker_cluster.server.connect()
-    epoch = broker_cluster.tree[paths.CONTROLLER_EPOCH]
-    znode = encode_controller(ControllerZnode(broker_id=77, timestamp_ms=0))
-    broker_cluster.server.multi(
-        client.session_id,
-        [
-            Delete(paths.CONTROLLER),
-            Create(paths.CONTROLLER, znode, ephemeral=True),
-            SetData(paths.CONTROLLER_EPOCH, str(int(epoch.data or b"0") + 1).encode(), epoch.stat.version),
-        ],
-    )
-    return client.session_id
 
 
 # ---- election --------------------------------------------------------------------------------------------

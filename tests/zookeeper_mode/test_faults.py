@@ -14,8 +14,14 @@ from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
 from tests.metadata.zookeeper.faulty import Call, Fault
 from tests.sizes import size
-from tests.zookeeper_mode.cluster import BrokerCluster, NotController, broker_cluster, same_but_for_ids, until
-from tests.zookeeper_mode.test_controller import claim_as_another_controller
+from tests.zookeeper_mode.cluster import (
+    BrokerCluster,
+    NotController,
+    broker_cluster,
+    claim_as_another_controller,
+    same_but_for_ids,
+    until,
+)
 
 STEP = size(3, full=1)
 _TRY_AGAIN = (ErrorCode.request_timed_out, ErrorCode.not_controller)

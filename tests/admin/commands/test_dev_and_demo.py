@@ -13,7 +13,7 @@ import trio
 from quorate.admin.demos.runs import demo_failure
 from quorate.admin.errors import TimedOut
 from tests.admin.command import Ran, environment, quorate
-from tests.admin.commands.test_documented_shapes import check_documented
+from tests.admin.commands.documented_json import check_documented
 from tests.e2e.caught_up import until_caught_up
 from tests.e2e.conftest import needs
 from tests.fork_server import NEW_INTERPRETER

@@ -10,22 +10,13 @@ import pytest
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from tests import ROOT
 from tests.admin.command import dev_cluster
+from tests.admin.commands.documented_json import EXAMPLES, check_documented, documents_in, fixed_members
 from tests.admin.commands.page import commands, has_json
 from tests.admin.disks import BATCHES, ENDS, Disk, topic
 from tests.compatibility.record import members
 
 pytestmark = pytest.mark.e2e
 
-_PAGE = ROOT / "docs" / "json.md"
-EXAMPLES = dict(
-    re.findall(r"^### (.+?)\n.*?^```json\n(.+?)^```", _PAGE.read_text(), re.MULTILINE | re.DOTALL)
-)
-EXAMPLES |= {
-    command: EXAMPLES[title]
-    for title, sentence in re.findall(r"^### (.+)\n(.+?) prints? the same\.", _PAGE.read_text(), re.MULTILINE)
-    for command in re.findall(r"`(.+?)`", sentence)
-}
-"""By title: a command, which may be followed by the case that the example shows."""
 _LINES = {
     "topics list": "topics list",
     "topics create": "topics create --topic fresh --if-not-exists",
@@ -99,38 +90,6 @@ controller.quorum.bootstrap.servers=127.0.0.1:9093
 metadata.log.dir=data
 """
 _TRIES = 100
-_FREE = (
-    ".configs.",
-    ".data.",
-    ".quotas[].quotas.",
-    ".features.",
-    ".requires.",
-    ".types.",
-    ".error.",
-    ".topics_lost.",
-    ".topics_back.",
-    ".would_be_stray.",
-    ".records.",
-)
-"""The member names below these come from users, records and features. An item's `error` is null in the examples."""
-
-
-def _fixed(members):
-    return {one for one in members if not any(free in one for free in _FREE)}
-
-
-def documents_in(text):
-    """One JSON document, or one a line."""
-    return [json.loads(part) for part in re.split(r"\n(?=\{)", text)]
-
-
-def _shapes(documents):
-    return {tuple(sorted(_fixed(members(document)))) for document in documents}
-
-
-def check_documented(title, *documents):
-    """Fails for a member that is printed and not documented, and for the reverse."""
-    assert _shapes(documents) == _shapes(documents_in(EXAMPLES[title])), (title, documents)
 
 
 def _check_all(run, lines):
@@ -147,7 +106,7 @@ def test_the_page_has_exactly_the_commands_that_print_json():
 def test_every_documented_json_example_has_a_test():
     """A command that needs more than a plain cluster is checked by its own tests, which name the example."""
     sources = (path.read_text() for path in (ROOT / "tests").rglob("test_*.py"))
-    users = "".join(text for text in sources if "test_documented_shapes import" in text)
+    users = "".join(text for text in sources if "documented_json import" in text)
     tested = {example for title, example in EXAMPLES.items() if f'"{title}"' in users}
 
     assert [title for title, example in EXAMPLES.items() if example not in tested] == []
@@ -199,9 +158,9 @@ def test_json_output_has_the_documented_members(command, run, cluster):
     )
     run("quotas", "alter", "--user", "shapes", "--add-config", "producer_byte_rate=1000", *there)
     run("users", "alter", "--user", "shapes", "--add-config", "SCRAM-SHA-256=[password=x]", *there)
-    example = _fixed(members(json.loads(EXAMPLES[command])))
+    example = fixed_members(members(json.loads(EXAMPLES[command])))
     for _ in range(_TRIES):  # a controller that does not have the topic yet shows less
-        shown = _fixed(members(json.loads(run(*_LINES[command].split(), *there).out)))
+        shown = fixed_members(members(json.loads(run(*_LINES[command].split(), *there).out)))
         if shown == example:
             break
 

@@ -9,7 +9,8 @@ import json
 import pytest
 
 from tests.admin.command import dev_cluster
-from tests.admin.commands.test_documented_shapes import EXAMPLES, members
+from tests.admin.commands.documented_json import EXAMPLES
+from tests.compatibility.record import members
 from tests.secured import PASSWORD, USER, secured
 
 pytestmark = pytest.mark.e2e

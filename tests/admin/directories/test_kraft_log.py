@@ -1,7 +1,6 @@
 """Directories that Kafka's controllers wrote: intact, copied in parts, torn, damaged, and in use."""
 
 import json
-import pathlib
 import re
 import shutil
 import socket
@@ -26,12 +25,12 @@ from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.layout import segment_name
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.kafka_format import decoded, encode_batch, read_batches
-from tests.admin.commands.storage.test_kraft import finalized, imported
+from tests.admin.directories.kraft_imports import finalized, imported
 from tests.admin.disks import Disk
 from tests.admin.offline_migration.hosts import tree
 from tests.admin.recovery.site import Site
+from tests.metadata.records.kafka_logs import ARTEFACTS
 
-ARTEFACTS = pathlib.Path(__file__).parents[2] / "artefacts" / "kafka"
 CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
 SEGMENT = f"{PARTITION}/{segment_name(0)}"
 SNAPSHOT = f"{PARTITION}/00000000000000000255-0000000004.checkpoint"

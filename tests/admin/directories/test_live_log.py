@@ -15,8 +15,8 @@ from quorate.metadata.ids import METADATA_TOPIC_ID
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.protocol import raft as wire
 from tests.admin.command import dev_cluster
-from tests.admin.directories.test_kraft_log import ARTEFACTS
 from tests.e2e.conftest import WITHIN_S
+from tests.metadata.records.kafka_logs import ARTEFACTS
 
 
 @pytest.mark.parametrize(("committed", "cut", "expected"), [(5, 0, 5), (10, 3, 9), (10, 30, 9)])

@@ -11,8 +11,8 @@ from quorate.admin.directories.verify import verify_directory
 from quorate.admin.errors import Refused
 from quorate.metadata import records as r
 from quorate.metadata.records.kafka_format import decode_batches, encode_batch
-from tests.admin.directories.test_kraft_log import ARTEFACTS
 from tests.admin.disks import BATCHES, Disk, topic
+from tests.metadata.records.kafka_logs import ARTEFACTS
 
 UPGRADED, MIGRATED = ARTEFACTS / "upgraded-4.4.0", ARTEFACTS / "migrated-4.4.0"
 FIRST_OF_KAFKA_4 = f"{PARTITION}/00000000000000000056-0000000002.checkpoint"

@@ -6,112 +6,54 @@ import os
 import pathlib
 import random
 import stat
-import uuid
 
 import attrs
 import pytest
 import trio
 
 from quorate.admin.directories import kraft_export
-from quorate.admin.directories.backup import Backup, read_backup
+from quorate.admin.directories.backup import read_backup
 from quorate.admin.errors import Refused
-from quorate.admin.offline_migration.convert import converted, publish
 from quorate.admin.offline_migration.formats import (
     BACKUP_FILE,
     MANIFEST_FILE,
-    Inventory,
-    Manifest,
     Replica,
     Target,
     content_digest,
     read_manifest,
 )
-from quorate.admin.offline_migration.way_back import Return, WayBack, go_back, plan_way_back
-from quorate.admin.offline_migration.way_back_rules import Disks
 from quorate.admin.recovery.new_quorum import with_recovery
 from quorate.admin.recovery.restore import beginning_of, restore
 from quorate.metadata.ids import Endpoint, NodeId, uuid_from_text
-from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.records import (
     ConfigRecord,
     FeatureLevelRecord,
-    FeatureRange,
-    PartitionChangeRecord,
     PartitionRecord,
-    ProducerIdsRecord,
-    RegisterBrokerRecord,
     TopicRecord,
 )
 from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
 from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_controller, decode_producer_ids
 from quorate.metadata.zookeeper.kafka_znodes.topics import decode_state
-from quorate.metadata.zookeeper.live_tree import read_tree
 from quorate.metadata.zookeeper.znodes import ZooKeeperError
+from tests.admin.offline_migration.conversions import converting, now, registration, returning, saved
 from tests.admin.offline_migration.stopped import (
     CONFIG,
     ORDERS,
-    ORDERS_ID,
     OTHER_ID,
     STATE,
     broker,
     config,
     directory,
     found,
-    order,
     tree,
 )
 from tests.metadata.zookeeper.faulty import Fault, FaultyServer
 
-NOW_MS = 2**42
-
 
 class Killed(BaseException):
     """Stands for SIGKILL: no handler of the product catches it."""
-
-
-def converting(server: FaultyServer, out: pathlib.Path, meanwhile=None, *inventories, **changes) -> Manifest:
-    async def run() -> Manifest:
-        session = server.connect()
-        znodes = await read_tree(session)
-        done = converted(znodes, order(*inventories, **changes), out)
-        if meanwhile is not None:
-            await meanwhile(server.connect())
-        await publish(session, znodes, done.manifest, done.backup, out)
-        return done.manifest
-
-    return trio.run(run)
-
-
-def now(id: int, *replicas: Replica, **changes) -> Inventory:
-    return broker(id, *replicas, **{"taken_at_ms": NOW_MS} | changes)
-
-
-def returning(
-    server: FaultyServer,
-    manifest: Manifest,
-    backup: Backup | None = None,
-    inventories=None,
-    lost=(),
-    local=None,
-    **changes,
-) -> WayBack:
-    taken = (now(1), now(2)) if inventories is None else inventories
-    local = [one.broker_id for one in taken] if local is None else local
-    disks = Disks(inventories=taken, local=local, lost=lost, now_ms=NOW_MS)
-
-    async def run() -> WayBack:
-        session = server.connect()
-        znodes = await read_tree(session)
-        way = plan_way_back(
-            znodes, Return(manifest=manifest, disks=disks, backup=backup, entropy=os.urandom, **changes)
-        )
-        if not way.is_blocked:
-            await go_back(session, znodes, manifest, way, lambda done: None)
-        return way
-
-    return trio.run(run)
 
 
 def contents(server: FaultyServer, *ignored: str) -> dict:
@@ -246,19 +188,6 @@ def test_convert_refuses_the_claim_and_the_files_of_another_conversion(tmp_path:
 # --- the way back
 
 
-def registration(id: int, *, fenced: bool = True, newest: int = 21) -> RegisterBrokerRecord:
-    offered = FeatureRange(name="metadata.version", min_supported_version=7, max_supported_version=newest)
-    return RegisterBrokerRecord(
-        broker_id=id,
-        incarnation_id=uuid.UUID(int=id),
-        broker_epoch=5,
-        end_points=(),
-        features=(offered,),
-        rack=None,
-        fenced=fenced,
-    )
-
-
 def new_topic(name: str, replica: int) -> list:
     id = uuid_from_text(OTHER_ID)
     placed = {"replicas": (replica,), "isr": (replica,), "removing_replicas": (), "adding_replicas": ()}
@@ -268,21 +197,6 @@ def new_topic(name: str, replica: int) -> list:
             version=0, partition_id=0, topic_id=id, leader=-1, leader_epoch=3, partition_epoch=3, **placed
         ),
     ]
-
-
-def saved(out: pathlib.Path, *records) -> Backup:
-    """A backup after a start: broker 1 was the last one in sync, and producer ids were given."""
-    first = read_backup(out / BACKUP_FILE)
-    delta = MetadataDelta(first.image)
-    delta.replay_all(
-        [
-            PartitionChangeRecord(partition_id=0, topic_id=uuid_from_text(ORDERS_ID), isr=(1,), leader=1),
-            ProducerIdsRecord(broker_id=1, broker_epoch=5, next_producer_id=9000),
-            registration(1),
-            *records,
-        ]
-    )
-    return attrs.evolve(first, image=delta.apply(first.image.provenance), sha256="later")
 
 
 def test_revert_before_the_start_leaves_the_znodes_as_they_were(tmp_path: pathlib.Path) -> None:

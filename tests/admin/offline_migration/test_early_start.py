@@ -6,7 +6,7 @@ import attrs
 import pytest
 
 from tests.admin.offline_migration.hosts import FIRST, HEX, batch, id_of
-from tests.admin.offline_migration.test_prepare_and_revert import host, manifest  # noqa: F401
+from tests.admin.offline_migration.populated_host import host, manifest  # noqa: F401
 
 
 def test_prepare_accepts_new_leader_epochs_only_of_an_early_start_that_wrote_no_message(host, manifest):

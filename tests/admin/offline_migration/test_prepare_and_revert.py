@@ -1,6 +1,5 @@
 """`prepare` and `revert` on a broker's host: their results, their refusals, and a kill at every write."""
 
-import contextlib
 import itertools
 import json
 import os
@@ -16,47 +15,23 @@ from quorate.admin.errors import Refused
 from quorate.admin.offline_migration.formats import Controller, write_manifest
 from quorate.metadata import system
 from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
-from tests.admin.commands.test_documented_shapes import EXAMPLES, members
+from tests.admin.commands.documented_json import EXAMPLES
 from tests.admin.offline_migration.hosts import CLUSTER, FIRST, HEX, Host, batch, id_of, tree
+from tests.admin.offline_migration.populated_host import (
+    host,
+    is_killed_at,
+    manifest,
+    no_flushes,
+    populated,
+    running_broker,
+)
 from tests.admin.offline_migration.stopped import broker, config, converting
 from tests.admin.offline_migration.stopped import tree as tree_of
+from tests.compatibility.record import members
 
-HOLD_LOCK = (
-    "import fcntl, sys; f = open(sys.argv[1], 'a'); fcntl.lockf(f, fcntl.LOCK_EX); print(flush=True); input()"
-)
+__all__ = ["host", "manifest", "no_flushes"]  # fixtures
+
 TRY_LOCK = "import fcntl, sys; fcntl.lockf(open(sys.argv[1], 'a'), fcntl.LOCK_EX | fcntl.LOCK_NB)"
-WRITES = ("open", "write", "fchown", "fchmod", "link", "replace", "rename", "unlink", "rmdir")
-
-
-def populated(root, **more):
-    host = Host.make(root, **more)
-    host.replica("orders-0")
-    host.replica("orders-1", topic_id=id_of("orders"))
-    host.replica("orders-2", {FIRST: batch(0), "partition.metadata": bytes(43)}, at=1)
-    host.replica("doomed-0", at=1)
-    host.replica(f"gone-0.{HEX}-delete")
-    return host
-
-
-@pytest.fixture
-def host(tmp_path):
-    return populated(tmp_path / "host")
-
-
-@pytest.fixture
-def manifest(host):
-    return host.manifest(strays=["doomed-0"])
-
-
-@contextlib.contextmanager
-def running_broker(directory):
-    command = [sys.executable, "-S", "-c", HOLD_LOCK, directory / ".lock"]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
-        process.stdout.readline()
-        try:
-            yield process.pid
-        finally:
-            process.communicate(b"\n")
 
 
 def test_prepare_gives_every_replica_its_topic_id_and_touches_nothing_else(host, manifest):
@@ -490,39 +465,6 @@ def test_revert_refuses_offsets_that_it_cannot_read(tmp_path):
 
 
 # --- a kill at every write
-
-
-class Killed(BaseException):
-    pass
-
-
-def is_killed_at(point, step):
-    """From this write on, every call that could write fails: no handler cleans up, as after SIGKILL."""
-    count = itertools.count()
-
-    def guarded(name, call):
-        def guard(*arguments, **named):
-            if (name != "open" or arguments[1] & os.O_CREAT) and next(count) >= point:
-                raise Killed
-            return call(*arguments, **named)
-
-        return guard
-
-    with pytest.MonkeyPatch.context() as patch:
-        for name in WRITES:
-            patch.setattr(os, name, guarded(name, getattr(os, name)))
-        try:
-            step()
-        except Killed:
-            return True
-    return False
-
-
-@pytest.fixture
-def no_flushes(monkeypatch):
-    """A kill does not lose the page cache."""
-    monkeypatch.setattr(system, "fsync", lambda fd: None)
-    monkeypatch.setattr(system, "sync_file_system", lambda fd: True)
 
 
 def check_no_broker_starts_too_early(host):

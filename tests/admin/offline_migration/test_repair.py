@@ -16,11 +16,11 @@ from quorate.admin.offline_migration.repairs.early_start import (
     first_kraft_epochs,
     repair_brokers,
 )
-from tests.admin.commands.test_documented_shapes import check_documented
+from tests.admin.commands.documented_json import check_documented
+from tests.admin.offline_migration.finishing import go_back, go_on
 from tests.admin.offline_migration.hosts import FIRST, HEX, batch, silent, tree
 from tests.admin.offline_migration.modelled_site import BROKERS, Site
-from tests.admin.offline_migration.test_prepare_and_revert import is_killed_at, no_flushes, running_broker  # noqa: F401
-from tests.admin.offline_migration.test_tired_operator import go_back, go_on
+from tests.admin.offline_migration.populated_host import is_killed_at, no_flushes, running_broker  # noqa: F401
 
 pytestmark = pytest.mark.usefixtures("no_flushes")
 

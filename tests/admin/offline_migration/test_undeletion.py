@@ -7,8 +7,9 @@ import pytest
 
 from quorate.admin.offline_migration.formats import PartitionPlan, write_manifest
 from quorate.admin.offline_migration.repairs.undeletion import undelete_broker
-from tests.admin.commands.test_documented_shapes import EXAMPLES, members
+from tests.admin.commands.documented_json import EXAMPLES
 from tests.admin.offline_migration.hosts import Host, batch, silent, tree
+from tests.compatibility.record import members
 
 CHECKPOINT = "log-start-offset-checkpoint"
 

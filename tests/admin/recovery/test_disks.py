@@ -7,7 +7,7 @@ from quorate.admin.entry import main
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.records import ConfigRecord
 from tests.admin.command import check_golden
-from tests.admin.commands.test_documented_shapes import check_documented
+from tests.admin.commands.documented_json import check_documented
 from tests.admin.offline_migration.hosts import FIRST, HEX, batch, id_of, tree
 from tests.controller.cluster_state import directory
 

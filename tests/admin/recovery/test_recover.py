@@ -39,7 +39,7 @@ from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.raft.log.layout import BOOTSTRAP
 from quorate.metadata.records import BeginTransactionRecord, NoOpRecord
 from tests.admin.command import check_golden, quorate
-from tests.admin.commands.test_documented_shapes import check_documented
+from tests.admin.commands.documented_json import check_documented
 from tests.admin.disks import CLUSTER, Disk, topic
 
 _CLOSED_PORT = 9  # discard: nobody listens on it here

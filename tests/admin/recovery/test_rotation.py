@@ -14,7 +14,7 @@ from quorate.admin.recovery.rotation import Rotation
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import DirectoryLock
 from quorate.metadata.records import NoOpRecord
-from tests.admin.commands.test_documented_shapes import check_documented
+from tests.admin.commands.documented_json import check_documented
 from tests.admin.disks import BATCHES, WALL_MS, Disk
 from tests.controller.cluster_state import ClusterState
 from tests.ports import PORTS

@@ -7,25 +7,29 @@ import pytest
 from quorate.controller.handlers.configs import alter_configs, incremental_alter_configs
 from quorate.controller.handlers.registration import register_controller
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
-from quorate.metadata.configs.codes import AlterOperation, ResourceType
+from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.brokers import ControllerRegistrationRequest
 from quorate.metadata.protocol.configs import (
     AlterableConfig,
     AlterConfigsRequest,
     AlterConfigsResource,
-    IncrementalAlterableConfig,
     IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResource,
 )
 from quorate.metadata.records import ConfigRecord, FeatureLevelRecord
 from tests.controller.cluster_state import ClusterState, config, incarnation, permit_only, rejection_code
-
-SET, DELETE, APPEND, SUBTRACT = AlterOperation
-TOPIC = ResourceType.TOPIC
-BROKER = ResourceType.BROKER
-GROUP = ResourceType.GROUP
-CLIENT_METRICS = ResourceType.CLIENT_METRICS
+from tests.controller.handlers.config_requests import (
+    APPEND,
+    BROKER,
+    CLIENT_METRICS,
+    DELETE,
+    GROUP,
+    SET,
+    SUBTRACT,
+    TOPIC,
+    alter,
+    resource,
+)
 
 
 @pytest.fixture
@@ -35,27 +39,6 @@ def cluster() -> ClusterState:
     made.add_topic("t", (1,))
     made.add_topic("u", (1,))
     return made
-
-
-def resource(type_: int, name: str, *changes: tuple[int, str, str | None]) -> Any:
-    return IncrementalAlterConfigsResource(
-        resource_type=type_,
-        resource_name=name,
-        configs=tuple(
-            IncrementalAlterableConfig(name=key, config_operation=operation, value=value)
-            for operation, key, value in changes
-        ),
-    )
-
-
-def alter(cluster: ClusterState, *resources: Any, validate_only: bool = False) -> list[ErrorCode]:
-    request = IncrementalAlterConfigsRequest(resources=resources, validate_only=validate_only)
-    results = cluster.run(incremental_alter_configs, request).responses
-    assert [(r.resource_type, r.resource_name) for r in results] == [
-        (r.resource_type, r.resource_name) for r in resources
-    ]
-    assert all((r.error_message is None) == (r.error_code is ErrorCode.none) for r in results)
-    return [r.error_code for r in results]
 
 
 def replace(cluster: ClusterState, type_: int, name: str, configs: dict[str, str | None]) -> ErrorCode:

@@ -13,8 +13,8 @@ from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from quorate.metadata.server.shared_ids import OBSERVED_REFUSED_BROKERS, OBSERVED_SHARED_IDS, read_observed
 from tests.controller.cluster_state import ClusterState, directory, incarnation
-from tests.controller.test_server import CLUSTER, FakeBackend, Sent, leads, serving
-from tests.metadata.server.kafka_brokers.test_fetch import asking
+from tests.controller.server_rig import CLUSTER, FakeBackend, Sent, leads, serving
+from tests.metadata.server.kafka_brokers.fetch_rig import asking
 from tests.paper.rig import KEYS
 
 CANDIDATE = 7

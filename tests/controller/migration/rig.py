@@ -44,6 +44,7 @@ ARTEFACTS = ROOT / "tests" / "artefacts" / "zookeeper"
 SECRETS = (json.loads((ARTEFACTS / "truth-secrets.json").read_text())["password_encoder_secret"],)
 _RESIGNATIONS = 10
 ATTEMPT = uuid.UUID(int=0xA77E << 64)
+FIRST, SECOND = uuid.UUID(int=0x1111 << 64), uuid.UUID(int=0x2222 << 64)
 
 
 def real_tree(name: str) -> dict[str, Any]:

@@ -18,9 +18,8 @@ from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
 from quorate.metadata.zookeeper.znodes import Znode
-from tests.metadata.zookeeper.kafka_znodes.test_secrets import entropy
-from tests.metadata.zookeeper.kafka_znodes.test_writer_real import OPTIONS
-from tests.metadata.zookeeper.kafka_znodes.trees import SECRET, made, real
+from tests.metadata.zookeeper.kafka_znodes.images import OPTIONS
+from tests.metadata.zookeeper.kafka_znodes.trees import SECRET, entropy, made, real
 from tests.sizes import size
 
 SMALL = real("small")

@@ -9,9 +9,7 @@ import pytest
 import trio
 import trio.testing
 
-from quorate.controller.migration.checks import Facts
-from quorate.controller.migration.states import DriverState
-from quorate.controller.migration.verify import Phase, VerifyOptions, verify
+from quorate.controller.migration.verify import VerifyOptions, verify
 from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesRequest
 from quorate.metadata.protocol.quotas import AlterClientQuotasRequest, AlteredEntry, EntityData, OpData
 from quorate.metadata.protocol.topics import DeleteTopicsRequest, DeleteTopicState
@@ -20,39 +18,20 @@ from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.nodes import MigrationZnode, decode_controller, encode_migration
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
-from quorate.metadata.zookeeper.znodes import SetData, Tree
+from quorate.metadata.zookeeper.znodes import SetData
 from tests.controller.migration.rig import SECRETS, Crashes, Migration, real_tree
+from tests.controller.migration.stages import (
+    NO_BROKERS,
+    SMALL,
+    S,
+    both_sides_are_equal,
+    copied,
+    migrate,
+    migration,
+    roll_back,
+)
 from tests.controller.stepped_controller import create, set_config
 from tests.metadata.zookeeper.faulty import Call, Fault
-
-S = DriverState
-SMALL = real_tree("small.jsonl")
-BROKERS = (1, 2, 3)
-NO_BROKERS = Facts(brokers_registered=False)
-"""The registrations here have no endpoints."""
-
-
-def migration(tree: Tree = SMALL, **how: Any) -> Migration:
-    made = Migration(tree=tree, **how)
-    made.quorum.register(*BROKERS)
-    return made
-
-
-async def copied(tree: Tree = SMALL, **how: Any) -> Migration:
-    """A migration in dual write, with ZooKeeper in sync."""
-    made = migration(tree, **how)
-    made.quorum.order(MigrationOrder.RUN)
-    await made.until(S.DUAL_WRITE)
-    return made
-
-
-def both_sides_are_equal(made: Migration) -> None:
-    found = verify(
-        made.znodes(),
-        made.quorum.image,
-        VerifyOptions(phase=Phase.DUAL_WRITE, secrets=SECRETS, facts=NO_BROKERS),
-    )
-    assert not found.differences, [str(one) for one in found.differences]
 
 
 def topics_there(made: Migration) -> set[str]:
@@ -495,20 +474,6 @@ def some_topic() -> str:
     return min(
         paths.name(path) for path in SMALL if path.startswith("/brokers/topics/") and path.count("/") == 3
     )
-
-
-async def migrate(made: Migration) -> None:
-    """Runs a migration up to dual write, and writes two changes."""
-    made.quorum.order(MigrationOrder.RUN)
-    await made.until(S.DUAL_WRITE)
-    made.quorum.call(create("one", partitions=2))
-    made.quorum.call(set_config("one", "retention.ms", "5"))
-    await made.until_in_sync()
-
-
-async def roll_back(made: Migration) -> None:
-    made.quorum.order(MigrationOrder.ROLL_BACK)
-    await made.until(S.ROLLED_BACK)
 
 
 def nothing_is_lost(made: Migration) -> None:

@@ -11,8 +11,8 @@ from quorate.metadata.protocol.migration import ROLL_BACK, RUN, STATUS
 from quorate.metadata.records import MigrationOrder, MigrationState
 from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
 from tests.controller.migration.rig import Migration, kafka_tree
-from tests.controller.migration.test_plan import OPTIONS
-from tests.controller.migration.test_requests import copied, driven, ready, steer
+from tests.controller.migration.stages import OPTIONS
+from tests.controller.migration.steering import copied, driven, ready, steer
 
 KAFKA = kafka_tree("small.jsonl")
 

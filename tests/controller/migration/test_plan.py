@@ -7,11 +7,11 @@ from typing import Any
 import attrs
 import pytest
 
-from quorate.controller.migration.plan import PlanOptions, Sample, plan
+from quorate.controller.migration.plan import Sample, plan
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Severity
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
-from tests.metadata.zookeeper.kafka_znodes.test_secrets import entropy
+from tests.controller.migration.stages import OPTIONS
 from tests.metadata.zookeeper.kafka_znodes.trees import (
     HEALTHY,
     REAL,
@@ -19,13 +19,12 @@ from tests.metadata.zookeeper.kafka_znodes.trees import (
     STATE,
     Content,
     copy_records,
+    entropy,
     healthy_and,
     made,
     real,
     with_lightweight_brokers,
 )
-
-OPTIONS = PlanOptions(reading=ReadOptions(secrets=(SECRET,)), entropy=entropy())
 
 
 def _codes(tree: Any, **options: Any) -> list[tuple[str, str]]:

@@ -1,6 +1,5 @@
 """The preconditions of each step."""
 
-import uuid
 from typing import Any
 
 import attrs
@@ -11,8 +10,8 @@ from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.migration import ROLL_BACK, RUN, WITHDRAW
 from quorate.metadata.records import MigrationOrder, MigrationOrderRecord, MigrationState
+from tests.controller.migration.rig import FIRST, SECOND
 
-FIRST, SECOND = uuid.UUID(int=0x1111 << 64), uuid.UUID(int=0x2222 << 64)
 WAIT, GO, BACK, HAND_BACK, GONE = MigrationOrder
 NONE, MIGRATION, PRE, POST = (
     MigrationState.NONE,

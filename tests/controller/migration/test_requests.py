@@ -1,10 +1,8 @@
 """The requests of `quorate migrate` at the active controller: orders, rejections and the status."""
 
-import contextlib
 import itertools
 import json
-import uuid
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from typing import Any
 
 import attrs
@@ -12,8 +10,6 @@ import pytest
 import trio
 import trio.lowlevel
 
-from quorate.controller.migration.requests import MigrationRequests
-from quorate.controller.migration.states import DriverState
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.protocol.migration import (
@@ -26,62 +22,20 @@ from quorate.metadata.protocol.migration import (
 )
 from quorate.metadata.records import MigrationOrder, MigrationState
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_migration
-from tests.controller.migration.rig import ATTEMPT, Migration, real_tree
+from tests.controller.migration.rig import ATTEMPT, Migration
+from tests.controller.migration.steering import (
+    NEW,
+    OPERATOR,
+    SMALL,
+    S,
+    copied,
+    driven,
+    ready,
+    rejected,
+    steer,
+    steering,
+)
 from tests.controller.stepped_controller import create
-
-S = DriverState
-SMALL = real_tree("small.jsonl")
-NEW = uuid.UUID(int=0x4E << 64)
-OPERATOR = "User:operator"
-
-
-def steering(made: Migration) -> MigrationRequests:
-    return MigrationRequests(made.driver, made.view, lambda: NEW)
-
-
-async def steer(made: Migration, step: str, **how: Any) -> dict[str, Any]:
-    response = await steering(made).steer(SteerMigrationRequest(step=step, **how), OPERATOR)
-    assert response.error_code is ErrorCode.none
-    assert response.offset == made.quorum.image.offset
-    document: dict[str, Any] = json.loads(response.status)
-    return document
-
-
-async def rejected(made: Migration, step: str, **how: Any) -> RequestRejected:
-    before = made.quorum.image
-    with pytest.raises(RequestRejected) as caught:
-        await steer(made, step, **how)
-    assert made.quorum.image is before, "a rejected step writes no record"
-    return caught.value
-
-
-def ready(**how: Any) -> Migration:
-    made = Migration(tree=SMALL, **how)
-    made.quorum.register(1, 2, 3)
-    return made
-
-
-async def copied(**options: Any) -> Migration:
-    made = ready(**options)
-    made.quorum.order(MigrationOrder.RUN)
-    await made.until(S.DUAL_WRITE)
-    return made
-
-
-@contextlib.asynccontextmanager
-async def driven(made: Migration) -> AsyncIterator[Callable[[S], Any]]:
-    """Runs a new driver in the background, as after a restart. Yields a function that waits for a state."""
-    made.replace_driver()
-
-    async def until(state: S) -> None:
-        with trio.fail_after(300):
-            while made.state is not state:  # noqa: ASYNC110  virtual time
-                await trio.sleep(0.05)
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(made.driver.run)
-        yield until
-        nursery.cancel_scope.cancel()
 
 
 async def test_status_has_the_documented_keys(autojump_clock: object) -> None:

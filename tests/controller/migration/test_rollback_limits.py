@@ -8,9 +8,9 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.migration import ROLL_BACK
 from quorate.metadata.zookeeper import embedded
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
-from tests.controller.migration.test_requests import copied, rejected, steer
+from tests.controller.migration.steering import copied, rejected, steer
+from tests.extremes.large_requests import DELETE, LONG, new_acls, new_users, plugin_configs
 from tests.extremes.scenarios import acl, credential
-from tests.extremes.test_zookeeper_limits import DELETE, LONG, new_acls, new_users, plugin_configs
 
 TOO_LARGE = {
     "/config/brokers/<default>": plugin_configs(40),

@@ -14,7 +14,7 @@ from quorate.controller.migration.states import DriverState
 from quorate.metadata.records import MigrationOrder, MigrationState
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from tests.controller.migration.rig import Crashes, Migration
-from tests.controller.migration.test_driver import both_sides_are_equal, copied, migrate, migration, roll_back
+from tests.controller.migration.stages import both_sides_are_equal, copied, migrate, migration, roll_back
 from tests.controller.stepped_controller import create
 
 S = DriverState

@@ -10,7 +10,7 @@ from quorate.controller.migration.status import WHAT_TO_DO, MigrationStatus
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import MigrationOrder, MigrationOrderRecord, MigrationState
-from tests.controller.migration.test_preconditions import FIRST
+from tests.controller.migration.rig import FIRST
 
 S = DriverState
 

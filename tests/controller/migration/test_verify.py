@@ -34,8 +34,16 @@ from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 from quorate.metadata.zookeeper.znodes import Tree, Znode
-from tests.metadata.zookeeper.kafka_znodes.test_secrets import entropy
-from tests.metadata.zookeeper.kafka_znodes.trees import REAL, SECRET, STATE, Content, healthy_and, made, real
+from tests.metadata.zookeeper.kafka_znodes.trees import (
+    REAL,
+    SECRET,
+    STATE,
+    Content,
+    entropy,
+    healthy_and,
+    made,
+    real,
+)
 
 REHEARSED = Facts(brokers_registered=False)
 

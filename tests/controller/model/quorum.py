@@ -9,7 +9,7 @@ from quorate.metadata.image.writer import packed_snapshot_records
 from quorate.metadata.records.batching import LOG_BATCH, BatchLimit
 from tests.controller.cluster_state import config
 from tests.controller.stepped_controller import SteppedController
-from tests.metadata.image.test_packed import loaded, snapshot
+from tests.metadata.image.snapshots import loaded, snapshot
 
 SESSION_MS = 100_000
 SCANS_MS = 1_000 * SESSION_MS

@@ -14,25 +14,11 @@ from tests.e2e.ensemble.servers import WITHIN_S, wait_until
 from tests.e2e.ensemble_clients import software, web
 from tests.e2e.ensemble_clients.members import Members
 from tests.e2e.ensemble_clients.program import Program
+from tests.e2e.ensemble_clients.solr_configset import CONFIGSET
 from tests.e2e.ensemble_clients.writer import Writer
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 
-CONFIGSET = {
-    "solrconfig.xml": """<config>
-        <luceneMatchVersion>9.12</luceneMatchVersion>
-        <schemaFactory class="ClassicIndexSchemaFactory"/>
-        <updateHandler class="solr.DirectUpdateHandler2"><updateLog/></updateHandler>
-        <requestHandler name="/select" class="solr.SearchHandler"/>
-    </config>""",
-    "schema.xml": """<schema name="plain" version="1.6">
-        <uniqueKey>id</uniqueKey>
-        <fieldType name="string" class="solr.StrField"/>
-        <fieldType name="long" class="solr.LongPointField" docValues="true"/>
-        <field name="id" type="string"/>
-        <field name="_version_" type="long"/>
-    </schema>""",
-}
 CREATE = "admin/collections?action=CREATE&collection.configName=plain"
 
 

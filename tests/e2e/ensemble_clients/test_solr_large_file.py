@@ -12,7 +12,7 @@ from tests.e2e.ensemble.servers import WITHIN_S
 from tests.e2e.ensemble_clients import software, web
 from tests.e2e.ensemble_clients.members import running
 from tests.e2e.ensemble_clients.program import Program
-from tests.e2e.ensemble_clients.test_solr import CONFIGSET
+from tests.e2e.ensemble_clients.solr_configset import CONFIGSET
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 

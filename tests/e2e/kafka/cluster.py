@@ -28,6 +28,8 @@ _LOOK_AGAIN_S: Final = 0.05
 FIRST_ID: Final = 201
 _SESSION_MS: Final = 6_000
 _FATAL: Final = ("Encountered fatal fault", "Exiting Kafka", "OutOfMemoryError")
+NEWEST: Final = "4.4.0"
+OLDEST: Final = "3.9.2"
 
 
 @attrs.frozen(kw_only=True)

@@ -22,8 +22,7 @@ from quorate.metadata.network.cluster_client import ClusterClient, open_client
 from quorate.metadata.protocol import brokers, raft, topics
 from tests.e2e.conftest import needs
 from tests.e2e.faults.kafka_broker import registration
-from tests.e2e.kafka.cluster import FIRST_ID, Cell, KafkaCluster, kafka_cluster
-from tests.e2e.kafka.test_cells import NEWEST
+from tests.e2e.kafka.cluster import FIRST_ID, NEWEST, Cell, KafkaCluster, kafka_cluster
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 

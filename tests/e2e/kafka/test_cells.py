@@ -11,14 +11,12 @@ import pytest
 
 from tests.e2e.conftest import full, needs
 from tests.e2e.kafka import scenes
-from tests.e2e.kafka.cluster import Cell, kafka_cluster
+from tests.e2e.kafka.cluster import NEWEST, OLDEST, Cell, kafka_cluster
 from tests.e2e.kafka.scenes import Scene
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
-NEWEST: Final = "4.4.0"
 MIDDLE: Final = "4.3.1"
-OLDEST: Final = "3.9.2"
 
 FIRST_THINGS: Final[tuple[Scene, ...]] = (scenes.topics_come_and_go, scenes.messages_by_group)
 SHORT: Final[tuple[Scene, ...]] = (

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from quorate.admin.clusters.cluster_files import ClusterSpec
-from tests.admin.commands.test_documented_shapes import check_documented
+from tests.admin.commands.documented_json import check_documented
 from tests.e2e.conftest import needs, started
 from tests.e2e.kafka.messages import everything, produce
 

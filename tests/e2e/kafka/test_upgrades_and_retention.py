@@ -14,9 +14,8 @@ from quorate.metadata.raft.log.layout import snapshot_id_of
 from tests.e2e.conftest import full, needs
 from tests.e2e.java.artifacts import class_path
 from tests.e2e.kafka import scenes
-from tests.e2e.kafka.cluster import FIRST_ID, FLAGS, Cell, KafkaCluster, kafka_cluster, until
+from tests.e2e.kafka.cluster import FIRST_ID, FLAGS, NEWEST, OLDEST, Cell, KafkaCluster, kafka_cluster, until
 from tests.e2e.kafka.messages import Stream, consume, produce, transact
-from tests.e2e.kafka.test_cells import NEWEST, OLDEST
 
 pytestmark = pytest.mark.e2e
 

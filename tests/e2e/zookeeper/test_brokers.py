@@ -12,7 +12,7 @@ from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
 from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
 from tests.e2e.conftest import WITHIN_S, full, needs
-from tests.e2e.test_failover import progress
+from tests.e2e.progress import progress
 from tests.e2e.zookeeper.clusters import ZooKeeperCluster, zookeeper_cluster
 
 pytestmark = [pytest.mark.e2e, pytest.mark.usefixtures("in_the_clear")]

@@ -1,32 +1,19 @@
 """The migration as processes: the demo as an operator runs it, and one on a real ZooKeeper."""
 
-import contextlib
 import html.parser
 import pathlib
-import random
 import sys
-from collections.abc import AsyncIterator
 
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.admin.clusters.cluster_files import ClusterFiles
-from quorate.admin.clusters.ensemble import Ensemble, member_files
-from quorate.admin.clusters.zookeeper_cluster import CHROOT, SESSION_MS, node_files
 from quorate.admin.demos import migration_parts as parts
 from quorate.admin.demos.failover_parts import KEY, TOPIC
-from quorate.admin.demos.migration_parts import Deployment
-from quorate.admin.ports import HeldPorts
-from quorate.admin.text.config_text import toml_text
-from quorate.metadata.ids import NodeId
 from quorate.metadata.protocol import migration
-from quorate.metadata.zookeeper.client import connected
-from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
 from quorate.metadata.zookeeper.kafka_znodes.paths import topic_config
-from tests.contracts.zookeepers import real_zookeeper
 from tests.e2e.conftest import WITHIN_S, full
+from tests.e2e.zookeeper.real_zookeeper import on_a_real_zookeeper
 
 pytestmark = [pytest.mark.e2e, pytest.mark.usefixtures("in_the_clear"), pytest.mark.slow]
 
@@ -79,34 +66,6 @@ async def test_the_migration_demo_migrates_rolls_back_and_writes_its_page(
     assert [
         title for title in found.titles if f"\n{title}  (" not in said and title.upper() not in said
     ] == []
-
-
-@contextlib.asynccontextmanager
-async def on_a_real_zookeeper(directory: pathlib.Path) -> AsyncIterator[Deployment]:
-    """Stages the demo on Apache ZooKeeper instead of Quorate's server. That ZooKeeper is never stopped."""
-    (directory / "zookeeper").mkdir()
-    with real_zookeeper(directory / "zookeeper") as port, HeldPorts() as ports:
-        rng = random.SystemRandom()
-        nodes = tuple(
-            node_files(directory, f"broker-{one}", NodeId(one), ports.reserve(rng)) for one in parts.BROKERS
-        )
-        files = ClusterFiles(directory=directory, cluster_id="", controllers=(), brokers=nodes)
-        server = Ensemble([member_files(directory, 1, port)])
-        deployment = Deployment(directory, ports, server, Cluster(files, NodeProcess))
-        settings = ConnectSettings(hosts=f"127.0.0.1:{port}", session_timeout_ms=SESSION_MS)
-        async with connected(settings) as session:
-            await session.create(CHROOT)
-        for node in nodes:
-            node.config.write_text(toml_text(parts.zookeeper_mode(deployment, node, controllers=None)))
-        try:
-            await deployment.brokers.start()
-            await deployment.brokers.ready(within_s=WITHIN_S)
-            yield deployment
-        finally:
-            with trio.CancelScope(shield=True):
-                await deployment.brokers.stop()
-                if deployment.controllers is not None:
-                    await deployment.controllers.stop()
 
 
 if full():  # it takes minutes

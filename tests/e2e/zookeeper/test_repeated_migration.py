@@ -34,7 +34,7 @@ from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_cluster_id, decode_migration
 from tests.e2e.conftest import full
-from tests.e2e.zookeeper.test_migration import on_a_real_zookeeper
+from tests.e2e.zookeeper.real_zookeeper import on_a_real_zookeeper
 
 pytestmark = [pytest.mark.e2e, pytest.mark.usefixtures("in_the_clear"), pytest.mark.slow]
 

@@ -4,9 +4,8 @@ import contextlib
 import errno
 import itertools
 import random
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import attrs
 import pytest
@@ -16,74 +15,30 @@ from quorate.ensemble.limits import MAX_REQUEST_BYTES
 from quorate.ensemble.settings import MemberSettings, Server
 from quorate.ensemble.storage.conversion import ASIDE, import_tree, prepare_directory
 from quorate.ensemble.storage.old_journal import FENCE, old_files, read_old_directory
-from quorate.ensemble.storage.source import Source, SourceRefused
+from quorate.ensemble.storage.source import SourceRefused
 from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.core.log_interface import StorageFailed
-from quorate.metadata.raft.log.directory import open_directory
 from quorate.metadata.raft.log.errors import AlreadyFormatted, DirectoryLocked, IdentityLost
-from quorate.metadata.raft.log.files import Files, Mode, RealFiles, read_whole, replace_file
-from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, DirectoryLock
+from quorate.metadata.raft.log.files import Files, RealFiles, read_whole, replace_file
+from quorate.metadata.raft.log.identity import DirectoryLock
 from quorate.metadata.raft.log.layout import META_PROPERTIES
-from quorate.metadata.raft.log.segments import LogConfig
-from quorate.metadata.zookeeper.acls import OPEN, READ_ONLY
-from quorate.metadata.zookeeper.state import ServerState
-from quorate.metadata.zookeeper.transactions import Created, Deleted, SessionOpened, Transaction
+from quorate.metadata.zookeeper.acls import OPEN
+from quorate.metadata.zookeeper.transactions import Created, Deleted, Transaction
 from tests.ensemble.storage import artefacts
 from tests.ensemble.storage.artefacts import picture
 from tests.ensemble.storage.building import first_state, journal, old_snapshot
-from tests.metadata.raft.log.faulty_files import FaultyFile, FaultyFiles, ProcessEnds
-
-HOME: Final = Path("/member")
-CONFIG: Final = MemberConfig(directory=HOME)
-FIRST: Final = f"journal.{0:016x}"
-HISTORY: Final = (
-    Transaction(1, 5, 7, (SessionOpened(7, 4000, b"password"),)),
-    Transaction(2, 5, 7, (Created("/a", bytes(range(256)) * 8, READ_ONLY, 0),)),
-    Transaction(3, 6, 7, (Created("/a/mine", None, OPEN, 7),)),
+from tests.ensemble.storage.conversion_rig import (
+    CONFIG,
+    HISTORY,
+    HOME,
+    NestedFiles,
+    finishes,
+    open_as_member,
+    source,
+    state_after,
 )
 
-
-class NestedFiles(FaultyFiles):
-    """With subdirectories. `a/b` has the name `a:b`, and a directory is an entry too."""
-
-    def open(self, path: Path, mode: Mode) -> FaultyFile:
-        return super().open(_flat(path), mode)
-
-    def names(self, directory: Path) -> list[str]:
-        parts = [name.rpartition(":") for name in super().names(directory)]
-        return [name for parent, _, name in parts if HOME / parent == directory]
-
-    def make_directory(self, directory: Path) -> None:
-        if directory != HOME:
-            self.open(directory, "update")
-            self.sync_directory(HOME)
-
-    def remove(self, path: Path) -> None:
-        super().remove(_flat(path))
-
-    def rename(self, source: Path, target: Path) -> None:
-        def change(names: dict[str, Any]) -> None:
-            for name in [name for name in names if name == old or name.startswith(f"{old}:")]:
-                names[new + name.removeprefix(old)] = names.pop(name)
-
-        old, new = _flat(source).name, _flat(target).name
-        self.step("rename", source)
-        self._change(change)
-
-
-def _flat(path: Path) -> Path:
-    return Path(":".join(path.relative_to(HOME).parts))
-
-
-def state_after(count: int = len(HISTORY)) -> ServerState[Any]:
-    state: ServerState[Any] = ServerState()
-    for one in HISTORY[:count]:
-        state.replay(one)
-    return state
-
-
-def source() -> Source:
-    return Source(state=state_after(), snapshot=None, replayed=0, notes=())
+FIRST: Final = f"journal.{0:016x}"
 
 
 OLD: Final = {
@@ -99,25 +54,6 @@ def old_disk() -> NestedFiles:
     for name, content in OLD.items():
         replace_file(disk, HOME / name, content)
     return disk
-
-
-def finishes(disk: FaultyFiles, work: Callable[[], object], steps: int, rng: random.Random) -> bool:
-    """The power fails at that step, or after the work."""
-    disk.stop_at = disk.operations + steps
-    try:
-        work()
-    except ProcessEnds:
-        return False
-    finally:
-        disk.crash(rng)
-    return True
-
-
-def open_as_member(directory: Path, files: Files | None = None) -> None:
-    small = LogConfig(preallocate_bytes=1024, reserve_bytes=1024)
-    open_directory(
-        directory, node_id=NodeId(1), is_controller=True, log_config=small, files=files, form=ENSEMBLE_FORMAT
-    ).close()
 
 
 def check_has_the_tree(disk: Files) -> None:

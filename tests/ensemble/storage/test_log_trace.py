@@ -16,7 +16,7 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
-from tests.ensemble.storage.test_conversion import CONFIG, source
+from tests.ensemble.storage.conversion_rig import CONFIG, source
 
 
 async def run(home: Path, logs: str, create: str | None = None) -> set[str]:

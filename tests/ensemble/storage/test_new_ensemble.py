@@ -15,7 +15,7 @@ from quorate.metadata.zookeeper.state import ServerState
 from quorate.metadata.zookeeper.tree import Node
 from tests.ensemble.storage.artefacts import picture
 from tests.ensemble.storage.building import first_state
-from tests.ensemble.storage.test_conversion import (
+from tests.ensemble.storage.conversion_rig import (
     CONFIG,
     HOME,
     NestedFiles,

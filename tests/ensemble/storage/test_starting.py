@@ -22,9 +22,10 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.zookeeper.acls import OPEN
 from quorate.metadata.zookeeper.transactions import Created, Transaction
 from tests.admin.command import check_golden, quorate
-from tests.admin.commands.test_documented_shapes import EXAMPLES, members
-from tests.admin.commands.zookeeper.test_commands import server
-from tests.e2e.test_upgrade import release  # noqa: F401
+from tests.admin.commands.documented_json import EXAMPLES
+from tests.admin.commands.zookeeper.server_process import server
+from tests.compatibility.record import members
+from tests.e2e.releases import release  # noqa: F401
 from tests.ensemble.storage import artefacts
 from tests.ensemble.storage.artefacts import Picture, client, of_clients, served_by
 from tests.ensemble.storage.building import journal

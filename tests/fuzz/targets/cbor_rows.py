@@ -16,7 +16,7 @@ from quorate.metadata.records.codec import MalformedRecord, decode_payload, enco
 from tests.fuzz.target import Parser, Target
 from tests.fuzz.targets.cbor_mutation import mutated_rows
 from tests.fuzz.targets.samples import kafka_histories, replayed, sealed, with_checksums, without_checksums
-from tests.metadata.records.test_golden_records import examples
+from tests.metadata.records.examples import examples
 
 
 def payload(data: bytes, _: Path) -> None:

@@ -20,7 +20,7 @@ from quorate.metadata.records.codec import MalformedRecord, encode_payload
 from tests.fuzz.target import SEPARATOR, Parser, Target
 from tests.fuzz.targets.log_files import records_may_contradict
 from tests.fuzz.targets.samples import KAFKA_LOGS
-from tests.metadata.records.test_golden_records import examples
+from tests.metadata.records.examples import examples
 
 _SEGMENT: Final = layout.segment_name(Offset(0))
 _SNAPSHOT: Final = layout.snapshot_name(OffsetAndEpoch(255, 4))

@@ -19,7 +19,7 @@ from quorate.metadata.records.codec import EncodedRecords, MalformedRecord, enco
 from quorate.metadata.steps import finish
 from tests.fuzz.target import Parser, Target, outcome
 from tests.fuzz.targets.cbor_mutation import mutated_rows
-from tests.metadata.image.test_runs import TOPIC, change, varied
+from tests.metadata.image.sample_records import TOPIC, change, varied
 
 _ERRORS: Final = (MalformedRecord, ReplayError)
 

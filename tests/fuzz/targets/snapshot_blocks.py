@@ -11,7 +11,7 @@ from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.server.snapshot_formats import in_format_1
 from tests.fuzz.target import SEPARATOR, Parser, Target
 from tests.metadata.image.format_2 import blocks_of_format_2
-from tests.metadata.image.test_packed import LEVEL, in_kafkas_form, loaded, snapshot, topic
+from tests.metadata.image.snapshots import LEVEL, in_kafkas_form, loaded, snapshot, topic
 from tests.metadata.records.building import image_of
 
 

@@ -6,7 +6,7 @@ from quorate.lab.lesson import Step
 from quorate.lab.lessons.paxos import LESSON
 from quorate.metadata.errors import InvariantViolated
 from tests.lab.models.mutation import mutated
-from tests.lab.models.test_paxos_seeds import BUGS
+from tests.lab.models.paxos_bugs import BUGS
 
 ONE_VALUE, SECOND_PROPOSER, FORGOTTEN, DUEL, LEADER = LESSON.steps
 

@@ -4,7 +4,7 @@ import pytest
 
 from quorate.metadata.acls.hosts import HostIndex, can_match_a_client, unmatched_host_warnings
 from quorate.metadata.acls.permissions import Permission
-from tests.metadata.acls.test_index import acl, decide, index_of
+from tests.metadata.acls.building import acl, decide, index_of
 
 ALLOW, DENY = Permission.ALLOW, Permission.DENY
 

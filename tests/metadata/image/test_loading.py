@@ -3,16 +3,15 @@
 import pytest
 
 from quorate.metadata.errors import InvariantViolated
-from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.ids import Offset
 from quorate.metadata.image.image import Provenance
 from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.image.writer import image_records
 from quorate.metadata.records import AnyRecord, SnapshotFooterRecord, SnapshotHeaderRecord
 from quorate.metadata.records.batch import RecordBatch
-from tests.metadata.image.test_writer import everything
+from tests.metadata.image.sample_records import everything
+from tests.metadata.image.snapshots import ID
 from tests.metadata.records.building import image_of, partition
-
-ID = OffsetAndEpoch(Offset(500), Epoch(7))
 
 
 def batches(data: list[list[AnyRecord]]) -> list[RecordBatch]:

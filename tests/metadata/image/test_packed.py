@@ -5,7 +5,6 @@ import struct
 import uuid
 from itertools import accumulate
 
-import attrs
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -13,50 +12,16 @@ from hypothesis import strategies as st
 from quorate.lab.sim.images import equals_rebuild
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.image.delta import MetadataDelta
-from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.image.packed import BLOCK_BYTES, format_block, topic_blocks
 from quorate.metadata.image.writer import digest, image_records, packed_snapshot_records, snapshot_records
-from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
-from quorate.metadata.records import FeatureLevelRecord, OpaqueRecord, RemoveTopicRecord, TopicRecord
+from quorate.metadata.records import OpaqueRecord, RemoveTopicRecord
 from quorate.metadata.records.batching import SNAPSHOT_BATCH
-from quorate.metadata.records.kafka_format import decode_batches
 from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
 from quorate.metadata.server.snapshot_formats import in_format_1, stored_format
 from tests.metadata.image.format_2 import blocks_of_format_2, in_format_2
-from tests.metadata.image.test_loading import ID
-from tests.metadata.image.test_runs import varied
-from tests.metadata.image.test_writer import everything
+from tests.metadata.image.sample_records import everything
+from tests.metadata.image.snapshots import LEVEL, SMALL, in_kafkas_form, loaded, snapshot, topic
 from tests.metadata.records.building import image_of, partitions_on
-
-LEVEL = FeatureLevelRecord(name="metadata.version", feature_level=25)
-
-
-def topic(number, partitions):
-    """`partitions`: index -> number of replicas."""
-    topic_id = uuid.UUID(int=1_000 + number)
-    yield TopicRecord(name=f"t{number}", topic_id=topic_id)
-    for index, replicas in partitions.items():
-        yield attrs.evolve(varied(index, tuple(range(1, replicas + 1))), topic_id=topic_id)
-
-
-def snapshot(records):
-    composer = SnapshotComposer(ID, wall_ms=5)
-    return [composer.header(last_contained_log_timestamp=5), *composer.data(records), composer.footer()]
-
-
-def loaded(batches):
-    load = SnapshotLoad(ID)
-    list(load.steps(batches))
-    return load
-
-
-def in_kafkas_form(batches):
-    """(offset, epoch, record) as a Kafka broker reads them."""
-    return [
-        (offset, batch.epoch, one)
-        for batch in decode_batches(b"".join(snapshot_in_kafkas_form(batches)))
-        for offset, one in enumerate(batch.records, batch.base_offset)
-    ]
 
 
 def check_round_trip(image, block_bytes):
@@ -119,7 +84,6 @@ def test_a_loaded_image_takes_further_records():
     assert equals_rebuild(topics)
 
 
-SMALL = image_of([LEVEL, *topic(1, {0: 1, 1: 1}), *topic(2, {0: 1})])
 T, C, I, N = blocks_of_format_2(SMALL.topics)  # noqa: E741
 FIRST_ROW = 1 + 6 + 3 * 4
 SECOND_CHUNK = 1 + int.from_bytes(T[23:27])

@@ -23,7 +23,6 @@ from quorate.metadata.records import (
     FeatureLevelRecord,
     PartitionChangeRecord,
     PartitionRecord,
-    TopicRecord,
     UserScramCredentialRecord,
 )
 from quorate.metadata.records.batch import RecordBatch
@@ -36,11 +35,10 @@ from quorate.metadata.records.codec import (
 )
 from quorate.metadata.records.kafka_format import decoded, encode_batch
 from quorate.metadata.steps import finish
-from tests.metadata.records.building import image_of, partition, run_of
+from tests.metadata.image.sample_records import TOPIC, change, varied
+from tests.metadata.records.building import image_of, run_of
 from tests.properties.strategies import histories
 from tests.sizes import size
-
-TOPIC = TopicRecord(name="t", topic_id=partition().topic_id)
 
 
 def sealed(payload: bytes, count: int) -> RecordBatch:
@@ -56,31 +54,6 @@ def outcome(read: Callable[[RecordBatch], Sequence[Any]], batch: RecordBatch) ->
     except (MalformedRecord, ReplayError, InvariantViolated) as error:
         return type(error)
     return delta.apply(MetadataImage.EMPTY.provenance)
-
-
-def varied(index: int, replicas: tuple[int, ...] = (1, 300, 70_000)) -> PartitionRecord:
-    return PartitionRecord(
-        version=2,
-        partition_id=index,
-        topic_id=TOPIC.topic_id,
-        replicas=replicas,
-        isr=replicas[:1],
-        adding_replicas=replicas[1:2],
-        removing_replicas=replicas[2:],
-        leader=-1,
-        leader_recovery_state=1,
-        leader_epoch=37,
-        partition_epoch=2**31 - 8,
-        directories=(UNASSIGNED_DIRECTORY,) * len(replicas),
-        eligible_leader_replicas=replicas[1:],
-        last_known_elr=replicas[:1],
-    )
-
-
-def change(index: int, isr: tuple[int, ...], version: int = 2, **more: Any) -> PartitionChangeRecord:
-    return PartitionChangeRecord(
-        version=version, partition_id=index, topic_id=TOPIC.topic_id, isr=isr, **more
-    )
 
 
 def check_both_ways(history: Sequence[AnyDataRecord]) -> None:

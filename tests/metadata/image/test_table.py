@@ -38,7 +38,7 @@ from quorate.metadata.records import (
     RemoveTopicRecord,
     TopicRecord,
 )
-from tests.metadata.image.test_packed import LEVEL, loaded, snapshot
+from tests.metadata.image.snapshots import LEVEL, loaded, snapshot
 from tests.metadata.records.building import image_of, run_of
 from tests.sizes import size
 

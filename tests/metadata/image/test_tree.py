@@ -9,7 +9,7 @@ from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.tree import Directory, Leaf, NoSuchPath, browse, cat, find, ls, matching, tree
 from quorate.metadata.records import ClientQuotaRecord, ConfigRecord, QuotaEntity, UserScramCredentialRecord
-from tests.metadata.image.test_writer import everything
+from tests.metadata.image.sample_records import everything
 from tests.metadata.records.building import A, broker, config, image_of, partition, topic
 
 A_TEXT = uuid_to_text(A)

@@ -4,80 +4,18 @@ import uuid
 
 import pytest
 
-from quorate.metadata.ids import NodeId
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.writer import digest, image_records
 from quorate.metadata.records import (
-    AccessControlEntryRecord,
     AnyRecord,
     ClientQuotaRecord,
     ConfigRecord,
-    DelegationTokenRecord,
-    FeatureLevelRecord,
     PartitionRecord,
-    ProducerIdsRecord,
-    QuotaEntity,
     RegisterBrokerRecord,
-    RegisterControllerRecord,
-    UserScramCredentialRecord,
-    ZkMigrationStateRecord,
 )
 from quorate.metadata.records.codec import MalformedRecord, encode_payload
-from tests.metadata.records.building import A, B, broker, config, image_of, level, partition, topic
-
-
-def everything() -> list[AnyRecord]:
-    """One or two records of every type, unsorted except for the first."""
-    return [
-        level(25),
-        DelegationTokenRecord(
-            owner="o",
-            requester="r",
-            renewers=(),
-            issue_timestamp=1,
-            max_timestamp=2,
-            expiration_timestamp=2,
-            token_id="t",
-        ),
-        UserScramCredentialRecord(
-            name="u", mechanism=1, salt=b"", stored_key=b"", server_key=b"", iterations=1
-        ),
-        *(
-            AccessControlEntryRecord(
-                id=uuid.UUID(int=i),
-                resource_type=2,
-                resource_name=str(i),
-                pattern_type=3,
-                principal="User:x",
-                host="*",
-                operation=3,
-                permission_type=3,
-            )
-            for i in (9, 5)
-        ),
-        ProducerIdsRecord(broker_id=NodeId(1), broker_epoch=5, next_producer_id=1000),
-        *(
-            ClientQuotaRecord(
-                entity=(QuotaEntity(entity_type="user", entity_name=name),), key="k", value=1.0, remove=False
-            )
-            for name in ("z", None, "a")
-        ),
-        config("y", "1", 4, ""),
-        config("y", "2"),
-        config("x", "3"),
-        topic("b", B),
-        partition(1, B, version=1),
-        partition(0, B, version=1),
-        topic(),
-        RegisterControllerRecord(
-            controller_id=NodeId(3000), incarnation_id=A, zk_migration_ready=False, end_points=(), features=()
-        ),
-        broker(300, version=3, log_dirs=()),
-        broker(2, version=3),
-        ZkMigrationStateRecord(zk_migration_state=3),
-        FeatureLevelRecord(name="group.version", feature_level=1),
-        FeatureLevelRecord(name="a.feature", feature_level=1),
-    ]
+from tests.metadata.image.sample_records import everything
+from tests.metadata.records.building import B, broker, config, image_of, level, partition, topic
 
 
 def label(record: AnyRecord) -> str:

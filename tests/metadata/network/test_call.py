@@ -27,21 +27,10 @@ from quorate.metadata.protocol.topics import (
     CreateTopicsRequest,
     CreateTopicsResponse,
 )
+from tests.metadata.network.listener_rig import RecordingSink
 
 SERVED = frozenset(APIS)
 CREATE = CreateTopicsRequest(topics=(CreatableTopic(name="a"),))
-
-
-class RecordingSink:
-    """A sink that keeps what is delivered."""
-
-    def __init__(self) -> None:
-        self.responses: list[Any] = []
-        self.frames: list[bytes] = []
-
-    def deliver(self, call: Call, response: Any, data: bytes) -> None:
-        self.responses.append(response)
-        self.frames.append(data[4:])
 
 
 def call_of(

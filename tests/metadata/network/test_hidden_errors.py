@@ -7,7 +7,7 @@ from quorate.metadata.ids import NodeId
 from quorate.metadata.network.call import ForwardingBroker, envelope_of, open_envelope
 from quorate.metadata.protocol import cluster, log_dirs, topics
 from quorate.metadata.protocol.table import APIS, has_error
-from tests.controller.test_server import Sent
+from tests.controller.server_rig import Sent
 
 LISTINGS = [
     cluster.MetadataRequest(topics=None),

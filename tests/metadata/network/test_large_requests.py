@@ -24,7 +24,7 @@ from quorate.metadata.protocol.topics import (
     CreateTopicsRequest,
     CreateTopicsResponse,
 )
-from tests.metadata.network.test_listener import UNREGISTER, RecordingService, respond, serving, unregister
+from tests.metadata.network.listener_rig import UNREGISTER, RecordingService, respond, serving, unregister
 from tests.metadata.protocol.long_lists import long_request
 
 CREATE = CreateTopicsRequest.api_key

@@ -7,8 +7,8 @@ import trio.testing
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.brokers import UnregisterBrokerResponse
 from quorate.metadata.protocol.table import encode_request
+from tests.metadata.network.listener_rig import UNREGISTER, respond, serving, unregister
 from tests.metadata.network.streams import settled
-from tests.metadata.network.test_listener import UNREGISTER, respond, serving, unregister
 
 
 def respond_at_length(call: Call, size: int = 10_000) -> None:

@@ -18,8 +18,8 @@ from quorate.metadata.protocol.topics import (
     DeleteTopicsRequest,
     DeleteTopicsResponse,
 )
+from tests.metadata.network.listener_rig import UNREGISTER, serving, unregister
 from tests.metadata.network.streams import settled
-from tests.metadata.network.test_listener import UNREGISTER, serving, unregister
 
 CREATE = CreateTopicsRequest(topics=(), timeout_ms=1)
 

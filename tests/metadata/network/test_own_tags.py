@@ -21,9 +21,10 @@ from quorate.metadata.protocol.table import (
     encode_response,
     response_has_own_tags,
 )
-from tests.metadata.network import test_listener
-from tests.metadata.network.security import test_listener_security as secured
-from tests.metadata.network.test_call import RecordingSink
+from tests.metadata.network import listener_rig
+from tests.metadata.network.listener_rig import RecordingSink
+from tests.metadata.network.security import secured_listener
+from tests.metadata.network.streams import settled
 
 SAMPLES = dict.fromkeys(("int16", "int32", "int64", "datetime_i64"), 7000) | {
     "bool": True,
@@ -102,7 +103,7 @@ def identify(service):
     ],
 )
 async def test_listener_sends_own_tags_after_the_client_names_quorate(names, own_tags):
-    async with test_listener.serving() as served:
+    async with listener_rig.serving() as served:
         identify(served.service)
         client, other = served.connect(), served.connect()
         await other.send(ApiVersionsRequest(client_software_name="quorate"), 3, 1)
@@ -110,8 +111,8 @@ async def test_listener_sends_own_tags_after_the_client_names_quorate(names, own
         for name in names:
             await client.send(ApiVersionsRequest(client_software_name=name), 3, 1)
             frame = await client.frame()
-        await client.send(test_listener.unregister(1), 0, 2)
-        await test_listener.settled(lambda: served.service.calls)
+        await client.send(listener_rig.unregister(1), 0, 2)
+        await settled(lambda: served.service.calls)
 
         assert served.service.calls[0].own_tags == own_tags
         if names:
@@ -120,7 +121,7 @@ async def test_listener_sends_own_tags_after_the_client_names_quorate(names, own
 
 @pytest.mark.parametrize(("name", "replica_id"), [("kio", -1), ("quorate", 3000)])
 async def test_api_versions_before_authentication_has_own_tags_only_for_quorate(name, replica_id):
-    async with secured.serving(secured.sasl()) as served:
+    async with secured_listener.serving(secured_listener.sasl()) as served:
         identify(served.service)
         client = served.connect()
         await client.send(ApiVersionsRequest(client_software_name=name), 3, 1)
@@ -129,10 +130,10 @@ async def test_api_versions_before_authentication_has_own_tags_only_for_quorate(
 
 
 async def test_quorates_own_connections_get_own_tags():
-    async with test_listener.serving() as served:
+    async with listener_rig.serving() as served:
         identify(served.service)
 
-        connection = await negotiate(served.connect().stream, secured.HERE)
+        connection = await negotiate(served.connect().stream, secured_listener.HERE)
 
         assert connection.peer.replica_id == 3000
 

@@ -12,8 +12,8 @@ from quorate.metadata.network.supervision import keep_running
 from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol.convert import UnencodableValue
 from quorate.metadata.raft.core.log_interface import StorageFailed
+from tests.metadata.network.listener_rig import UNREGISTER, respond, serving, unregister
 from tests.metadata.network.streams import settled
-from tests.metadata.network.test_listener import UNREGISTER, respond, serving, unregister
 from tests.unexpected_errors import unexpected_errors
 
 __all__ = ["unexpected_errors"]

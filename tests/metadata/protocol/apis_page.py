@@ -17,8 +17,8 @@ from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.table import APIS, Access, Api
 from quorate.metadata.server.queries.image_reads import SAME_EVERYWHERE
 from tests import ROOT
-from tests.broker.test_access import AuthorizingBroker
-from tests.controller.test_server import FakeBackend, serving
+from tests.broker.authorizing_broker import AuthorizingBroker
+from tests.controller.server_rig import FakeBackend, serving
 from tests.kafka_says.listed import for_readers, reason
 
 PAGE: Final = ROOT / "docs" / "apis.md"

@@ -1,28 +1,12 @@
 """Replaying a log of Kafka gives the image of Kafka's own snapshot."""
 
-import pathlib
-
 import pytest
 
-from quorate.admin.directories.image import ImageBuilder
 from quorate.metadata.image.changes import difference
-from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.writer import digest, image_records
 from quorate.metadata.records import MigrationState
 from quorate.metadata.records.kafka_format import decode_batches
-from tests import ROOT
-
-ARTEFACTS = ROOT / "tests" / "artefacts" / "kafka"
-CASES = [("3.9.2", 255, 4, 21), ("4.3.1", 272, 2, 30)]
-
-
-def load(path: pathlib.Path, end: int) -> MetadataImage:
-    """The image of a log or snapshot below an offset, batch by batch as a broker would see it."""
-    builder = ImageBuilder()
-    for batch in decode_batches(path.read_bytes()):
-        if not batch.is_control and batch.base_offset < end:
-            builder.add_records(batch, batch.records)
-    return builder.image()
+from tests.metadata.records.kafka_logs import ARTEFACTS, CASES, load
 
 
 @pytest.mark.parametrize(("release", "end", "epoch", "level"), CASES)

@@ -21,8 +21,8 @@ from quorate.metadata.server.node_certificates import NodeCertificates
 from quorate.metadata.zookeeper.client import connected
 from quorate.zookeeper_mode.broker import load_certificates
 from quorate.zookeeper_mode.node import run_zookeeper_node, zookeeper_node
-from tests.broker.test_main import formatted
-from tests.e2e.test_metrics import running, scrape
+from tests.broker.running_nodes import formatted
+from tests.e2e.scraping import running, scrape
 from tests.metadata.records.building import image_of
 from tests.pki import DAY, NOW, SERVER, authority, issue, presented_by
 

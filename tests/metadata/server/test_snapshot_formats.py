@@ -20,11 +20,9 @@ from quorate.metadata.records.features import LIGHTWEIGHT, UNREGISTERED
 from quorate.metadata.server.converted_snapshots import OlderReaderService
 from quorate.metadata.server.image_machine import SNAPSHOT_FORMATS, nodes_without_packed_format
 from tests.metadata.image.format_2 import in_format_2
-from tests.metadata.image.test_loading import ID
-from tests.metadata.image.test_packed import LEVEL, SMALL, snapshot
+from tests.metadata.image.snapshots import ID, LEVEL, SMALL, snapshot
 from tests.metadata.records.building import image_of
-from tests.metadata.server.kafka_brokers.test_fetch import BROKER
-from tests.metadata.server.kafka_brokers.test_service import Node, Sent, decided
+from tests.metadata.server.kafka_brokers.fetch_rig import BROKER, Node, Sent, decided
 from tests.paper.rig import CoreRig
 
 NEW = SNAPSHOT_FORMATS

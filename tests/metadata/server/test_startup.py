@@ -8,7 +8,6 @@ import socket
 import pytest
 import trio
 
-from quorate.controller.config import ControllerConfig
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
@@ -19,34 +18,8 @@ from quorate.metadata.server.startup import (
     connection_limiter,
     open_node_directory,
 )
+from tests.metadata.server.listener_ports import can_be_bound, config
 from tests.ports import free_port
-
-
-def config(tmp_path: pathlib.Path, *ports: int, **settings: str) -> ControllerConfig:
-    names = [f"C{index}" for index, _ in enumerate(ports)]
-    return ControllerConfig.of(
-        {
-            "process.roles": "controller",
-            "node.id": "1",
-            "metadata.log.dir": str(tmp_path),
-            "listeners": ",".join(
-                f"{name}://127.0.0.1:{port}" for name, port in zip(names, ports, strict=True)
-            ),
-            "controller.listener.names": ",".join(names),
-            "listener.security.protocol.map": ",".join(f"{name}:PLAINTEXT" for name in names),
-            "controller.quorum.bootstrap.servers": "127.0.0.1:9093",
-            **{name.replace("_", "."): value for name, value in settings.items()},
-        }
-    )
-
-
-def can_be_bound(port: int) -> bool:
-    """Whether another server can listen on the port."""
-    try:
-        socket.create_server(("127.0.0.1", port)).close()
-    except OSError:
-        return False
-    return True
 
 
 async def test_port_0_is_advertised_as_the_bound_port(tmp_path: pathlib.Path) -> None:

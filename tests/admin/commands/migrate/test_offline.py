@@ -37,7 +37,7 @@ from quorate.metadata.zookeeper.tree_loading import load_tree
 from quorate.metadata.zookeeper.znodes import Create, SetData
 from tests import ROOT
 from tests.admin.command import Ran, check_golden, dev_cluster
-from tests.admin.commands.test_documented_shapes import EXAMPLES, check_documented, members
+from tests.admin.commands.documented_json import EXAMPLES, check_documented
 from tests.admin.offline_migration.hosts import FIRST, Host, batch
 from tests.admin.offline_migration.stopped import (
     CLUSTER,
@@ -51,6 +51,7 @@ from tests.admin.offline_migration.stopped import (
     state,
     tree,
 )
+from tests.compatibility.record import members
 from tests.metadata.zookeeper.kafka_znodes.trees import BROKER
 
 DROPPED = {CONFIG: config({"message.format.version": "0.10.2"})}

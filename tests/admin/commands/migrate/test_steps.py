@@ -32,7 +32,8 @@ from quorate.metadata.zookeeper.tree import all_znodes
 from quorate.metadata.zookeeper.tree_dump import Dump, dump_lines
 from tests.admin import command
 from tests.admin.command import Ran, check_golden
-from tests.admin.commands.test_documented_shapes import EXAMPLES, members
+from tests.admin.commands.documented_json import EXAMPLES
+from tests.compatibility.record import members
 from tests.metadata.zookeeper.faulty import FaultyServer
 from tests.metadata.zookeeper.kafka_znodes.trees import (
     ARTEFACTS,

@@ -12,7 +12,7 @@ from quorate.metadata.raft.log.layout import snapshot_name
 from quorate.metadata.records import FeatureLevelRecord
 from tests.admin.disks import Disk
 from tests.metadata.image.format_2 import in_format_2
-from tests.metadata.image.test_packed import LEVEL, topic
+from tests.metadata.image.snapshots import LEVEL, topic
 
 
 def node_with(path, records_of):

@@ -15,11 +15,10 @@ from quorate.admin.directories import kraft_export, kraft_import
 from quorate.admin.directories.kraft_directory import KraftDirectoryRefused, read_kraft_directory
 from quorate.admin.directories.offline_log import LogFiles, Piece
 from quorate.admin.errors import Refused
-from quorate.metadata.ids import Endpoint, NodeId, random_uuid
+from quorate.metadata.ids import NodeId
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.directory import open_directory
 from quorate.metadata.raft.log.errors import AlreadyFormatted
-from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.raft.log.segments import LogConfig
 from quorate.metadata.records import (
     BeginTransactionRecord,
@@ -30,15 +29,9 @@ from quorate.metadata.records import (
     VotersRecord,
 )
 from quorate.metadata.records.kafka_format import decode_batches, encode_batch
-from tests.admin.commands.test_documented_shapes import check_documented
-from tests.metadata.records.test_kafka_logs import ARTEFACTS, CASES, load
-
-_RNG = random.Random(3)
-IDS = (11, 12, 13)
-VOTERS = [
-    InitialVoter(id=NodeId(id), host="127.0.0.1", port=9090 + id, directory_id=random_uuid(_RNG))
-    for id in IDS
-]
+from tests.admin.commands.documented_json import check_documented
+from tests.admin.directories.kraft_imports import IDS, VOTERS, finalized, imported
+from tests.metadata.records.kafka_logs import ARTEFACTS, CASES, load
 
 
 @pytest.fixture
@@ -58,18 +51,6 @@ def kraft(tmp_path):
         return target
 
     return made
-
-
-def imported(source, directory, node_id=11, initial=VOTERS):
-    return kraft_import.import_kraft(
-        source,
-        directory=directory,
-        node_id=NodeId(node_id),
-        listener="CONTROLLER",
-        endpoint=Endpoint("CONTROLLER", "127.0.0.1", 9090 + node_id),
-        initial=initial,
-        rng=random.Random(7),
-    )
 
 
 def batches(directory):
@@ -259,19 +240,6 @@ def test_import_refuses_unsupported_feature_levels_with_a_remedy(kraft, feature,
     with pytest.raises(Refused) as caught:
         kraft_import.read_source([directory])
     assert why in caught.value.text()
-
-
-def finalized(directory, levels):
-    """The directory with a batch more, which finalizes these features."""
-    segment = next((directory / "__cluster_metadata-0").glob("*.log"))
-    last = [*decode_batches(segment.read_bytes())][-1]
-    more = attrs.evolve(
-        last,
-        base_offset=last.base_offset + len(last.records),
-        records=tuple(FeatureLevelRecord(name=name, feature_level=level) for name, level in levels.items()),
-    )
-    segment.write_bytes(segment.read_bytes() + encode_batch(more))
-    return directory
 
 
 def test_a_cluster_with_the_default_levels_of_4_4_0_is_imported(kraft, tmp_path):

@@ -5,7 +5,7 @@ import uuid
 import pytest
 
 from quorate.testing import ensemble
-from tests.testing.test_local_ensemble import client_of
+from tests.testing.kazoo_client import client_of
 
 
 @pytest.fixture(scope="module")

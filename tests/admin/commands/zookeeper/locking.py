@@ -8,7 +8,7 @@ import sys
 import threading
 
 from tests.admin.command import environment
-from tests.testing.test_local_ensemble import WITHIN_S
+from tests.testing.kazoo_client import WITHIN_S
 
 QUORATE = [sys.executable, "-P", "-m", "quorate.admin"]
 DEFAULT_SIGNALS = ["env", "--default-signal"]

@@ -15,8 +15,8 @@ from quorate.admin.commands.zookeeper import guard
 from quorate.metadata import system
 from tests.admin.command import environment
 from tests.admin.commands.zookeeper.locking import has_no_writer, started
-from tests.platforms.test_demo_and_examples import AS_MACOS
-from tests.testing.test_local_ensemble import WITHIN_S
+from tests.platforms.environments import AS_MACOS
+from tests.testing.kazoo_client import WITHIN_S
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

@@ -9,7 +9,7 @@ import pytest
 from quorate.testing import ensemble
 from tests.admin.command import quorate
 from tests.admin.commands.zookeeper.locking import locking, until_queued, words
-from tests.testing.test_local_ensemble import WITHIN_S, client_of
+from tests.testing.kazoo_client import WITHIN_S, client_of
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

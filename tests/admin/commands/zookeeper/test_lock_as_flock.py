@@ -23,8 +23,8 @@ from tests.admin.commands.zookeeper.locking import (
     until_queued,
     words,
 )
-from tests.platforms.test_demo_and_examples import AS_MACOS
-from tests.testing.test_local_ensemble import WITHIN_S
+from tests.platforms.environments import AS_MACOS
+from tests.testing.kazoo_client import WITHIN_S
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

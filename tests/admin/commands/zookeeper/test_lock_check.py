@@ -10,7 +10,7 @@ from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
 from tests.ensemble.memory_rig import TIMEOUT_MS, MemoryRig
-from tests.testing.test_local_ensemble import WITHIN_S
+from tests.testing.kazoo_client import WITHIN_S
 
 
 def test_a_probe_waits_for_the_leader_although_the_lease_allows_reads():

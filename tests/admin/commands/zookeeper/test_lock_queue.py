@@ -17,7 +17,7 @@ from quorate.admin.commands.zookeeper.lock_queue import Contender
 from tests.admin.command import quorate
 from tests.admin.commands.zookeeper.locking import DEFAULT_SIGNALS, locking, words
 from tests.metadata.zookeeper.faulty import FaultyServer
-from tests.testing.test_local_ensemble import WITHIN_S
+from tests.testing.kazoo_client import WITHIN_S
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

@@ -18,17 +18,14 @@ from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address, SecurityProtocol
 from quorate.metadata.network.connection import CallFailed, ConnectFailed, Connection, FailureKind, negotiate
-from quorate.metadata.network.listener import Listener
 from quorate.metadata.network.security.client_login import ClientLogin
 from quorate.metadata.network.security.jaas import PLAIN as PLAIN_MODULE
 from quorate.metadata.network.security.jaas import LoginEntry
-from quorate.metadata.network.security.listener_security import ListenerSecurity
 from quorate.metadata.network.security.principals import parse_rules
 from quorate.metadata.network.security.settings import (
     ClientSettings,
     ListenerSettings,
     SaslClientSettings,
-    SaslServerSettings,
     StoreSource,
     TlsSettings,
 )
@@ -36,14 +33,12 @@ from quorate.metadata.protocol.brokers import UnregisterBrokerRequest
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse
 from quorate.metadata.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from quorate.metadata.protocol.table import API_VERSIONS
-from tests.metadata.network.security.fake_credentials import FakeCredentials
-from tests.metadata.network.streams import Client, MemorySource, settled
-from tests.metadata.network.test_listener import RecordingService, unregister
+from tests.metadata.network.listener_rig import unregister
+from tests.metadata.network.security.secured_listener import ALL, HERE, RunningListener, sasl, serving
+from tests.metadata.network.streams import Client, settled
 from tests.secured import Certificates
 
 ALICE = LoginEntry(PLAIN_MODULE, {"username": "alice", "password": "secret"})
-HERE = Address("localhost", 9092)
-ALL = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
 
 
 @pytest.fixture(scope="module")
@@ -56,51 +51,7 @@ def node(certificates: Certificates) -> StoreSource:
     return StoreSource(path=certificates.issue("node.pem", "localhost", common_name="node"))
 
 
-def sasl(protocol: SecurityProtocol = SecurityProtocol.SASL_PLAINTEXT, **own: Any) -> ListenerSettings:
-    return ListenerSettings(
-        name="EXTERNAL",
-        protocol=protocol,
-        sasl=SaslServerSettings(mechanisms=ALL, **own),
-        failure_delay_ms=100,
-    )
-
-
 PLAINTEXT = ListenerSettings(name="EXTERNAL", protocol=SecurityProtocol.PLAINTEXT)
-
-
-class RunningListener:
-    def __init__(
-        self,
-        service: RecordingService,
-        source: MemorySource,
-        listener: Listener,
-        credentials: FakeCredentials,
-    ) -> None:
-        self.service = service
-        self.source = source
-        self.listener = listener
-        self.credentials = credentials
-
-    def connect(self) -> Client:
-        return self.source.connect()
-
-    async def principal(self, client: Client) -> str:
-        """The principal that the service gets for this client."""
-        before = len(self.service.calls)
-        await client.send(unregister(1), 0, 1)
-        await settled(lambda: len(self.service.calls) > before)
-        return self.service.calls[-1].principal
-
-
-@asynccontextmanager
-async def serving(asks: ListenerSettings) -> AsyncIterator[RunningListener]:
-    service, source, credentials = RecordingService(at_once=True), MemorySource(), FakeCredentials()
-    security = ListenerSecurity(asks, credentials, wall_ms=lambda: int(trio.current_time() * 1000))
-    listener = Listener("EXTERNAL", service, security=security)
-    async with trio.open_nursery() as nursery:
-        await nursery.start(listener.serve, [source])
-        yield RunningListener(service, source, listener, credentials)
-        nursery.cancel_scope.cancel()
 
 
 async def handshake(client: Client, mechanism: str = "PLAIN", version: int = 1) -> ErrorCode:

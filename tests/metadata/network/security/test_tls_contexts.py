@@ -16,8 +16,8 @@ from quorate.metadata.network.security.listener_security import ListenerSecurity
 from quorate.metadata.network.security.settings import ListenerSettings, StoreSource, TlsSettings, TlsUse
 from quorate.metadata.network.security.tls import TlsConfigError
 from quorate.metadata.network.security.tls_contexts import TlsContexts
+from tests.metadata.network.listener_rig import RecordingService
 from tests.metadata.network.security.fake_credentials import FakeCredentials
-from tests.metadata.network.test_listener import RecordingService
 from tests.pki import CLIENT, DAY, NOW, SERVER, authority, issue, presented_by
 
 CA, OTHER_CA = authority("ca"), authority("other")

@@ -10,7 +10,7 @@ from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
 from quorate.metadata.raft.core import addresses
 from quorate.metadata.raft.core.effects import Peer, SendRequest
 from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import PeerFailure, RequestFailed, ResponseReceived
+from quorate.metadata.raft.core.events import PeerFailure, ResponseReceived
 from quorate.metadata.raft.core.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
@@ -27,6 +27,7 @@ from quorate.metadata.raft.core.messages import (
     VoteRequest,
     VoteResponse,
 )
+from tests.metadata.raft.core.steps import fail, leading, next_fetch
 from tests.paper.rig import KEYS, CoreRig, endpoint
 
 NEW = Endpoint("CONTROLLER", "new-host", 1)
@@ -35,19 +36,6 @@ VOTERS = CoreRig().core.voters
 
 def asked(rig: CoreRig, kind: type[Request], node: int) -> SendRequest:
     return next(one for one, _ in rig.sent(kind) if one.peer.id == node)
-
-
-def fail(rig: CoreRig, request: SendRequest, failure: PeerFailure) -> None:
-    rig.step(RequestFailed(request.correlation, failure))
-
-
-def leading(**options: object) -> CoreRig:
-    rig = CoreRig(**options)  # type: ignore[arg-type]
-    rig.become_leader()
-    rig.flushed()
-    rig.fetch(2)
-    assert rig.core.high_watermark == rig.core.log.end.offset
-    return rig
 
 
 # ---- finding a voter
@@ -324,12 +312,6 @@ def test_an_observer_without_voters_asks_any_reachable_node() -> None:
     rig = CoreRig(me=4, voters=())
     ((one, _),) = rig.sent(FetchRequest)
     assert one.peer.voters is None
-
-
-def next_fetch(rig: CoreRig) -> SendRequest:
-    while not rig.sent(FetchRequest):
-        rig.until_timeout()
-    return rig.sent(FetchRequest)[0][0]
 
 
 def refer_to_leader(rig: CoreRig, at: Endpoint) -> None:

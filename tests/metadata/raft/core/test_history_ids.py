@@ -25,7 +25,7 @@ from quorate.metadata.raft.messages_codec import (
     response_from_wire,
     response_to_wire,
 )
-from tests.metadata.raft.core.test_recovery_ids import REQUESTS, fetch_of
+from tests.metadata.raft.core.steps import REQUESTS, fetch_of
 from tests.metadata.raft.log.building import batch
 from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
 

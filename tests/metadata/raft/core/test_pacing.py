@@ -8,7 +8,7 @@ from quorate.metadata.raft.core.events import CommitAwaited, PeerFailure, Resign
 from quorate.metadata.raft.core.messages import FetchRequest
 from quorate.metadata.raft.core.pacing import PROMPT_FOR_MS, STEP_MS, Pace
 from quorate.metadata.raft.core.roles import Leader
-from tests.metadata.raft.core.test_addresses import fail, leading, next_fetch
+from tests.metadata.raft.core.steps import fail, leading, next_fetch
 from tests.paper.rig import KEYS, CoreRig
 
 

@@ -6,13 +6,12 @@ import attrs
 import pytest
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated
-from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey, quorum_name
+from quorate.metadata.ids import Epoch, NodeId, OffsetAndEpoch, ReplicaKey, quorum_name
 from quorate.metadata.raft.core.effects import Effects, RejectClusterId
 from quorate.metadata.raft.core.events import RequestReceived, ResponseReceived, Token
 from quorate.metadata.raft.core.messages import (
     AddVoterRequest,
     BeginQuorumEpochRequest,
-    EndQuorumEpochRequest,
     FetchRequest,
     FetchResponse,
     LeaderAndEpoch,
@@ -23,6 +22,7 @@ from quorate.metadata.raft.core.replication import is_unelected
 from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire, response_to_wire
 from quorate.metadata.records import VersionRange, Voter
 from quorate.metadata.records.batch import RecordBatch
+from tests.metadata.raft.core.steps import REQUESTS, fetch_of
 from tests.metadata.records.building import recovery, recovery_batches
 from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
 
@@ -32,27 +32,6 @@ OLD, MINE, OTHER = (quorum_name("c", one) for one in (None, OURS, THEIRS))
 
 def receive(rig: CoreRig, request: Request, said: str | None) -> Effects:
     return rig.step(RequestReceived(Token(99), request, said))
-
-
-def fetch_of(replica: ReplicaKey, epoch: int = 3) -> FetchRequest:
-    return FetchRequest(
-        replica=replica,
-        epoch=Epoch(epoch),
-        offset=Offset(0),
-        last_fetched_epoch=Epoch(0),
-        max_wait_ms=0,
-        max_bytes=1,
-    )
-
-
-REQUESTS = {
-    "vote": lambda rig: rig.vote_request(2, epoch=5000),
-    "pre-vote": lambda rig: rig.vote_request(2, epoch=5000, pre_vote=True),
-    "begin": lambda rig: BeginQuorumEpochRequest(
-        epoch=Epoch(5000), leader_id=NodeId(2), voter=KEYS[1], endpoints=(endpoint(2),)
-    ),
-    "end": lambda rig: EndQuorumEpochRequest(epoch=Epoch(5000), leader_id=NodeId(2), preferred=()),
-}
 
 
 @pytest.mark.parametrize("kind", REQUESTS)

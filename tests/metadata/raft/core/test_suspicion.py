@@ -5,7 +5,7 @@ import pytest
 
 from quorate.metadata.raft.core.events import PeerFailure, RequestFailed
 from quorate.metadata.raft.core.messages import FetchRequest
-from tests.paper.test_raft import following
+from tests.paper.roles import following
 
 
 @pytest.mark.parametrize(("leader", "least_ms", "most_ms"), [(3, 10, 24), (2, 80, 150)])

@@ -32,7 +32,7 @@ def rewrite(cases: Mapping[str, Case]) -> None:
 
 
 if __name__ == "__main__":
-    from tests.metadata.raft.log import test_directory, test_recovery
+    from tests.metadata.raft.log import damaged_logs, directories
 
-    rewrite(test_recovery.REFUSALS)
-    rewrite(test_directory.REFUSALS)
+    rewrite(damaged_logs.REFUSALS)
+    rewrite(directories.REFUSALS)

@@ -15,7 +15,7 @@ from quorate.metadata.raft.log.layout import segment_name
 from quorate.metadata.raft.log.segments import LogConfig, SegmentedLog
 from tests.metadata.raft.log.building import everything, point, row, write_snapshot
 from tests.metadata.raft.log.faulty_files import FaultyFiles
-from tests.metadata.raft.log.test_while_flushing import HERE, InterruptedFiles
+from tests.metadata.raft.log.interrupted_files import HERE, InterruptedFiles
 
 ONE_BATCH_PER_SEGMENT = LogConfig(
     segment_bytes=1, preallocate_bytes=1, reserve_bytes=100, tail_cache_batches=1

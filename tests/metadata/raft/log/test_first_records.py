@@ -19,7 +19,7 @@ from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records import FeatureLevelRecord, OpaqueRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.features import format_records
-from tests.metadata.raft.log.test_directory import VERSION, opened, plan
+from tests.metadata.raft.log.directories import VERSION, opened, plan
 
 
 def test_format_stores_the_first_records_for_bootstrap(tmp_path: Path) -> None:

@@ -5,13 +5,13 @@ missing below the bound of a later batch or of the flushed mark stops the start.
 """
 
 import shutil
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 from crc32c import crc32c
 
-from quorate.metadata.ids import Epoch, Offset
+from quorate.metadata.ids import Offset
 from quorate.metadata.raft.log.errors import (
     CorruptLog,
     LogStartsTooLate,
@@ -29,8 +29,7 @@ from quorate.metadata.raft.log.layout import (
     snapshot_name,
 )
 from quorate.metadata.raft.log.recovery import RecoveryReport, survey
-from quorate.metadata.raft.log.segments import LogConfig, SegmentedLog
-from quorate.metadata.records.batch import HEADER_BYTES, RecordBatch
+from quorate.metadata.records.batch import RecordBatch
 from tests.metadata.raft.log.building import (
     batch,
     control,
@@ -43,52 +42,22 @@ from tests.metadata.raft.log.building import (
     voters,
     write_snapshot,
 )
-from tests.metadata.raft.log.golden import Case, error_text_of, expected
-
-CONFIG = LogConfig(preallocate_bytes=4096, reserve_bytes=4096)
-ONE_EACH = LogConfig(segment_bytes=1, preallocate_bytes=4096, reserve_bytes=4096)
-BATCH = PREFIX_BYTES + len(batch(0).data)
-"""The size of one batch in a segment."""
-
-
-def open_log(directory: Path, config: LogConfig = CONFIG) -> tuple[SegmentedLog, RecoveryReport]:
-    return SegmentedLog.open(RealFiles(), directory, config)
-
-
-def log_of(
-    directory: Path, batches: Sequence[RecordBatch], *, flushed: int = 0, config: LogConfig = CONFIG
-) -> None:
-    """A closed log of these batches; those below `flushed` are known to be flushed, by the mark."""
-    log, _ = open_log(directory, config)
-    log.append(batches, Offset(0))
-    log.flush()
-    log.close()
-    mark(directory, flushed)
-
-
-def mark(directory: Path, flushed: int) -> None:
-    (directory / FLUSHED).write_bytes(pack_mark(Offset(flushed)))
-
-
-def segment(directory: Path, base: int = 0) -> Path:
-    return directory / segment_name(Offset(base))
-
-
-def flip(path: Path, position: int) -> None:
-    data = bytearray(path.read_bytes())
-    data[position] ^= 0x10
-    path.write_bytes(data)
-
-
-def overwrite(path: Path, position: int, new: bytes) -> None:
-    data = bytearray(path.read_bytes())
-    data[position : position + len(new)] = new
-    path.write_bytes(data)
-
-
-def placed(one: RecordBatch, *, base: int, position: int, flushed: int = 0) -> bytes:
-    """A batch with the prefix that this node would give it there."""
-    return pack_prefix(Offset(base), position, Offset(flushed), one.data) + one.data
+from tests.metadata.raft.log.damaged_logs import (
+    BATCH,
+    ONE_EACH,
+    REFUSALS,
+    flip,
+    hole_inside,
+    log_of,
+    open_log,
+    overwrite,
+    placed,
+    segment,
+    snapshot_digest,
+    starts_too_late,
+    unknown_type,
+)
+from tests.metadata.raft.log.golden import error_text_of, expected
 
 
 def reopened(directory: Path) -> tuple[list[RecordBatch], RecoveryReport]:
@@ -435,175 +404,6 @@ def test_recovery_rebuilds_epochs_and_voters_across_segments(tmp_path: Path) -> 
 # ---- refusals, with their texts --------------------------------------------------------------------------
 
 
-def opening_error(directory: Path) -> str:
-    try:
-        log, _ = open_log(directory)
-    except StorageRefused as refused:
-        return str(refused)
-    log.close()
-    raise AssertionError("this log was not refused")
-
-
-def _bad_below_mark(directory: Path) -> str:
-    log_of(directory, row(4), flushed=6)
-    flip(segment(directory), BATCH + 40)
-    return opening_error(directory)
-
-
-def _bad_below_prefix(directory: Path) -> str:
-    log_of(directory, row(3))
-    flip(segment(directory), BATCH + 3)
-    overwrite(segment(directory), 3 * BATCH, placed(batch(6), base=0, position=3 * BATCH, flushed=6))
-    return opening_error(directory)
-
-
-def _short(directory: Path) -> str:
-    log_of(directory, row(4), flushed=8)
-    with segment(directory).open("r+b") as file:
-        file.truncate(3 * BATCH)
-    return opening_error(directory)
-
-
-def _segment_missing(directory: Path) -> str:
-    log_of(directory, row(4), config=ONE_EACH, flushed=8)
-    segment(directory, 4).unlink()
-    return opening_error(directory)
-
-
-def _all_missing(directory: Path) -> str:
-    log_of(directory, row(4), flushed=8)
-    segment(directory).unlink()
-    return opening_error(directory)
-
-
-def _overlap(directory: Path) -> str:
-    log_of(directory, row(4), flushed=8)
-    segment(directory, 4).write_bytes(placed(batch(4), base=4, position=0))
-    return opening_error(directory)
-
-
-def _hole_inside(directory: Path) -> str:
-    log_of(directory, row(2))
-    overwrite(segment(directory), 2 * BATCH, placed(batch(6), base=0, position=2 * BATCH))
-    return opening_error(directory)
-
-
-def _epochs_backwards(directory: Path) -> str:
-    log_of(directory, row(2, epoch=5))
-    overwrite(segment(directory), 2 * BATCH, placed(batch(4, 3), base=0, position=2 * BATCH))
-    return opening_error(directory)
-
-
-def _epochs_backwards_between_segments(directory: Path) -> str:
-    log_of(directory, row(2, epoch=5))
-    segment(directory, 4).write_bytes(placed(batch(4, 3), base=4, position=0))
-    return opening_error(directory)
-
-
-def _payload(directory: Path, old: bytes, new: bytes) -> str:
-    """An intact batch with a record that only a later release could write."""
-    good = batch(4)
-    payload = bytes(good.payload)
-    assert payload.count(old) == 1
-    other = RecordBatch.seal_payload(
-        payload.replace(old, new), record_count=2, base_offset=Offset(4), epoch=Epoch(1), append_time_ms=1
-    )
-    log_of(directory, row(2), flushed=4)
-    overwrite(segment(directory), 2 * BATCH, placed(other, base=0, position=2 * BATCH))
-    return opening_error(directory)
-
-
-def _unknown_type(directory: Path) -> str:
-    return _payload(directory, b"\x82\x14\x00", b"\x82\x18\x63\x00")  # NoOp's api key 20 becomes 99
-
-
-def _unknown_version(directory: Path) -> str:
-    return _payload(directory, b"\x82\x14\x00", b"\x82\x14\x09")
-
-
-def _snapshot(directory: Path, content: bytes) -> str:
-    log_of(directory, row(4), flushed=8)
-    (directory / snapshot_name(point(4, 1))).write_bytes(content)
-    return opening_error(directory)
-
-
-def _snapshot_no_footer(directory: Path) -> str:
-    return _snapshot(directory, b"".join(one.data for one in snapshot_batches(point(4, 1))[:-1]))
-
-
-def _snapshot_digest(directory: Path) -> str:
-    """Every batch is intact, but one is from another snapshot. Only the footer's digest shows it."""
-    batches = snapshot_batches(point(4, 1))
-    other = snapshot_batches(point(4, 1), fill=21)
-    batches[2] = other[2]
-    return _snapshot(directory, b"".join(one.data for one in batches))
-
-
-def _snapshot_count(directory: Path) -> str:
-    batches = snapshot_batches(point(4, 1))
-    fewer = snapshot_batches(point(4, 1), data=2)[-1].data
-    moved = RecordBatch.seal_payload(
-        bytes(fewer[HEADER_BYTES:]),
-        record_count=1,
-        base_offset=batches[-1].base_offset,
-        epoch=Epoch(1),
-        append_time_ms=7_000,
-        is_control=True,
-    )
-    return _snapshot(directory, b"".join(one.data for one in (*batches[:-1], moved)))
-
-
-def _snapshot_flipped(directory: Path) -> str:
-    data = bytearray(snapshot_bytes(point(4, 1)))
-    data[len(data) // 2] ^= 1
-    return _snapshot(directory, bytes(data))
-
-
-def _snapshot_empty(directory: Path) -> str:
-    return _snapshot(directory, b"")
-
-
-def _snapshot_of_another_id(directory: Path) -> str:
-    return _snapshot(directory, snapshot_bytes(point(6, 1)))
-
-
-def _starts_too_late(directory: Path) -> str:
-    log_of(directory, row(4), config=ONE_EACH, flushed=8)
-    (directory / snapshot_name(point(4, 1))).write_bytes(snapshot_bytes(point(4, 1)))
-    for base in (0, 2, 4):
-        segment(directory, base).unlink()
-    return opening_error(directory)
-
-
-def _starts_too_late_without_snapshot(directory: Path) -> str:
-    log_of(directory, row(4), config=ONE_EACH, flushed=8)
-    segment(directory, 0).unlink()
-    return opening_error(directory)
-
-
-REFUSALS: dict[str, Case] = {
-    "bad-below-mark": _bad_below_mark,
-    "bad-below-prefix": _bad_below_prefix,
-    "short": _short,
-    "segment-missing": _segment_missing,
-    "all-missing": _all_missing,
-    "overlap": _overlap,
-    "hole-inside": _hole_inside,
-    "epochs-backwards": _epochs_backwards,
-    "epochs-backwards-between-segments": _epochs_backwards_between_segments,
-    "unknown-type": _unknown_type,
-    "unknown-version": _unknown_version,
-    "snapshot-no-footer": _snapshot_no_footer,
-    "snapshot-digest": _snapshot_digest,
-    "snapshot-count": _snapshot_count,
-    "snapshot-flipped": _snapshot_flipped,
-    "snapshot-empty": _snapshot_empty,
-    "snapshot-of-another-id": _snapshot_of_another_id,
-    "starts-too-late": _starts_too_late,
-    "starts-too-late-without-snapshot": _starts_too_late_without_snapshot,
-}
-
-
 @pytest.mark.parametrize("name", REFUSALS)
 def test_recovery_errors_match_their_golden_texts(tmp_path: Path, name: str) -> None:
     assert error_text_of(REFUSALS[name], tmp_path) == expected(name)
@@ -612,10 +412,10 @@ def test_recovery_errors_match_their_golden_texts(tmp_path: Path, name: str) -> 
 @pytest.mark.parametrize(
     ("case", "kind"),
     [
-        (_unknown_type, UnknownRecord),
-        (_snapshot_digest, SnapshotRefused),
-        (_starts_too_late, LogStartsTooLate),
-        (_hole_inside, CorruptLog),
+        (unknown_type, UnknownRecord),
+        (snapshot_digest, SnapshotRefused),
+        (starts_too_late, LogStartsTooLate),
+        (hole_inside, CorruptLog),
     ],
 )
 def test_each_kind_of_damage_raises_its_own_error_class(
@@ -629,7 +429,7 @@ def test_each_kind_of_damage_raises_its_own_error_class(
 def test_a_start_decodes_only_the_first_records_and_verification_all(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    _unknown_type(tmp_path)
+    unknown_type(tmp_path)
     monkeypatch.setattr("quorate.metadata.raft.log.recovery._DECODED_AT_START", 4)
     survey(RealFiles(), tmp_path, "update").close()
     with pytest.raises(UnknownRecord):

@@ -3,14 +3,12 @@ lock. One thread thus reproduces an interleaving of two."""
 
 import random
 from collections.abc import Callable
-from pathlib import Path
 
 import pytest
 
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Offset
-from quorate.metadata.raft.log.files import Mode, read_whole
-from quorate.metadata.raft.log.layout import FLUSHED, segment_name, unpack_mark
+from quorate.metadata.raft.log.layout import segment_name
 from quorate.metadata.raft.log.segments import LogConfig, SegmentedLog
 from tests.metadata.raft.log.building import (
     batch,
@@ -21,41 +19,10 @@ from tests.metadata.raft.log.building import (
     snapshot_bytes,
     write_snapshot,
 )
-from tests.metadata.raft.log.faulty_files import FaultyFile, FaultyFiles
+from tests.metadata.raft.log.faulty_files import FaultyFiles
+from tests.metadata.raft.log.interrupted_files import HERE, InterruptedFiles
 
-HERE = Path("/directory")
 TWO_A_SEGMENT = LogConfig(segment_bytes=300, preallocate_bytes=100, reserve_bytes=100)
-
-
-class _File(FaultyFile):
-    def fdatasync(self) -> None:
-        """This flush does not cover later writes."""
-        super().fdatasync()
-        disk = self._disk
-        assert isinstance(disk, InterruptedFiles)
-        meanwhile, disk.meanwhile = disk.meanwhile, None
-        if meanwhile is not None:
-            meanwhile()
-
-    def close(self) -> None:
-        super().close()
-        self._disk.closed.append(self._path.name)  # type: ignore[attr-defined]
-
-
-class InterruptedFiles(FaultyFiles):
-    """Calls `meanwhile` after the next fdatasync, before the flush continues."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.meanwhile: Callable[[], None] | None = None
-        self.closed: list[str] = []
-
-    def open(self, path: Path, mode: Mode) -> FaultyFile:
-        file = super().open(path, mode)
-        return _File(self, file._inode, path)
-
-    def mark(self) -> int | None:
-        return unpack_mark(read_whole(self, HERE / FLUSHED))
 
 
 def opened(files: FaultyFiles) -> SegmentedLog:

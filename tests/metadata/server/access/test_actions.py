@@ -14,9 +14,9 @@ from quorate.metadata.server.access import actions
 from quorate.metadata.server.access.actions import INQUIRIES, Inquiry
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
 from quorate.metadata.server.log_levels import LOG_LEVELS
-from tests.broker import test_access as at_broker
+from tests.broker import authorizing_broker
 from tests.controller.cluster_state import ClusterState
-from tests.controller.test_access import decided
+from tests.controller.server_rig import decided
 from tests.metadata.network.security.cases import BROKER_READS, READS, SECRET, WRITES
 
 RULES = {
@@ -85,7 +85,7 @@ def test_every_api_that_is_authorized_by_resource_has_an_inquiry_and_a_request_h
     by_resource = {
         key for key, api in APIS.items() if Access.PER_RESOURCE in (api.access, api.access_at_controllers)
     }
-    by_resource &= at_broker.AuthorizingBroker().server.serves | {kind.api_key for kind in HANDLERS}
+    by_resource &= authorizing_broker.AuthorizingBroker().server.serves | {kind.api_key for kind in HANDLERS}
 
     assert {kind.api_key for kind in INQUIRIES} == by_resource == {request.api_key for request, _ in REQUESTS}
 
@@ -100,7 +100,7 @@ def test_handlers_check_only_what_the_authorizer_was_asked(rule):
         elif type(request) in HANDLERS:
             decided(STATE.context(permits=permits, principal="User:alice"), request)
         else:
-            broker = at_broker.AuthorizingBroker(delegation_token_secret_key="secret")
+            broker = authorizing_broker.AuthorizingBroker(delegation_token_secret_key="secret")
             broker.image = STATE.image
             with (
                 mock.patch.object(RequestAuthorizer, "permits", return_value=permits),

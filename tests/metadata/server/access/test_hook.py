@@ -18,7 +18,7 @@ from quorate.metadata.server.access.actions import MAX_ACTIONS
 from quorate.metadata.server.access.authorizer import Authorizer
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
 from tests.controller.cluster_state import ClusterState
-from tests.controller.test_server import Sent
+from tests.controller.server_rig import Sent
 
 RETRY = ErrorCode.request_timed_out
 

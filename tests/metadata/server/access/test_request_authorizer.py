@@ -12,15 +12,15 @@ from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permissio
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
-from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.envelope import EnvelopeRequest
 from quorate.metadata.protocol.error_responses import retriable_code
-from quorate.metadata.protocol.table import APIS, Access, decode_response, encode_request, has_error
+from quorate.metadata.protocol.table import APIS, Access, has_error
 from quorate.metadata.server.access.authorizer import Authorizer
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
 from tests.metadata.network.security.rights import ALICE, Right, acl_records, on_cluster
 from tests.metadata.protocol.messages import values
+from tests.metadata.server.access.recorded_call import RecordedCall
 
 NODE = "User:node"
 AUTHORIZER = Authorizer(super_users=frozenset({NODE}))
@@ -35,35 +35,6 @@ ON_CLUSTER = [
     Operation.ALTER_CONFIGS,
 ]
 ALSO_BY = {Operation.DESCRIBE: {Operation.ALTER}, Operation.DESCRIBE_CONFIGS: {Operation.ALTER_CONFIGS}}
-
-
-class RecordedCall:
-    """One call of a principal, and its responses."""
-
-    def __init__(self, request: Any, version: int, principal: str) -> None:
-        self.version = version
-        self.frames: list[bytes] = []
-        self.is_abandoned = False
-        self.call = Call(
-            self,
-            encode_request(request, version, 1, None)[4:],
-            principal=principal,
-            client_host="10.0.0.7",
-            listener_name="X",
-            connection_id=1,
-            received_ms=0,
-        )
-
-    def deliver(self, call: Call, response: Any, data: bytes) -> None:
-        self.frames.append(data)
-
-    def abandon(self, call: Call) -> None:
-        self.is_abandoned = True
-
-    @property
-    def answer(self) -> Any:
-        (frame,) = self.frames
-        return decode_response(self.call.api_key, self.version, frame[4:])
 
 
 def asked(api: Any, principal: str = ALICE) -> RecordedCall:

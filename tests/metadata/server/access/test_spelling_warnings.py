@@ -13,7 +13,7 @@ from quorate.metadata.records import ClientQuotaRecord, DelegationTokenRecord, Q
 from quorate.metadata.server.access.authorizer import Authorizer
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
 from tests.metadata.network.security.rights import acl_records, on_topic
-from tests.metadata.server.access.test_request_authorizer import RecordedCall
+from tests.metadata.server.access.recorded_call import RecordedCall
 
 NEW, FORMER, EVERYONE = r"User:CN=team\=red", "User:CN=team=red", "User:*"
 ALLOW, DENY = Permission.ALLOW, Permission.DENY

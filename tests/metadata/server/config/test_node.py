@@ -12,16 +12,7 @@ from quorate.metadata.network.addresses import Address, SecurityProtocol
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.config.node_checks import process_roles
 from quorate.metadata.server.config.settings import InvalidSettings, RawSettings
-
-CONTROLLER = {
-    "process.roles": "controller",
-    "node.id": "1",
-    "controller.listener.names": "CONTROLLER",
-    "listeners": "CONTROLLER://one:9093",
-    "controller.quorum.bootstrap.servers": "one:9093,two:9093",
-    "metadata.log.dir": "data",
-}
-BROKER = CONTROLLER | {"process.roles": "broker", "node.id": "4", "listeners": "PLAINTEXT://four:9092"}
+from tests.metadata.server.config.minimal import BROKER, CONTROLLER
 
 
 def test_a_controller_has_kafkas_defaults() -> None:

@@ -5,7 +5,7 @@ import pytest
 from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.server.config.settings import RawSettings
-from tests.metadata.server.config.test_node import BROKER, CONTROLLER
+from tests.metadata.server.config.minimal import BROKER, CONTROLLER
 
 
 def warnings_of(values: dict[str, str]) -> dict[str, str]:

@@ -3,8 +3,6 @@
 Each answer that is kept away from brokers here was tried on real ones; the package's docstring says what they did.
 """
 
-from typing import Any
-
 import attrs
 import pytest
 
@@ -40,44 +38,8 @@ from quorate.metadata.server.kafka_brokers.fetch import (
     snapshot_to_kafka,
 )
 from tests.metadata.raft.log.building import batch, control, point
+from tests.metadata.server.kafka_brokers.fetch_rig import BROKER, LEADER, asking, asking_for_snapshot
 from tests.paper.rig import KEYS
-
-BROKER = KEYS[5]
-LEADER = raft.LeaderAndEpoch(Epoch(4), NodeId(2), Endpoint("CONTROLLER", "host-2", 9002))
-
-
-def asking(offset: int = 10, **fields: Any) -> wire.FetchRequest:
-    """As Kafka 4.x asks."""
-    partition = wire.FetchPartition(
-        partition=0,
-        current_leader_epoch=4,
-        fetch_offset=offset,
-        last_fetched_epoch=3,
-        partition_max_bytes=0,
-        replica_directory_id=BROKER.directory_id,  # type: ignore[arg-type]
-        high_watermark=-1,
-        **fields,
-    )
-    return wire.FetchRequest(
-        cluster_id="c",
-        replica_state=wire.FetchReplicaState(replica_id=BROKER.id),
-        max_wait_ms=500,
-        min_bytes=0,
-        max_bytes=1024 * 1024,
-        topics=(wire.FetchTopic(topic_id=METADATA_TOPIC_ID, partitions=(partition,)),),
-    )
-
-
-def asking_for_snapshot(name: str = METADATA_TOPIC) -> wire.FetchSnapshotRequest:
-    partition = wire.FetchSnapshotRequestPartitionSnapshot(
-        partition=0,
-        current_leader_epoch=4,
-        snapshot_id=wire.SnapshotId(end_offset=8, epoch=3),
-        position=100,
-        replica_directory_id=BROKER.directory_id,  # type: ignore[arg-type]
-    )
-    topic = wire.FetchSnapshotRequestTopicSnapshot(name=name, partitions=(partition,))
-    return wire.FetchSnapshotRequest(cluster_id="c", replica_id=BROKER.id, max_bytes=7, topics=(topic,))
 
 
 def told(

@@ -1,7 +1,7 @@
 """The way of a Kafka broker's Fetch and FetchSnapshot through a controller: to the core as an observer's, and back."""
 
 import itertools
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 from unittest import mock
@@ -13,9 +13,7 @@ import trio.testing
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC_ID, Endpoint, Offset
-from quorate.metadata.network.call import Call
 from quorate.metadata.protocol import raft as wire
-from quorate.metadata.protocol.table import APIS, decode_response, encode_request
 from quorate.metadata.raft.core import messages as raft
 from quorate.metadata.raft.disk.free_space import FreeSpace
 from quorate.metadata.records import ConfigRecord
@@ -28,52 +26,22 @@ from quorate.metadata.server.kafka_brokers.service import (
     KafkaBrokerService,
 )
 from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots
-from tests.metadata.raft.log.building import batch, point, snapshot_batches
-from tests.metadata.raft.node_rig import ReplicaQueries
-from tests.metadata.server.kafka_brokers.test_fetch import BROKER, LEADER, asking, asking_for_snapshot
-from tests.metadata.server.kafka_brokers.test_snapshots import CountingLog, holding
+from tests.metadata.raft.log.building import batch, snapshot_batches
+from tests.metadata.server.kafka_brokers.fetch_rig import (
+    BROKER,
+    ID,
+    LEADER,
+    CountingLog,
+    Node,
+    Sent,
+    asking,
+    asking_for_snapshot,
+    decided,
+    holding,
+)
 from tests.paper.rig import KEYS, CoreRig
 
 CLUSTER = "c"
-ID = point(8, 3)
-
-
-class Node(ReplicaQueries):
-    """Notes what reaches the core."""
-
-    def __init__(self, rig: CoreRig) -> None:
-        self.core = rig.core
-        self.received: list[tuple[Any, str | None, Callable[[Any], None]]] = []
-
-    def receive(self, request: Any, cluster_id: str | None, reply: Callable[[Any], None]) -> None:
-        self.received.append((request, cluster_id, reply))
-
-
-class Sent:
-    """A call as it comes from a broker, and its answer."""
-
-    def __init__(self, request: Any, version: int | None = None, listener: str = "CONTROLLER") -> None:
-        self.version = APIS[request.api_key].last if version is None else version
-        self.frames: list[bytes] = []
-        self.answered = trio.Event()
-        self.call = Call(
-            self,
-            encode_request(request, self.version, 7, "raft-client-201")[4:],
-            principal="User:ANONYMOUS",
-            client_host="10.0.0.9",
-            listener_name=listener,
-            connection_id=1,
-            received_ms=0,
-        )
-
-    def deliver(self, call: Call, response: Any, data: bytes) -> None:
-        self.frames.append(data)
-        self.answered.set()
-
-    @property
-    def answer(self) -> Any:
-        (frame,) = self.frames
-        return decode_response(self.call.api_key, self.version, frame[4:])
 
 
 @attrs.define
@@ -381,21 +349,6 @@ async def test_a_refused_broker_gets_neither_log_nor_snapshot(tmp_path: Any) -> 
 
 
 # --- snapshots
-
-
-def decided(
-    request: raft.FetchSnapshotRequest, error: ErrorCode = ErrorCode.none
-) -> raft.FetchSnapshotResponse:
-    """The core's response: it reads nothing for a converted snapshot."""
-    assert request.is_converted
-    read = raft.SnapshotRead(request.snapshot_id, request.position, min(request.max_bytes, 40))
-    return raft.FetchSnapshotResponse(
-        leader=LEADER,
-        snapshot_id=ID,
-        position=request.position,
-        error=error,
-        converted_read=None if error else read,
-    )
 
 
 async def test_a_part_of_a_snapshot_is_read_from_its_kafka_form(

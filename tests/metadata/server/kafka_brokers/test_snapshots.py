@@ -3,7 +3,7 @@
 import itertools
 import os
 import pathlib
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
@@ -14,7 +14,6 @@ import trio.testing
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.raft.core.holds import MAX_HELD
 from quorate.metadata.raft.disk.free_space import FreeSpace
-from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.records import (
     ConfigRecord,
     KRaftVersionRecord,
@@ -22,35 +21,12 @@ from quorate.metadata.records import (
     SnapshotHeaderRecord,
     VotersRecord,
 )
-from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.kafka_format import decode_batches
 from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots
-from tests.metadata.raft.log.building import point, snapshot_batches
+from tests.metadata.raft.log.building import point
+from tests.metadata.server.kafka_brokers.fetch_rig import CountingLog, holding
 
 ID = point(8, 3)
-
-
-class CountingLog(MemoryLog):
-    """Knows how often a snapshot was read."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.read: list[OffsetAndEpoch] = []
-
-    def snapshot_records(self, snapshot_id: OffsetAndEpoch) -> Iterable[RecordBatch]:
-        found = super().snapshot_records(snapshot_id)
-        self.read.append(snapshot_id)
-        return found
-
-
-def holding(*ids: OffsetAndEpoch, data: int = 3) -> CountingLog:
-    log = CountingLog()
-    for snapshot_id in ids:
-        writer = log.new_snapshot(snapshot_id)
-        for each in snapshot_batches(snapshot_id, 1, 2, data=data):
-            writer.append(each)
-        writer.finish()
-    return log
 
 
 class Reader:

@@ -42,7 +42,7 @@ from quorate.metadata.server.queries.read_scheduler import (
 )
 from quorate.metadata.server.queries.viewpoint import AtBroker
 from tests.controller.cluster_state import ClusterState
-from tests.controller.test_server import Sent
+from tests.controller.server_rig import Sent
 from tests.metadata.server.queries.small_clusters import Cluster, Partition
 
 ONE = Partition(replicas=(1,), isr=(1,), leader=1)

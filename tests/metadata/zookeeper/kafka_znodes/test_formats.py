@@ -7,6 +7,7 @@ import pytest
 from quorate.metadata.image.security import ScramCredential
 from quorate.metadata.zookeeper.kafka_znodes import admin_nodes, configs, nodes, security, topics
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
+from tests.metadata.zookeeper.kafka_znodes.trees import SCRAM_CREDENTIAL
 
 PLAIN = nodes.BrokerListener(name="PLAINTEXT", host="h", port=9092, security_protocol="PLAINTEXT")
 
@@ -207,27 +208,24 @@ def test_quota_that_zookeeper_cannot_store_is_rejected(kind: str, key: str, valu
         configs.quota_text(kind, key, value)
 
 
-GOOD = "salt=bXNhbHQ=,stored_key=c2s=,server_key=c3Y=,iterations=4096"
-
-
 def test_scram_credential_survives_a_round_trip() -> None:
     credential = ScramCredential(salt=b"msalt", stored_key=b"sk", server_key=b"sv", iterations=4096)
 
-    assert configs.decode_credential(GOOD) == credential
-    assert configs.encode_credential(credential) == GOOD
+    assert configs.decode_credential(SCRAM_CREDENTIAL) == credential
+    assert configs.encode_credential(credential) == SCRAM_CREDENTIAL
 
 
 @pytest.mark.parametrize(
     "text",
     [
         "",
-        GOOD.replace(",iterations=4096", ""),
-        GOOD + ",more=1",
-        GOOD + ",salt=bXNhbHQ=",
-        GOOD.replace("c2s=", "c2*="),
-        GOOD.replace("4096", "many"),
-        GOOD.replace("4096", "9999999999"),
-        GOOD.replace("salt", "pepper"),
+        SCRAM_CREDENTIAL.replace(",iterations=4096", ""),
+        SCRAM_CREDENTIAL + ",more=1",
+        SCRAM_CREDENTIAL + ",salt=bXNhbHQ=",
+        SCRAM_CREDENTIAL.replace("c2s=", "c2*="),
+        SCRAM_CREDENTIAL.replace("4096", "many"),
+        SCRAM_CREDENTIAL.replace("4096", "9999999999"),
+        SCRAM_CREDENTIAL.replace("salt", "pepper"),
     ],
 )
 def test_damaged_credential_is_rejected_without_showing_it(text: str) -> None:
@@ -239,8 +237,8 @@ def test_damaged_credential_is_rejected_without_showing_it(text: str) -> None:
 
 def test_client_config_accepts_credentials_only_for_users() -> None:
     settings = {
-        "SCRAM-SHA-256": GOOD,
-        "SCRAM-SHA-1": GOOD,
+        "SCRAM-SHA-256": SCRAM_CREDENTIAL,
+        "SCRAM-SHA-1": SCRAM_CREDENTIAL,
         "producer_byte_rate": "7",
         "request_percentage": "x",
     }

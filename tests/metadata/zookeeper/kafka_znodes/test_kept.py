@@ -18,7 +18,7 @@ from quorate.metadata.zookeeper.kafka_znodes.writer import writes
 from quorate.metadata.zookeeper.znodes import Tree, Znode
 from tests.metadata.zookeeper.kafka_znodes.applying import applied_writes
 from tests.metadata.zookeeper.kafka_znodes.edges import found, of, read_with
-from tests.metadata.zookeeper.kafka_znodes.test_writer_real import OPTIONS, image_of
+from tests.metadata.zookeeper.kafka_znodes.images import OPTIONS, image_of
 from tests.metadata.zookeeper.kafka_znodes.trees import Content, healthy_and
 
 USER = "/config/users/u"

@@ -15,7 +15,7 @@ from quorate.metadata.zookeeper.live_tree import differences, read_tree
 from quorate.metadata.zookeeper.znodes import Delete, Znode, ZooKeeperError
 from tests.metadata.zookeeper.faulty import Call, Fault, FaultyServer
 from tests.metadata.zookeeper.kafka_znodes.applying import applied_writes, is_done, new_cluster
-from tests.metadata.zookeeper.kafka_znodes.test_writer_real import OPTIONS, image_of, real_image
+from tests.metadata.zookeeper.kafka_znodes.images import OPTIONS, image_of, real_image
 from tests.metadata.zookeeper.kafka_znodes.trees import REAL, Content, healthy_and, real
 
 CONFIG = '{"version":1,"config":{}}'

@@ -14,9 +14,7 @@ from quorate.metadata.records import (
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
 from tests.metadata.zookeeper.kafka_znodes.edges import found, of, read_with
-from tests.metadata.zookeeper.kafka_znodes.test_formats import GOOD
-from tests.metadata.zookeeper.kafka_znodes.test_secrets import entropy
-from tests.metadata.zookeeper.kafka_znodes.trees import Content
+from tests.metadata.zookeeper.kafka_znodes.trees import SCRAM_CREDENTIAL, Content, entropy
 
 # ---- configs
 
@@ -188,10 +186,11 @@ def test_unknown_quota_is_reported_and_not_copied() -> None:
 
 
 def test_users_are_read_with_any_mix_of_credentials_and_quotas() -> None:
-    both = f'{{"version":1,"config":{{"SCRAM-SHA-256":"{GOOD}","SCRAM-SHA-512":"{GOOD}","producer_byte_rate":"1"}}}}'
+    credentials = f'"SCRAM-SHA-256":"{SCRAM_CREDENTIAL}","SCRAM-SHA-512":"{SCRAM_CREDENTIAL}"'
+    both = f'{{"version":1,"config":{{{credentials},"producer_byte_rate":"1"}}}}'
     more: Content = {
         "/config/users/both": both,
-        "/config/users/scram": f'{{"version":1,"config":{{"SCRAM-SHA-512":"{GOOD}"}}}}',
+        "/config/users/scram": f'{{"version":1,"config":{{"SCRAM-SHA-512":"{SCRAM_CREDENTIAL}"}}}}',
         "/config/users/quota": _quota(),
         "/config/users/pair/clients/c": _quota(),
     }
@@ -212,7 +211,7 @@ def test_users_are_read_with_any_mix_of_credentials_and_quotas() -> None:
     "path", ["/config/clients/c", "/config/users/u/clients/c", "/config/users/<default>"]
 )
 def test_credential_outside_a_named_user_blocks(path: str) -> None:
-    reading = read_with({path: f'{{"version":1,"config":{{"SCRAM-SHA-512":"{GOOD}"}}}}'})
+    reading = read_with({path: f'{{"version":1,"config":{{"SCRAM-SHA-512":"{SCRAM_CREDENTIAL}"}}}}'})
 
     assert found(reading) == [("blocker", "misplaced-credential", path)]
     assert of(reading, UserScramCredentialRecord) == []
@@ -220,7 +219,7 @@ def test_credential_outside_a_named_user_blocks(path: str) -> None:
 
 @pytest.mark.parametrize(
     ("key", "value", "code"),
-    [("SCRAM-SHA-512", "salt=x", "bad-credential"), ("SCRAM-SHA-1", GOOD, "unknown-mechanism")],
+    [("SCRAM-SHA-512", "salt=x", "bad-credential"), ("SCRAM-SHA-1", SCRAM_CREDENTIAL, "unknown-mechanism")],
 )
 def test_invalid_credential_blocks(key: str, value: str, code: str) -> None:
     reading = read_with({"/config/users/u": _quota(value, key)})

@@ -1,8 +1,5 @@
 """Encrypted passwords: those that Kafka wrote, and those that we write."""
 
-import hashlib
-import itertools
-
 import pytest
 
 from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
@@ -11,19 +8,12 @@ from quorate.metadata.zookeeper.kafka_znodes.secrets import (
     CBC,
     GCM,
     EncoderSettings,
-    Entropy,
     cipher_of,
     decode_secret,
     encode_secret,
     looks_encrypted,
 )
-from tests.metadata.zookeeper.kafka_znodes.trees import SECRET, real, secrets
-
-
-def entropy() -> Entropy:
-    """Always the same bytes."""
-    drawn = itertools.count()
-    return lambda count: (hashlib.sha512(str(next(drawn)).encode()).digest() * 8)[:count]
+from tests.metadata.zookeeper.kafka_znodes.trees import SECRET, entropy, real, secrets
 
 
 @pytest.mark.parametrize("name", ["small", "rich"])

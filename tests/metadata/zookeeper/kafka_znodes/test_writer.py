@@ -36,9 +36,8 @@ from tests.metadata.zookeeper.kafka_znodes.applying import (
     new_cluster,
     notifications,
 )
-from tests.metadata.zookeeper.kafka_znodes.test_secrets import entropy
-from tests.metadata.zookeeper.kafka_znodes.test_writer_real import OPTIONS
-from tests.metadata.zookeeper.kafka_znodes.trees import made
+from tests.metadata.zookeeper.kafka_znodes.images import OPTIONS
+from tests.metadata.zookeeper.kafka_znodes.trees import entropy, made
 
 T = uuid.UUID(int=0x1000)
 TOPIC_DATA = (

@@ -2,54 +2,23 @@
 
 import json
 import re
-from functools import cache
 from typing import Any
 
 import attrs
 import pytest
 
-from quorate.metadata.image.delta import MetadataDelta
-from quorate.metadata.image.image import MetadataImage, Provenance
-from quorate.metadata.image.writer import image_records
-from quorate.metadata.records import PartitionRecord
-from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions, unwritable
-from quorate.metadata.zookeeper.kafka_znodes.reader import read
-from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.zookeeper.kafka_znodes.layout import unwritable
 from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
-from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
 from quorate.metadata.zookeeper.kafka_znodes.writes import MAX_WRITE_BYTES, MAX_WRITE_OPS
 from quorate.metadata.zookeeper.znodes import Tree
 from tests.metadata.zookeeper.kafka_znodes.applying import applied_writes, new_cluster
-from tests.metadata.zookeeper.kafka_znodes.test_secrets import entropy
-from tests.metadata.zookeeper.kafka_znodes.trees import REAL, SECRET, real
+from tests.metadata.zookeeper.kafka_znodes.images import OPTIONS, image_of, real_image, without_epochs
+from tests.metadata.zookeeper.kafka_znodes.trees import REAL, real
 from tests.sizes import size
 
-OPTIONS = WriteOptions(
-    controller_epoch=60, secret=SECRET, encoder=EncoderSettings(iterations=10), entropy=entropy()
-)
 TREES = size([name for name in REAL if name != "large"], full=REAL)
-
-
-def image_of(tree: Tree) -> MetadataImage:
-    delta = MetadataDelta(MetadataImage.EMPTY)
-    delta.replay_all(read(tree, ReadOptions(secrets=(SECRET,))).records())
-    return delta.apply(Provenance(offset=0, epoch=1, append_time_ms=0))
-
-
-@cache
-def real_image(name: str) -> MetadataImage:
-    """Of one of the real trees."""
-    return image_of(real(name))
-
-
-def without_epochs(image: MetadataImage) -> MetadataImage:
-    """Partition epochs are versions of znodes: those of znodes that were made just now are another matter."""
-    delta = MetadataDelta(attrs.evolve(MetadataImage.EMPTY, features=image.features))
-    for record in image_records(image):
-        known = isinstance(record, PartitionRecord)
-        delta.replay(attrs.evolve(record, partition_epoch=0) if known else record)
-    return delta.apply(image.provenance)
 
 
 @pytest.mark.parametrize("name", TREES)

@@ -1,6 +1,8 @@
 """Trees for tests: the real ones, and ones that are made of a few lines."""
 
 import gzip
+import hashlib
+import itertools
 import json
 from collections import Counter
 from collections.abc import Mapping
@@ -11,6 +13,7 @@ import attrs
 
 from quorate.metadata.records.features import LIGHTWEIGHT
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_broker, encode_broker
+from quorate.metadata.zookeeper.kafka_znodes.secrets import Entropy
 from quorate.metadata.zookeeper.tree_dump import load_lines
 from quorate.metadata.zookeeper.znodes import Stat, Znode
 from tests import ROOT
@@ -18,6 +21,7 @@ from tests import ROOT
 ARTEFACTS = ROOT / "tests" / "artefacts" / "zookeeper"
 REAL = ("small", "rich", "large", "before-copy")
 SECRET = "zk-trees-encoder-secret"
+SCRAM_CREDENTIAL = "salt=bXNhbHQ=,stored_key=c2s=,server_key=c3Y=,iterations=4096"
 
 
 Content = Mapping[str, bytes | str | tuple[bytes | str | None, int] | None]
@@ -135,3 +139,9 @@ def healthy_and(more: Content, *without: str) -> dict[str, Znode]:
         if path not in without and not (gone and path.startswith(gone))
     }
     return made({**kept, **more})
+
+
+def entropy() -> Entropy:
+    """Always the same bytes."""
+    drawn = itertools.count()
+    return lambda count: (hashlib.sha512(str(next(drawn)).encode()).digest() * 8)[:count]

@@ -1,0 +1,49 @@
+"""One controller as a process whose streams and limits a test chooses."""
+
+import contextlib
+import random
+import subprocess
+import sys
+
+import pytest
+import trio
+
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
+from quorate.admin.clusters.readiness import poll_readiness
+from quorate.admin.ports import LOOPBACK, HeldPorts
+from tests.e2e.conftest import WITHIN_S
+
+QUORATE = [sys.executable, "-m", "quorate.admin"]
+
+
+@pytest.fixture
+def single(tmp_path):
+    """The files of one controller, and the port of its metrics."""
+    with HeldPorts() as ports:
+        port = ports.reserve(random.Random())
+        settings = {"quorate.metrics.listener": f"{LOOPBACK}:{port}", "quorate.log.format": "json"}
+        wanted = ClusterSpec(controllers=1, brokers=0, controller_settings=settings)
+        yield lay_out(tmp_path / "cluster", ports, random.Random(), wanted), port
+
+
+@contextlib.contextmanager
+def process_of(words, **streams):
+    with subprocess.Popen(words, stdin=subprocess.DEVNULL, **streams) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+async def until(holds, process):
+    with trio.fail_after(WITHIN_S):
+        while not holds():
+            assert process.poll() is None
+            await trio.sleep(0.01)
+
+
+async def serves(files, process):
+    with trio.fail_after(WITHIN_S):
+        while (await poll_readiness(files.controllers, (), files.login())).missing is not None:
+            assert process.poll() is None
+            await trio.sleep(0.02)
