@@ -11,9 +11,9 @@ from quorate.metadata.zookeeper.znodes import CONTAINER, MAX_TTL_MS, ErrorCode
 from tests import ROOT, unpack
 from tests.compatibility.record_ensemble import KEYS, PARTS, SEQUENTIAL, SESSION_TIMEOUT_MS
 from tests.ensemble.cluster import members
-from tests.ensemble.raw_client import until
 from tests.ensemble.requests import create, digest
 from tests.ensemble.storage.artefacts import LOGIN, of_clients, picture
+from tests.waiting import until
 
 
 @pytest.mark.parametrize("release", ["7ec3180", "2ff1c58"])

@@ -16,7 +16,8 @@ from quorate.ensemble.main import Running, running_member
 from quorate.ensemble.zoo_cfg import read_zoo_cfg
 from quorate.metadata.network.background import background_tasks
 from tests.admin.command import quorate
-from tests.ensemble.raw_client import PATIENCE_S, Port, RawClient, until
+from tests.ensemble.raw_client import PATIENCE_S, Port, RawClient
+from tests.waiting import until
 
 _QUICK = {"quorate.election.timeout.ms": 300, "quorate.fetch.timeout.ms": 1000}
 
@@ -68,7 +69,7 @@ class Members:
         await self.until_serving(*names)
 
     async def until_serving(self, *names: int) -> None:
-        await until(lambda: all(name in self.running for name in names), 0.02)
+        await until(lambda: all(name in self.running for name in names), every_s=0.02)
         with trio.fail_after(PATIENCE_S):
             for name in names:
                 await self.running[name].wait_until_serving()
@@ -76,7 +77,7 @@ class Members:
     async def until_voters(self, at: int, *ids: int) -> None:
         """With the directories that run now."""
         keys = {self.running[one].node.config.replica for one in ids}
-        await until(lambda: set(self.running[at].node.voters.last.keys.values()) == keys, 0.02)
+        await until(lambda: set(self.running[at].node.voters.last.keys.values()) == keys, every_s=0.02)
 
     async def kill(self, *names: Any) -> None:
         for name in names:
@@ -119,4 +120,6 @@ async def members(directory: Path) -> AsyncIterator[Members]:
 
 
 async def until_found(m: Members, member: int, why: str) -> None:
-    await until(lambda: member in m.running and why in "".join(m.running[member].findings.problems), 0.02)
+    await until(
+        lambda: member in m.running and why in "".join(m.running[member].findings.problems), every_s=0.02
+    )

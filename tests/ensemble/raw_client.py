@@ -2,7 +2,7 @@
 
 import contextlib
 import threading
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any, Final
@@ -21,6 +21,7 @@ from quorate.metadata.zookeeper.jute import Reader
 from quorate.metadata.zookeeper.messages import WATCH_XID
 from tests.ensemble.requests import Reply, encoded
 from tests.ports import free_port
+from tests.waiting import until
 
 TICK_MS: Final = 100
 PATIENCE_S: Final = 60.0
@@ -144,12 +145,6 @@ class ServerRig(Port):
 
     def has(self, path: str) -> bool:
         return path in self.member.state.tree.nodes
-
-
-async def until(condition: Callable[[], object], pause_s: float = 0.002) -> None:
-    with trio.fail_after(PATIENCE_S):
-        while not condition():  # noqa: ASYNC110
-            await trio.sleep(pause_s)
 
 
 @contextlib.asynccontextmanager

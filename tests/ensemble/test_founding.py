@@ -14,8 +14,8 @@ from quorate.metadata.raft.log.errors import DirectoryLocked, IdentityLost, Iden
 from quorate.metadata.server.startup import CannotListen
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import members
-from tests.ensemble.raw_client import until
 from tests.ensemble.requests import create
+from tests.waiting import until
 
 
 @pytest.fixture
@@ -25,7 +25,9 @@ def logs():
 
 
 async def logged(logs, text, member):
-    await until(lambda: any(text in one["event"] and one.get("member") == member for one in logs), 0.02)
+    await until(
+        lambda: any(text in one["event"] and one.get("member") == member for one in logs), every_s=0.02
+    )
 
 
 async def read(client, path):
@@ -77,7 +79,8 @@ async def test_a_wiped_founder_neither_founds_nor_votes_until_it_has_the_log(tmp
         logs.clear()
         m.start(3, lines)
         await until(
-            lambda: 1 in m.running and sum("-> prospective" in one["event"] for one in logs) >= 3, 0.02
+            lambda: 1 in m.running and sum("-> prospective" in one["event"] for one in logs) >= 3,
+            every_s=0.02,
         )
         assert not any("-> leader" in one["event"] for one in logs)
 
@@ -85,7 +88,7 @@ async def test_a_wiped_founder_neither_founds_nor_votes_until_it_has_the_log(tmp
         await m.until_serving(1, 2, 3)
         await m.until_voters(3, 1, 2, 3)
         await m.kill(2)
-        await until(lambda: m.running[1].node.leads or m.running[3].node.leads, 0.02)
+        await until(lambda: m.running[1].node.leads or m.running[3].node.leads, every_s=0.02)
         await m.until_serving(1, 3)
         await read(await m.client(1), "/acknowledged")
 
@@ -116,7 +119,7 @@ async def test_a_member_with_a_wildcard_in_its_line_learns_its_name(tmp_path):
         assert b"0.0.0.0" not in await read(await m.client(2), "/zookeeper/config")
         await m.kill(1, 2)
         m.start(1, keys(1))
-        await until(lambda: 1 in m.running, 0.02)
+        await until(lambda: 1 in m.running, every_s=0.02)
         assert [one.host for one in m.running[1].node.config.endpoints] == ["127.0.0.1"]
 
 

@@ -25,8 +25,8 @@ from quorate.metadata.zookeeper.tree import Node
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER, ErrorCode
 from tests.ensemble.cluster import members
 from tests.ensemble.memory_rig import MemoryRig
-from tests.ensemble.raw_client import until
 from tests.ensemble.requests import CREATORS, create, digest, encoded, multi, set_data
+from tests.waiting import until
 
 MIB = 1024 * 1024
 PATIENT = {"quorate.fetch.timeout.ms": 20_000}
@@ -147,7 +147,7 @@ async def test_largest_request_is_forwarded_replayed_and_fetched_in_a_snapshot(t
             {**keys, "quorate.snapshot.after.bytes": 1024, "quorate.retention.bytes": 0}, 1
         )
         await check_read_at(1)
-        await until(lambda: ensemble.running[1].node.metrics().log_start > 0, 0.02)
+        await until(lambda: ensemble.running[1].node.metrics().log_start > 0, every_s=0.02)
         ensemble.wipe(3)
         await ensemble.start_all(keys, 3)
         await check_read_at(3)
@@ -174,7 +174,7 @@ async def test_members_name_a_peer_whose_formats_do_not_suffice(tmp_path, monkey
         assert any("the leader is not known to run release 0.3" in one["event"] for one in logged)
 
         formats.update(oldest_format=3, newest_format=4)
-        await until(lambda: ensemble.running[1].findings.problems, 0.02)
+        await until(lambda: ensemble.running[1].findings.problems, every_s=0.02)
         code, status = await ensemble.quorum(1, "status")
         assert code != 0
         assert "members 2 and 1 cannot work together: one has formats 3 to 4" in str(status)

@@ -3,8 +3,8 @@
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import members
-from tests.ensemble.raw_client import until
 from tests.ensemble.requests import create, delete
+from tests.waiting import until
 
 MIB = 1024 * 1024
 PATIENT = {"quorate.fetch.timeout.ms": 4000}
@@ -30,13 +30,15 @@ async def test_three_members_below_the_floor_elect_a_leader_and_delete(tmp_path,
         await m.kill(1, 2, 3)
         free.update(dict.fromkeys("123", 33 * MIB))
         await m.start_all(lines, 1, 2, 3)
-        await until(lambda: leader(m), 0.02)
+        await until(lambda: leader(m), every_s=0.02)
 
         client = await m.client(2)
         assert (await client.call(create("/new"))).error == ErrorCode.QUOTA_EXCEEDED
         await client.do(delete("/old"))
         assert m.running[2].node.disk_low
-        await until(lambda: m.running[2].ports.mode and not any(m.running[2].node.readiness().values()), 0.02)
+        await until(
+            lambda: m.running[2].ports.mode and not any(m.running[2].node.readiness().values()), every_s=0.02
+        )
 
 
 async def test_leader_below_the_floor_hands_over_and_stops_fetching_near_the_end(tmp_path, monkeypatch):
@@ -44,14 +46,14 @@ async def test_leader_below_the_floor_hands_over_and_stops_fetching_near_the_end
     async with members(tmp_path) as m:
         await m.start_all({**m.lines([1, 2, 3]), **PATIENT}, 1, 2, 3)
         await m.until_voters(1, 1, 2, 3)
-        await until(lambda: leader(m), 0.02)
+        await until(lambda: leader(m), every_s=0.02)
         low = leader(m)
         client = await m.client(low)
         free[str(low)] = 100 * MIB
-        await until(lambda: leader(m) not in (None, low), 0.02)
+        await until(lambda: leader(m) not in (None, low), every_s=0.02)
         await client.do(create("/new"))
 
         free[str(low)] = 31 * MIB
-        await until(lambda: m.running[low].node._core.disk_low, 0.02)
+        await until(lambda: m.running[low].node._core.disk_low, every_s=0.02)
         assert "not currently serving requests" in await m.port(low).four_letter_word(b"srvr")
         assert m.running[low].node.is_left_behind

@@ -24,9 +24,10 @@ from quorate.metadata.zookeeper.acls import Identity
 from tests.admin.command import environment, quorate
 from tests.ensemble.cluster import members
 from tests.ensemble.operating import get
-from tests.ensemble.raw_client import PATIENCE_S, until
+from tests.ensemble.raw_client import PATIENCE_S
 from tests.ensemble.requests import PING, create, encoded, set_data
 from tests.metadata.server.metrics.page import declared_in
+from tests.waiting import until
 
 
 async def until_ready(port):
@@ -73,7 +74,7 @@ async def test_status_names_the_recovery_once_a_majority_of_the_members_is_empti
             m.wipe(one)
         for one in (1, 2, 3):
             m.start(one, lines)
-        await until(lambda: len(m.running) == 3, 0.02)
+        await until(lambda: len(m.running) == 3, every_s=0.02)
 
         words = ("quorum", "status", "--timeout", "6", "--bootstrap", m.address(3))  # it knows no voters
         ran = await trio.to_thread.run_sync(quorate, *words)
@@ -99,7 +100,7 @@ async def test_probes_answer_from_the_first_start_on_and_metrics_count(tmp_path)
         assert {"quorate_zookeeper_writes_total 2.0", "quorate_zookeeper_sessions 1.0"} <= set(page)
         assert {one.name for one in declared_in(metrics)} <= {line.split()[0] for line in page}
         await m.kill(2)
-        await until(lambda: not m.running[1].member.has_leader, 0.02)
+        await until(lambda: not m.running[1].member.has_leader, every_s=0.02)
         assert (await get(http, "/readyz/quorum"))[0] == 503
 
 

@@ -24,7 +24,6 @@ from quorate.metadata.zookeeper.messages import PING_XID, Connect
 from quorate.metadata.zookeeper.znodes import EventType
 from tests.ensemble.limited_server import KIB, large_reads, serving, turns, with_large_znode
 from tests.ensemble.memory_rig import TIMEOUT_MS, MemoryRig
-from tests.ensemble.raw_client import until
 from tests.ensemble.requests import (
     PING,
     RECURSIVE,
@@ -35,6 +34,7 @@ from tests.ensemble.requests import (
     multi,
     set_data,
 )
+from tests.waiting import until
 
 LIFE_MS = TIMEOUT_MS + grace_ms(TIMEOUT_MS)
 BULK = multi([set_data("/")] * 50)

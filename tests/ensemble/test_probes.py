@@ -13,9 +13,10 @@ from quorate.ensemble.metrics import readiness
 from quorate.metadata.raft.core import joining
 from tests.ensemble.cluster import members
 from tests.ensemble.operating import get
-from tests.ensemble.raw_client import PATIENCE_S, Port, RawClient, until
+from tests.ensemble.raw_client import PATIENCE_S, Port, RawClient
 from tests.ensemble.requests import create, set_data
 from tests.ensemble.tls_stores import CA, stores
+from tests.waiting import until
 
 KEYS = {"4lw.commands.whitelist": "*", "quorate.fetch.timeout.ms": 4000}
 """No election interrupts a test on a busy machine."""
@@ -113,7 +114,7 @@ async def test_mntr_and_conf_have_the_values_of_each_role(tmp_path):
         await m.kill(first, 4)
         await mntr(m.port(leader), synced_followers=1, synced_observers=0, followers=1)
         await m.kill(second)
-        await until(lambda: not m.running[leader].member.has_leader, 0.02)
+        await until(lambda: not m.running[leader].member.has_leader, every_s=0.02)
         await assert_alive_but_not_serving(m.port(leader))
 
 
@@ -150,7 +151,7 @@ async def test_an_emptied_member_is_not_ready_and_has_no_mode_until_it_votes(tmp
         with monkeypatch.context() as patch:
             patch.setattr(joining, "_joining_follower", lambda core: None)
             await m.start_all(keys, 3)
-            await until(lambda: failed_checks(m.running[3]) == {"voter"}, 0.02)
+            await until(lambda: failed_checks(m.running[3]) == {"voter"}, every_s=0.02)
             await assert_alive_but_not_serving(m.port(3))
             leader = next(at for at, one in m.running.items() if one.node.leads)
             await mntr(m.port(leader), synced_followers=1, synced_non_voting_followers=1, synced_observers=0)

@@ -22,10 +22,10 @@ from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.admin.commands.documented_json import check_documented
 from tests.ensemble.cluster import members
 from tests.ensemble.operating import PATIENT, choice_of, document, recover_in_place, run
-from tests.ensemble.raw_client import until
 from tests.ensemble.requests import CREATORS, EPHEMERAL, create, digest, multi, set_data
 from tests.ensemble.storage.artefacts import of_clients, picture
 from tests.ensemble.tls_stores import stores
+from tests.waiting import until
 
 SEQUENTIAL = 2
 
@@ -68,11 +68,11 @@ async def test_backup_under_writes_is_one_cut_and_is_restored_on_new_members(tmp
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(write)
-            await until(lambda: len([*m.directory(1).glob("0*.checkpoint")]) > 1, 0.02)
+            await until(lambda: len([*m.directory(1).glob("0*.checkpoint")]) > 1, every_s=0.02)
             await until(lambda: m.running[2].member.state.tree.nodes["/b"].version)
             before = m.running[2].member.state.last_zxid
             saved = await document("snapshot", "save", backup, "--bootstrap", m.address(3))
-            await until(lambda: m.running[2].member.state.last_zxid > int(saved["zxid"], 16), 0.02)
+            await until(lambda: m.running[2].member.state.last_zxid > int(saved["zxid"], 16), every_s=0.02)
             nursery.cancel_scope.cancel()
         assert await document("snapshot", "verify", backup) == saved
         cut, last_zxid = read_state(backup), m.running[2].member.state.last_zxid
@@ -108,7 +108,7 @@ async def test_one_intact_directory_brings_the_ensemble_back(tmp_path):
         for member in (1, 2):
             m.wipe(member)
             m.start(member, lines)
-        await until(lambda: len(m.running) == 3, 0.02)
+        await until(lambda: len(m.running) == 3, every_s=0.02)
         await m.kill(3)
         refused = await run("storage", "recover", m.directory(3), "--yes")
         assert (refused.code, "member 1 at" in refused.err) == (1, True)
@@ -128,7 +128,7 @@ async def test_each_directory_gives_its_own_tree(tmp_path):
         await m.start_all(lines, 1, 2, 3)
         await m.until_voters(1, 1, 2, 3)
         client = await fill(m, 1)
-        await until(lambda: "/lock/holder" in m.running[3].member.state.tree.nodes, 0.02)
+        await until(lambda: "/lock/holder" in m.running[3].member.state.tree.nodes, every_s=0.02)
         await m.kill(3)
         await client.do(create("/late"))
         await m.kill(1, 2)

@@ -14,8 +14,8 @@ from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.protocol.ensemble import DescribeMemberResponse
 from quorate.metadata.zookeeper.lineage import successor_id
 from tests.ensemble.cluster import Members, members, until_found
-from tests.ensemble.raw_client import until
 from tests.ensemble.requests import create
+from tests.waiting import until
 
 OLD = "ESTMZIqiy3EHCA8-Rz6otg"
 OWN = successor_id(OLD, 0, random.Random(1))
@@ -171,10 +171,10 @@ async def test_majority_keeps_its_clients_and_a_returning_rival_never_serves(tmp
         lines = m.lines([1, 2, 3])
         await m.start_all(lines, 1, 2)
         client = await m.client(1)
-        await until(lambda: m.running[1].findings.rivals.has_majority, 0.02)
+        await until(lambda: m.running[1].findings.rivals.has_majority, every_s=0.02)
 
         m.start(3, lines)
-        await until(lambda: 3 in m.running, 0)
+        await until(lambda: 3 in m.running, every_s=0)
         assert not m.running[3].member.is_serving
         await until_found(m, 3, "serves no clients")
         await until_found(m, 1, "members 1 and 3 belong to different ensembles")

@@ -17,8 +17,9 @@ from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.zookeeper.messages import PING_XID, WATCH_XID
 from quorate.metadata.zookeeper.pending_write import PendingWrite
 from quorate.metadata.zookeeper.znodes import ErrorCode
-from tests.ensemble.raw_client import TICK_MS, RawClient, ServerRig, StallingDisk, until
+from tests.ensemble.raw_client import TICK_MS, RawClient, ServerRig, StallingDisk
 from tests.ensemble.requests import PING, create, encoded
+from tests.waiting import until
 
 
 @pytest.fixture

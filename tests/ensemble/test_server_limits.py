@@ -16,8 +16,9 @@ from quorate.metadata.zookeeper.jute import Reader
 from quorate.metadata.zookeeper.messages import PING_XID, WATCH_XID
 from quorate.metadata.zookeeper.znodes import Create
 from tests.ensemble.limited_server import KIB, LARGE, large_reads, serving, turns, with_large_znode
-from tests.ensemble.raw_client import PATIENCE_S, StallingDisk, until
+from tests.ensemble.raw_client import PATIENCE_S, StallingDisk
 from tests.ensemble.requests import PING, create, encoded, set_data
+from tests.waiting import until
 
 
 def multi(count: int):
@@ -73,7 +74,7 @@ async def test_ping_gets_a_response_during_a_long_turn(tmp_path) -> None:
     async with serving(tmp_path) as rig:
         writer, idle, tree = await rig.connected(), await rig.connected(), rig.member.state.tree
         await writer.send(1, multi(10_000))
-        await until(lambda: rig.has("/n0"), 0)
+        await until(lambda: rig.has("/n0"), every_s=0)
         await idle.frame(PING)
 
         assert (await idle.response())[0] == PING_XID
@@ -84,7 +85,7 @@ async def test_multi_is_applied_whole_although_its_connection_ends(tmp_path) -> 
     async with serving(tmp_path) as rig:
         writer, other = await rig.connected(), await rig.connected()
         await writer.send(1, multi(5000))
-        await until(lambda: rig.has("/n0"), 0)
+        await until(lambda: rig.has("/n0"), every_s=0)
         next(iter(rig.ports._sockets.values())).abort()
 
         assert await other.request(1, kazoo.Exists("/n4999", None)) == 0

@@ -16,8 +16,9 @@ from quorate.ensemble.zoo_cfg import read_zoo_cfg
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import Members, members, until_found
 from tests.ensemble.operating import PATIENT, document, recover_in_place
-from tests.ensemble.raw_client import PATIENCE_S, Port, until
+from tests.ensemble.raw_client import PATIENCE_S, Port
 from tests.ensemble.requests import EPHEMERAL, create
+from tests.waiting import until
 
 REPLACED = "a recovery or a restore has replaced its ensemble"
 
@@ -132,7 +133,7 @@ async def test_serving_majority_stands_down_until_the_recovery_is_undone(tmp_pat
         move_aside(m.directory(1))
         m.start(1, lines)
         await m.until_serving(1, 2, 3)
-        await until(lambda: "/old" in m.running[1].member.state.tree.nodes, 0.02)
+        await until(lambda: "/old" in m.running[1].member.state.tree.nodes, every_s=0.02)
         assert "/new" not in m.running[1].member.state.tree.nodes
 
 
@@ -170,7 +171,7 @@ async def test_session_of_the_copy_cannot_be_resumed_and_keeps_its_lock_until_it
         for password in (held.password, b""):
             returning = await m.client(1, session=session, password=password)
             assert (returning.session, returning.timeout_ms) == (0, 0)
-        await until(lambda: "/short" not in m.running[1].member.state.tree.nodes, 0.02)
+        await until(lambda: "/short" not in m.running[1].member.state.tree.nodes, every_s=0.02)
         assert (await (await m.client(1)).call(create("/long"))).error == ErrorCode.NODE_EXISTS
 
 
@@ -190,12 +191,12 @@ async def test_command_under_a_lock_is_ended_although_the_znode_of_its_lost_sess
         keys = {"clientPort": m.ports[2], "maxSessionTimeout": 60_000}
         await m.start_all(keys, 1)
         nursery.start_soon(hold, m.ports[2])
-        await until(started.exists, 0.05)
+        await until(started.exists, every_s=0.05)
         await m.kill(1)
         await succeed(m, "recover", keys)
         await m.start_all(keys, 1)
 
-        await until(lambda: results, 0.05)
+        await until(lambda: results, every_s=0.05)
         assert (results[0].returncode, b"the session that created" in results[0].stderr) == (1, True)
         assert m.running[1].member.state.tree.children("/lock")
 

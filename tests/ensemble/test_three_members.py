@@ -13,7 +13,7 @@ from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.zookeeper.paths import MAX_PATH_BYTES, MAX_PATH_BYTES_TIMES_NAMES, MAX_PATH_NAMES
 from quorate.metadata.zookeeper.pending_write import MAX_WRITE_ACL_BYTES
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER, ErrorCode, EventType
-from tests.ensemble.raw_client import RawClient, ServerRig, running_members, until
+from tests.ensemble.raw_client import RawClient, ServerRig, running_members
 from tests.ensemble.requests import (
     CREATORS,
     EPHEMERAL,
@@ -28,6 +28,7 @@ from tests.ensemble.requests import (
     set_data,
 )
 from tests.sizes import size
+from tests.waiting import until
 
 pytestmark = pytest.mark.slow
 

@@ -12,10 +12,11 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import ConnectFailed, connect
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import members
-from tests.ensemble.raw_client import RawClient, until
+from tests.ensemble.raw_client import RawClient
 from tests.ensemble.requests import create
 from tests.ensemble.tls_stores import CA, stores
 from tests.pki import authority, issue
+from tests.waiting import until
 
 
 async def client_of(directory, port, name, issuer=CA):
@@ -73,8 +74,8 @@ async def test_members_with_ssl_quorum_accept_only_certificates_of_their_authori
             await connect(Address("127.0.0.1", m.ports[1]), timeout_ms=60_000)
         with structlog.testing.capture_logs() as logs:
             m.start(3, {**lines, **stores(tmp_path, "ssl.quorum.", "stranger", authority("another"))})
-            await until(lambda: any("TLS failed" in one.get("why", "") for one in logs), 0.02)
-            await until(lambda: any("has no log yet" in one["event"] for one in logs), 0.02)
+            await until(lambda: any("TLS failed" in one.get("why", "") for one in logs), every_s=0.02)
+            await until(lambda: any("has no log yet" in one["event"] for one in logs), every_s=0.02)
         assert not m.is_formatted(3)
 
 
@@ -87,5 +88,5 @@ async def test_member_refuses_a_peer_whose_certificate_is_for_another_host(tmp_p
         (tmp_path / "zk2.p12").write_text(issue("zk2", CA, host="127.0.0.2").keystore())
         with structlog.testing.capture_logs() as logs:
             m.start(2, {**lines, **elsewhere})
-            await until(lambda: "a peer calls from 127.0.0.1" in str(logs), 0.02)
+            await until(lambda: "a peer calls from 127.0.0.1" in str(logs), every_s=0.02)
         assert not m.is_formatted(2)
