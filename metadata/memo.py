@@ -1,4 +1,7 @@
-"""A cache for pure functions on hot paths, bounded by the bytes that it keeps alive (pure)."""
+"""A cache for pure functions on hot paths, bounded by the bytes that it keeps alive (pure).
+
+Without these caches, creating topics takes 1.6 to 1.8 times as long.
+"""
 
 from collections.abc import Callable, Sized
 from typing import Final, TypeVar

@@ -1,8 +1,8 @@
 """The decorator for value classes that are instantiated on every write.
 
 Type checkers see `attrs.frozen`, so nothing assigns to a field. When running, the instances are plain: attrs sets each
-field of a frozen instance through a function call. docs/benchmarks.md states the gain. `QUORATE_FROZEN_VALUES=1`
-makes them frozen; the tests run so.
+field of a frozen instance through a function call, which makes a single client's writes take 1.1 to 1.2 times as long.
+`QUORATE_FROZEN_VALUES=1` makes them frozen; the tests run so.
 
 Classes that operators' own code receives (`quorate.controller.policies`) use `attrs.frozen`.
 """

@@ -1,7 +1,8 @@
 """Values to bytes: a writer for each message and version, compiled once from its plan.
 
 The counterpart of `reading`. kio's own writer makes an object and a call for each field; for a response with ten
-thousand partitions that takes a tenth of a second.
+thousand partitions that takes a tenth of a second. Even with a plain loop over the fields, such a response takes 1.3 to
+1.4 times as long.
 """
 
 import struct

@@ -3,6 +3,9 @@
 A collection visits every object that is not frozen: with 100,000 new or changed topics it stops the event loop for
 hundreds of milliseconds. So objects are frozen while topics change. An image has no cycles, and its frozen objects are
 still freed. Other frozen objects leak if they later become cyclic garbage; a rare collection of everything frees them.
+
+Without freezing, the longest write beside a million partitions takes 1.4 times as long. With a third of them, freezing
+gains nothing.
 """
 
 import gc

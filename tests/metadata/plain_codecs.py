@@ -66,7 +66,7 @@ def _read(
     return tuple(items), at
 
 
-def write_struct(plan: StructPlan, out: bytearray, source: Any, _max_bytes: int = 0) -> None:
+def write_struct(plan: StructPlan, out: bytearray, source: Any) -> None:
     for field in plan.fields:
         value = getattr(source, field.name)
         _write(
@@ -109,7 +109,7 @@ def _write(field: WireField, flexible: bool, is_array: bool, out: bytearray, val
 
 
 def record_forms() -> dict[tuple[int, ...], cbor_rows.RowForm]:
-    """As `cbor_rows.FORMS`."""
+    """Returns the counterpart of `cbor_rows.FORMS`."""
     with patch.multiple(cbor_rows, _packer=partial(partial, _pack), _unpacker=partial(partial, _unpack)):
         return {
             key: cbor_rows._form(form.record_class, key[0], form.record_class.fields(), key[1])

@@ -83,7 +83,10 @@ def fetch_snapshot_from_kafka(request: wire.FetchSnapshotRequest) -> raft.FetchS
 
 
 class KafkaBatches:
-    """Converts batches and caches the newest: up to `limit` bytes, and always the last one."""
+    """Converts batches and caches the newest: up to `limit` bytes, and always the last one.
+
+    All brokers fetch the same batches. Without the cache, fencing one of 12 brokers takes three times as long.
+    """
 
     def __init__(self, limit: int = CACHE_BYTES, recent: RecentBatches | None = None) -> None:
         self._recent = recent or RecentBatches()
