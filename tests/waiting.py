@@ -11,7 +11,6 @@ from typing import Any, Final
 
 import trio
 
-_WITHIN_S: Final = 60.0
 _NEVER_HELD: Final = "the condition never held"
 
 Complaint = str | Callable[[], str]
@@ -21,7 +20,7 @@ def wait_until(
     condition: Callable[[], Any],
     otherwise: Complaint = _NEVER_HELD,
     *,
-    within_s: float = _WITHIN_S,
+    within_s: float = 120.0,
     every_s: float = 0.05,
 ) -> Any:
     """Blocks the thread until the condition holds."""
@@ -39,7 +38,7 @@ async def until(
     condition: Callable[[], Any],
     otherwise: Complaint = _NEVER_HELD,
     *,
-    within_s: float = _WITHIN_S,
+    within_s: float = 60.0,
     every_s: float = 0.002,
 ) -> Any:
     """Lets the other tasks run until the condition holds. The condition may be async.

@@ -13,10 +13,11 @@ from tests.admin.command import quorate
 from tests.compatibility.releases import check_out, member_command
 from tests.e2e.conftest import needs
 from tests.e2e.ensemble import servers
-from tests.e2e.ensemble.servers import WITHIN_S, Server, wait_until
+from tests.e2e.ensemble.servers import WITHIN_S, Server
 from tests.e2e.ensemble_clients.members import Members
 from tests.e2e.ensemble_clients.writer import Writer
 from tests.ensemble.storage.artefacts import client, served_by
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 

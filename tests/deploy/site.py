@@ -13,7 +13,6 @@ import re
 import shutil
 import subprocess
 import sys
-import time
 import urllib.parse
 from collections.abc import Callable
 from typing import IO, Any, Final
@@ -25,20 +24,26 @@ from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import Address
 from tests.deploy.files import CONTROLLERS, DEPLOY, Deployment, instruction, pod_variables, prometheus_file
 from tests.e2e.scraping import ask
+from tests.waiting import wait_until
 
 PODS: Final = range(CONTROLLERS.stateful_set["replicas"])
 MOST_PODS: Final = 5
 WITHIN_S: Final = 180
 
 
-def until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + WITHIN_S
-    while time.monotonic() < deadline:
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            if condition():
-                return
-        time.sleep(0.1)
-    assert condition()
+def wait_for_site(condition: Callable[[], object]) -> None:
+    """Waits for a condition that asks servers. One that cannot be reached may still be starting."""
+    last_error = None
+
+    def holds() -> object:
+        nonlocal last_error
+        try:
+            return condition()
+        except (OSError, http.client.HTTPException) as error:
+            last_error = error
+            return False
+
+    wait_until(holds, lambda: f"the last error was {last_error!r}", within_s=WITHIN_S, every_s=0.1)
 
 
 class Site:
@@ -113,7 +118,7 @@ class Site:
 
     def query(self, expression: str) -> list[dict[str, Any]]:
         """The series of an expression, which may have the dashboard's variables."""
-        until(lambda: ask(self._prometheus, path="/-/ready")[0] == 200)
+        wait_for_site(lambda: ask(self._prometheus, path="/-/ready")[0] == 200)
         expression = expression.replace("$job", self.of.name).replace("$__rate_interval", "5m")
         status, _, body = ask(self._prometheus, path=f"/api/v1/query?query={urllib.parse.quote(expression)}")
         assert status == 200, body

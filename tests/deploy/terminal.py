@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable
 from typing import Final
 
-from tests.deploy.site import WITHIN_S, until
+from tests.deploy.site import WITHIN_S, wait_for_site
 
 _EXIT: Final = re.compile(r"<exit (\d+)>\n")
 _VARYING: Final = re.compile(r"([\w-]{22}|\d+)")
@@ -71,7 +71,7 @@ class Terminal:
         return self._screen.read_bytes()[self._start :].decode(errors="replace")
 
     def _wait(self, condition: Callable[[], object]) -> None:
-        until(lambda: condition() or self._shell.poll() is not None)
+        wait_for_site(lambda: condition() or self._shell.poll() is not None)
         assert condition(), self.output
 
     def _close(self) -> None:

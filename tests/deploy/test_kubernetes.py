@@ -12,7 +12,7 @@ import pytest
 
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from tests.deploy.files import BOTH, DEPLOY
-from tests.deploy.site import until
+from tests.deploy.site import wait_for_site
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 
@@ -48,7 +48,7 @@ class ControlPlane:
             "--service-account-key-file=key --service-account-signing-key-file=key --service-account-issuer=test "
             "--service-cluster-ip-range=10.0.0.0/24 --disable-admission-plugins=ServiceAccount"
         )
-        until(lambda: self.kubectl("get", "namespace", "default", check=False))
+        wait_for_site(lambda: self.kubectl("get", "namespace", "default", check=False))
         self._serve(
             "kube-controller-manager --kubeconfig=config --controllers=statefulset,disruption --leader-elect=false "
             "--secure-port=0"
@@ -118,7 +118,7 @@ def plane(tmp_path, request):
         made.start(*(ports.reserve(rng) for _ in range(3)))
         made.kubectl("apply", "--validate=strict", "--filename", str(made.of.file))
         made.kubectl("patch", made.set, "-p", '{"spec": {"minReadySeconds": 1}}')
-        until(lambda: [*made.pods()] == made.names)
+        wait_for_site(lambda: [*made.pods()] == made.names)
         for name in made.names:
             made.report(name, ready=True)
         made.kubectl("wait", made.set, "--for=jsonpath={.status.readyReplicas}=3", "--timeout=10m")
@@ -139,7 +139,7 @@ def test_an_update_begins_with_the_pod_that_is_down_and_waits_for_each_pod(plane
         (plane.names[2], plane.names),
     ):
         plane.report(started, ready=True)
-        until(lambda replaced=replaced: plane.replaced_since(before) == replaced)
+        wait_for_site(lambda replaced=replaced: plane.replaced_since(before) == replaced)
     assert update.poll() is None
     plane.report(plane.names[1], ready=True)
     assert update.wait() == 0
@@ -155,7 +155,7 @@ def test_an_update_to_a_bad_image_stops_after_one_pod_and_can_be_reverted(plane)
     broken = plane.pods()
     plane.kubectl("apply", "--filename", str(plane.of.file))
     update = plane.update(within_s=180)
-    until(lambda: plane.replaced_since(broken) == [plane.names[2]])
+    wait_for_site(lambda: plane.replaced_since(broken) == [plane.names[2]])
     plane.report(plane.names[2], ready=True)
     assert update.wait() == 0
     assert plane.replaced_since(before) == [plane.names[2]]
@@ -169,4 +169,4 @@ def test_an_update_replaces_all_pods_if_all_are_down(plane):
 
     plane.update(within_s=180)
 
-    until(lambda: plane.replaced_since(before) == plane.names)
+    wait_for_site(lambda: plane.replaced_since(before) == plane.names)

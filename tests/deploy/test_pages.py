@@ -16,7 +16,7 @@ from quorate.admin.clusters.kafka_distribution import from_maven
 from quorate.admin.ports import HeldPorts
 from quorate.metadata.network.addresses import Address
 from tests import ROOT
-from tests.deploy.site import until
+from tests.deploy.site import wait_for_site
 from tests.deploy.terminal import Terminal, shows
 from tests.e2e.conftest import needs
 from tests.e2e.scraping import ask
@@ -85,7 +85,7 @@ def test_three_hosts_form_a_quorum_that_requires_a_certificate(
     for host in hosts.values():
         host.wait_for("Formatted")
     probes = [Address(f"{_NETWORK}{number}", metrics_port) for number in hosts]
-    until(lambda: all(ask(probe, path="/readyz")[0] == 200 for probe in probes))
+    wait_for_site(lambda: all(ask(probe, path="/readyz")[0] == 200 for probe in probes))
     workstation.run(check)
 
     assert re.findall(r"in sync +(\S+)", workstation.output) == [f"{probe.host}:{port}" for probe in probes]

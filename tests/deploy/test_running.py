@@ -11,7 +11,7 @@ from kazoo.client import KazooClient
 
 from quorate.admin.directories.backup_file import read_backup_file
 from tests.deploy.files import CONTROLLERS, MEMBERS, alerts
-from tests.deploy.site import PODS, WITHIN_S, Site, until
+from tests.deploy.site import PODS, WITHIN_S, Site, wait_for_site
 from tests.e2e.conftest import full, needs
 from tests.sizes import size
 
@@ -37,7 +37,7 @@ def ensemble(tmp_path: pathlib.Path) -> Iterator[Site]:
 
 def start_ready(site: Site, *pods: int) -> None:
     site.start(*pods)
-    until(lambda: all(site.passes(pod, "readinessProbe") for pod in pods))
+    wait_for_site(lambda: all(site.passes(pod, "readinessProbe") for pod in pods))
 
 
 def shown(site: Site, title: str) -> list[str]:
@@ -60,7 +60,7 @@ def check_every_query_has_data(site: Site) -> None:
         if not one.startswith(("quorate_certificate_", "quorate_backup_", *OF_THE_OTHER_KIND[site.of]))
     ]
     for query in [*(query for queries in site.of.panels.values() for query in queries), *selectors]:
-        until(lambda query=query: any(series["value"][1] != "NaN" for series in site.query(query)))
+        wait_for_site(lambda query=query: any(series["value"][1] != "NaN" for series in site.query(query)))
 
 
 def check_the_cron_job_saves_a_confirmed_backup(site: Site) -> None:
@@ -69,7 +69,7 @@ def check_the_cron_job_saves_a_confirmed_backup(site: Site) -> None:
     assert site.execute(pod, "quorate", *site.of.backup_pod["spec"]["containers"][0]["args"]) == 0
     (backup,) = site.volume(pod).glob("*.backup")
     assert read_backup_file(backup).leader_confirmed
-    until(lambda: "BackupTooOld" in raised(site))  # no kube-state-metrics reports that job
+    wait_for_site(lambda: "BackupTooOld" in raised(site))  # no kube-state-metrics reports that job
 
 
 def check_a_new_volume_joins_as_a_new_voter(site: Site, pod: int) -> None:
@@ -87,22 +87,22 @@ def test_a_quorum_loses_its_majority_and_a_volume_and_recovers(site: Site) -> No
     start_ready(site, *PODS)
     first_start = dict(site.config_maps)
     del site.config_maps["quorate-first-start", "directory-ids"]
-    until(lambda: shown(site, "Nodes down") == ["0"] and shown(site, "Active controllers") == ["1"])
-    until(lambda: not raised(site) & {"NodeDown", "NoActiveController", "VoterMissing"})
+    wait_for_site(lambda: shown(site, "Nodes down") == ["0"] and shown(site, "Active controllers") == ["1"])
+    wait_for_site(lambda: not raised(site) & {"NodeDown", "NoActiveController", "VoterMissing"})
 
     site.kill(0)
-    until(lambda: shown(site, "Nodes down") == ["1"] and shown(site, "Leader") in (["1"], ["2"]))
+    wait_for_site(lambda: shown(site, "Nodes down") == ["1"] and shown(site, "Leader") in (["1"], ["2"]))
     check_every_query_has_data(site)
     check_the_cron_job_saves_a_confirmed_backup(site)
     if full():
-        until(lambda: "VoterMissing" in raised(site))
+        wait_for_site(lambda: "VoterMissing" in raised(site))
 
     site.kill(1)
-    until(lambda: not site.passes(2, "readinessProbe"))
+    wait_for_site(lambda: not site.passes(2, "readinessProbe"))
     assert site.passes(2, "livenessProbe")
     assert (site.health_check(2), site.health_check(1)) == (0, 1)
-    until(lambda: {"NodeDown", "NoActiveController"} <= raised(site))
-    until(lambda: shown(site, "Active controllers") == ["0"])
+    wait_for_site(lambda: {"NodeDown", "NoActiveController"} <= raised(site))
+    wait_for_site(lambda: shown(site, "Active controllers") == ["0"])
 
     start_ready(site, 1)
     check_a_new_volume_joins_as_a_new_voter(site, 0)
@@ -129,7 +129,7 @@ def test_a_quorum_that_was_scaled_up_and_down_survives_the_loss_of_a_pod(site: S
         quorum("remove-controller", str(pod))
     site.kill(added[0])
     site.start(added[0])  # auto-join is on
-    until(lambda: "stays an observer" in site.log(added[0]))
+    wait_for_site(lambda: "stays an observer" in site.log(added[0]))
     assert not site.passes(added[0], "readinessProbe")
     for pod in added:
         site.kill(pod)
@@ -137,7 +137,7 @@ def test_a_quorum_that_was_scaled_up_and_down_survives_the_loss_of_a_pod(site: S
 
     site.kill(2)
     committed = site.metric(0, "quorate_quorum_high_watermark")
-    until(lambda: site.metric(0, "quorate_quorum_high_watermark") > committed + 2)
+    wait_for_site(lambda: site.metric(0, "quorate_quorum_high_watermark") > committed + 2)
     assert site.metric(0, "quorate_quorum_voters") == len(PODS)
 
 
@@ -157,12 +157,12 @@ def test_an_ensemble_keeps_its_tree_while_each_pod_loses_its_volume_in_turn(ense
     site, data, paths = ensemble, bytes(1_000_000), [f"/{number}" for number in range(size(3, full=60))]
     site.start_prometheus()
     site.start(0)
-    until(lambda: site.passes(0, "livenessProbe"))
+    wait_for_site(lambda: site.passes(0, "livenessProbe"))
     assert (site.passes(0, "readinessProbe"), site.health_check(0)) == (False, 0)
-    until(lambda: {"EnsembleNoLeader", "EnsembleMemberNotServing"} <= raised(site))
+    wait_for_site(lambda: {"EnsembleNoLeader", "EnsembleMemberNotServing"} <= raised(site))
     start_ready(site, 1, 2)
-    until(lambda: shown(site, "Members that serve") == ["3"] and shown(site, "Leaders") == ["1"])
-    until(
+    wait_for_site(lambda: shown(site, "Members that serve") == ["3"] and shown(site, "Leaders") == ["1"])
+    wait_for_site(
         lambda: (
             not {
                 name for name in raised(site) if not name.startswith(("Backup", "Disk", "FrequentElections"))
@@ -182,6 +182,6 @@ def test_an_ensemble_keeps_its_tree_while_each_pod_loses_its_volume_in_turn(ense
 
     with client_of(site, 0) as client:
         assert all(client.get(path)[0] == data for path in paths)
-    until(lambda: site.execute(0, "quorate", "quorum", "status", "--bootstrap=localhost:2888") == 0)
+    wait_for_site(lambda: site.execute(0, "quorate", "quorum", "status", "--bootstrap=localhost:2888") == 0)
     site.processes[2].terminate()
     assert site.processes[2].wait(WITHIN_S) == 0

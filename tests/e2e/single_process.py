@@ -12,6 +12,7 @@ from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.clusters.readiness import poll_readiness
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from tests.e2e.conftest import WITHIN_S
+from tests.waiting import until
 
 QUORATE = [sys.executable, "-m", "quorate.admin"]
 
@@ -35,11 +36,16 @@ def process_of(words, **streams):
             process.kill()
 
 
-async def until(holds, process):
-    with trio.fail_after(WITHIN_S):
-        while not holds():
-            assert process.poll() is None
-            await trio.sleep(0.01)
+async def wait_while_running(condition, process):
+    """Waits for the condition, and fails at once if the process ends."""
+
+    def holds():
+        if condition():
+            return True
+        assert process.poll() is None, "the process has ended"
+        return False
+
+    await until(holds, within_s=WITHIN_S, every_s=0.01)
 
 
 async def serves(files, process):

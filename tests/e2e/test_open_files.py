@@ -17,7 +17,7 @@ from quorate.metadata.network.connection import CallFailed, ConnectFailed, conne
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from tests.e2e.conftest import WITHIN_S
-from tests.e2e.single_process import QUORATE, process_of, serves, single, until
+from tests.e2e.single_process import QUORATE, process_of, serves, single, wait_while_running
 
 __all__ = ["single"]
 
@@ -77,13 +77,17 @@ async def test_full_controller_writes_snapshots_and_admits_a_broker(tmp_path, nu
             before = set(controller.files.data.glob("*.checkpoint"))
 
             await broker.start()
-            await until(lambda: any("serving" in line for line in broker.lines()), controller._process)
+            await wait_while_running(
+                lambda: any("serving" in line for line in broker.lines()), controller._process
+            )
             topic = CreatableTopic(name="orders", num_partitions=1, replication_factor=1)
             request = CreateTopicsRequest(topics=(topic,), timeout_ms=WITHIN_MS)
             response = await (await client_of(broker.files, nursery)).call(request, WITHIN_MS)
 
             assert response.topics[0].error_code is ErrorCode.none
-            await until(lambda: set(controller.files.data.glob("*.checkpoint")) - before, controller._process)
+            await wait_while_running(
+                lambda: set(controller.files.data.glob("*.checkpoint")) - before, controller._process
+            )
             log = "\n".join(controller.lines())
             assert "the limit of open files allows fewer connections" in log
             assert 1 <= log.count("too many connections; new ones are closed") < 20
@@ -108,7 +112,7 @@ async def test_zookeeper_responds_with_more_idle_connections_than_open_files(tmp
             f"{LOOPBACK}:{port}",
         ]
         process = stack.enter_context(process_of(limited(words), stdout=output, stderr=output))
-        await until(lambda: "listens" in log.read_text(), process)
+        await wait_while_running(lambda: "listens" in log.read_text(), process)
         clients = [
             stack.enter_context(socket.create_connection((LOOPBACK, port), WITHIN_S))
             for _ in range(LIMIT + 50)
@@ -117,5 +121,7 @@ async def test_zookeeper_responds_with_more_idle_connections_than_open_files(tmp
         clients[-1].sendall(b"ruok")
 
         assert clients[-1].recv(4) == b"imok"
-        await until(lambda: "too many connections; idle ones are closed" in log.read_text(), process)
+        await wait_while_running(
+            lambda: "too many connections; idle ones are closed" in log.read_text(), process
+        )
         assert "Too many open files" not in log.read_text()

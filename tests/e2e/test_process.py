@@ -16,7 +16,7 @@ from quorate.admin.clusters.cluster import command
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.admin.process import stop_signals
 from tests.e2e.conftest import WITHIN_S
-from tests.e2e.single_process import QUORATE, process_of, serves, single, until
+from tests.e2e.single_process import QUORATE, process_of, serves, single, wait_while_running
 
 __all__ = ["single"]  # a fixture
 
@@ -109,7 +109,7 @@ async def test_zookeeper_serves_although_its_ready_line_cannot_be_written(tmp_pa
         port = ports.reserve(random.Random())
         words = [*QUORATE, "zookeeper", "start", "-d", str(tmp_path), "--listen", f"{LOOPBACK}:{port}"]
         with process_of(words, stdout=full, stderr=full) as process:
-            await until(answers, process)
+            await wait_while_running(answers, process)
             process.terminate()
 
             assert process.wait(WITHIN_S) == 0
@@ -136,8 +136,10 @@ async def test_controller_logs_each_signal_and_keeps_serving(single):
         await serves(files, process)
         for name in logged:
             process.send_signal(signal.Signals[name])
-            await until(lambda name=name: f'"{name}"' in node.log.read_text(), process)
-        await until(lambda: '"MainThread"' in node.log.read_text(), process)  # the last of the stacks
+            await wait_while_running(lambda name=name: f'"{name}"' in node.log.read_text(), process)
+        await wait_while_running(
+            lambda: '"MainThread"' in node.log.read_text(), process
+        )  # the last of the stacks
         await serves(files, process)
 
         process.terminate()

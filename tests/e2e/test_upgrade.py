@@ -20,6 +20,7 @@ from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.server.snapshot_formats import stored_format
 from tests.e2e.conftest import WITHIN_S
 from tests.e2e.releases import release
+from tests.waiting import until
 
 __all__ = ["release"]  # a fixture
 
@@ -79,13 +80,11 @@ class Writer:
 
     async def more(self, count=10):
         wanted = len(self.acknowledged) + count
-        await until(lambda: len(self.acknowledged) >= wanted)
+        await wait_for_nodes(lambda: len(self.acknowledged) >= wanted)
 
 
-async def until(condition):
-    with trio.fail_after(2 * WITHIN_S):
-        while not condition():  # noqa: ASYNC110 - other processes
-            await trio.sleep(0.1)
+async def wait_for_nodes(condition):
+    await until(condition, within_s=2 * WITHIN_S, every_s=0.1)
 
 
 async def restart(cluster, node, release):
@@ -100,9 +99,9 @@ async def fetches_a_snapshot(cluster, node, writer):
     await node.stop()
     before, end = node.count("installs snapshot"), LogFiles.at(node.files.data).image().offset + 1
     others = [one for one in cluster.controllers if one is not node]
-    await until(lambda: all(LogFiles.at(one.files.data).snapshots[0].offset > end for one in others))
+    await wait_for_nodes(lambda: all(LogFiles.at(one.files.data).snapshots[0].offset > end for one in others))
     await restart(cluster, node, node.release)
-    await until(lambda: node.count("installs snapshot") > before)
+    await wait_for_nodes(lambda: node.count("installs snapshot") > before)
     await writer.more()
 
 
@@ -117,7 +116,7 @@ async def upgrade_and_return(cluster, writer, release, scratch):
     (last.files.data / "image.cache").write_bytes(b"left over")
     await restart(cluster, last, None)
     assert not (last.files.data / "image.cache").exists()
-    await until(lambda: all(node.has_format_3() for node in cluster.nodes.values()))
+    await wait_for_nodes(lambda: all(node.has_format_3() for node in cluster.nodes.values()))
     assert all(node.count("writes snapshots in format 3") == 1 for node in cluster.nodes.values())
     await fetches_a_snapshot(cluster, last, writer)
 
@@ -127,7 +126,7 @@ async def upgrade_and_return(cluster, writer, release, scratch):
     last.release = release
     await last.run_command("snapshot", "save", scratch / "backup", "--bootstrap", first.files.address)
     await fetches_a_snapshot(cluster, last, writer)  # from a leader that has format 3 only
-    await until(lambda: not first.has_format_3() and not second.has_format_3())
+    await wait_for_nodes(lambda: not first.has_format_3() and not second.has_format_3())
 
 
 async def test_a_rolling_upgrade_under_writes_loses_nothing_and_has_a_way_back(tmp_path, release):
@@ -146,7 +145,7 @@ async def test_a_rolling_upgrade_under_writes_loses_nothing_and_has_a_way_back(t
                 await writer.more()
                 await upgrade_and_return(cluster, writer, release, tmp_path)
                 writer.stopping = True
-            await until(lambda: len({end_of(node) for node in cluster.nodes.values()}) == 1)
+            await wait_for_nodes(lambda: len({end_of(node) for node in cluster.nodes.values()}) == 1)
             offset = end_of(cluster.controllers[0])
             images = [LogFiles.at(node.files.data).image(offset) for node in cluster.nodes.values()]
         finally:

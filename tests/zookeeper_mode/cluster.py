@@ -44,6 +44,7 @@ from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
 from quorate.zookeeper_mode.loading import Loaded, load
 from quorate.zookeeper_mode.registration import Registration, ensure_paths, find_cluster_id
 from tests.metadata.zookeeper.faulty import FaultyServer, FaultyZooKeeper
+from tests.waiting import until
 
 SESSION_MS = 6_000
 LISTENER = "PLAINTEXT"
@@ -206,7 +207,7 @@ class BrokerCluster:
         self.brokers[broker_id] = broker
         self.nursery.start_soon(self._run, broker)
         await registration.registered.wait()
-        await until(lambda: self._queues(session))
+        await run_until(lambda: self._queues(session))
         return broker
 
     def _queues(self, session: FaultyZooKeeper) -> bool:
@@ -232,7 +233,7 @@ class BrokerCluster:
 
     async def leader(self, *, other_than: Broker | None = None) -> Broker:
         """The active controller, once one is elected."""
-        await until(
+        await run_until(
             lambda: any(one.controller.is_active and one is not other_than for one in self.brokers.values())
         )
         return next(
@@ -275,13 +276,9 @@ class BrokerCluster:
         )
 
 
-async def until(condition: Callable[[], object], steps: int = 5_000) -> None:
-    """Runs the other tasks until the condition holds."""
-    for _ in range(steps):
-        if condition():
-            return
-        await trio.sleep(0.01)
-    raise AssertionError("that never happened")
+async def run_until(condition: Callable[[], object]) -> None:
+    """Runs the other tasks until the condition holds, in steps of 10 ms of virtual time."""
+    await until(condition, within_s=50, every_s=0.01)
 
 
 def config_of(broker_id: int, **settings: str) -> ZooKeeperControllerConfig:
@@ -300,7 +297,7 @@ async def broker_cluster(
         made = BrokerCluster(FaultyServer(tree), nursery)
         for broker_id in brokers:
             await made.start(broker_id, **settings)
-        await until(made.all_are_served)
+        await run_until(made.all_are_served)
         yield made
         nursery.cancel_scope.cancel()
 

@@ -29,8 +29,8 @@ from tests.zookeeper_mode.cluster import (
     NotController,
     broker_cluster,
     claim_as_another_controller,
+    run_until,
     same_but_for_ids,
-    until,
 )
 
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
@@ -128,7 +128,7 @@ async def test_after_a_lost_connection_the_same_session_is_elected_again(
     async with broker_cluster([1]) as cluster:
         leader = await cluster.leader()
         leader.session.disconnect()
-        await until(lambda: not leader.controller.is_active)
+        await run_until(lambda: not leader.controller.is_active)
         leader.session.reconnect()
         await cluster.leader()
 
@@ -144,7 +144,7 @@ async def test_while_a_controller_of_a_quorum_is_active_no_broker_is_elected(
         znode = encode_controller(ControllerZnode(broker_id=3000, timestamp_ms=0, kraft_epoch=4))
         cluster.server.multi(client.session_id, [Delete(paths.CONTROLLER), Create(paths.CONTROLLER, znode)])
 
-        await until(lambda: not leader.controller.is_active)
+        await run_until(lambda: not leader.controller.is_active)
         await trio.sleep(60)
         assert cluster.controller == 3000
         assert cluster.data(paths.CONTROLLER_EPOCH) == b"1"
@@ -195,7 +195,7 @@ async def test_image_equals_the_one_that_a_new_controller_loads(autojump_clock: 
         await leader.set_config(ResourceType.BROKER, "2", "log.cleaner.threads", "2")
         await leader.set_config(ResourceType.BROKER, "", "log.cleaner.threads", "3")
         cluster.kill(cluster.brokers[3])
-        await until(lambda: len(image_of(leader).cluster.brokers) == 2)
+        await run_until(lambda: len(image_of(leader).cluster.brokers) == 2)
         await leader.delete("payments")
 
         assert same_but_for_ids(image_of(leader), cluster.loaded().image) == []
@@ -253,11 +253,11 @@ async def test_dead_broker_leaves_every_isr_and_rejoins_on_return(autojump_clock
         leader = await cluster.leader()
         await leader.create("orders", partitions=6, replicas=3)
         cluster.kill(cluster.brokers[3])
-        await until(lambda: all(3 not in cluster.state("orders", i)[0].isr for i in range(6)))
+        await run_until(lambda: all(3 not in cluster.state("orders", i)[0].isr for i in range(6)))
 
         assert all(cluster.state("orders", i)[0].leader in (1, 2) for i in range(6))
         await cluster.start(3)
-        await until(lambda: all(3 in cluster.state("orders", i)[0].isr for i in range(6)))
+        await run_until(lambda: all(3 in cluster.state("orders", i)[0].isr for i in range(6)))
         for i in range(6):
             topic = image_of(leader).topics.by_name("orders")
             partition = None if topic is None else topic.partition(i)
@@ -272,7 +272,7 @@ async def test_last_isr_member_stays_in_the_isr_when_it_dies(autojump_clock: Moc
         cluster.kill(cluster.brokers[3])
         states = [cluster.state("orders", i)[0] for i in range(3)]
         mine = next(i for i, state in enumerate(states) if state.leader == 3)
-        await until(lambda: cluster.state("orders", mine)[0].leader == NO_LEADER)
+        await run_until(lambda: cluster.state("orders", mine)[0].leader == NO_LEADER)
 
         assert list(cluster.state("orders", mine)[0].isr) == [3]
 
@@ -288,11 +288,11 @@ async def test_unclean_election_is_logged_and_counted(
         await leader.set_config(ResourceType.TOPIC, "orders", "unclean.leader.election.enable", "true")
         index = next(i for i in range(3) if set(cluster.state("orders", i)[0].isr) == {2, 3})
         cluster.kill(cluster.brokers[3])
-        await until(lambda: list(cluster.state("orders", index)[0].isr) == [2])
+        await run_until(lambda: list(cluster.state("orders", index)[0].isr) == [2])
         await cluster.start(3)
         with capture_logs() as logs:
             cluster.kill(cluster.brokers[2])
-            await until(lambda: any("Unclean" in one["event"] for one in logs))
+            await run_until(lambda: any("Unclean" in one["event"] for one in logs))
 
         assert cluster.state("orders", index)[0].leader == 3
         assert sum(f"orders-{index} (broker 3)" in one["event"] for one in logs) == 1
@@ -309,7 +309,7 @@ async def test_new_controller_removes_a_broker_that_died_with_the_old_one(
         cluster.kill(dying)
         await cluster.leader()
 
-        await until(lambda: all(set(cluster.state("orders", i)[0].isr) == {2, 3} for i in range(4)))
+        await run_until(lambda: all(set(cluster.state("orders", i)[0].isr) == {2, 3} for i in range(4)))
 
 
 # ---- split brain ----------------------------------------------------------------------------------------------
@@ -422,7 +422,7 @@ async def test_topic_created_by_another_client_gets_states_and_is_served(autojum
         client = cluster.server.connect()
         topic = {"version": 3, "partitions": {"0": [2, 1]}, "topic_id": "o9HJ8Ft-TCKaEAwvbo1LFw"}
         await client.create(paths.topic("legacy"), json.dumps(topic).encode())
-        await until(lambda: paths.state("legacy", 0) in cluster.tree)
+        await run_until(lambda: paths.state("legacy", 0) in cluster.tree)
 
         state, version = cluster.state("legacy", 0)
         assert (state.leader, list(state.isr), version) == (2, [2, 1], 0)
@@ -441,7 +441,7 @@ async def test_config_written_by_a_tool_is_loaded_after_its_notification(autojum
         notification = b'{"version":2,"entity_path":"topics/orders"}'
         await client.create(paths.CONFIG_CHANGE_PREFIX, notification, sequential=True)
 
-        await until(lambda: leader.controller.loads == 2 and leader.controller.is_active)
+        await run_until(lambda: leader.controller.loads == 2 and leader.controller.is_active)
         assert dict(image_of(leader).configs.of(ResourceType.TOPIC, "orders")) == {"retention.ms": "77"}
 
 
@@ -455,7 +455,7 @@ async def test_deletion_markers_delete_topics_only_if_deletion_is_enabled(
         client = cluster.server.connect()
         await client.create(f"{paths.DELETE_TOPICS}/doomed")
         await client.create(f"{paths.DELETE_TOPICS}/unknown")
-        await until(lambda: not any(path.startswith(f"{paths.DELETE_TOPICS}/") for path in cluster.tree))
+        await run_until(lambda: not any(path.startswith(f"{paths.DELETE_TOPICS}/") for path in cluster.tree))
 
         assert (paths.topic("doomed") in cluster.tree) is not enabled
         assert (paths.topic_config("doomed") in cluster.tree) is not enabled
@@ -468,7 +468,7 @@ async def test_a_topic_without_an_id_gets_one(autojump_clock: MockClock) -> None
     async with broker_cluster([1]) as cluster:
         client = cluster.server.connect()
         await client.create(paths.topic("ancient"), b'{"version":1,"partitions":{"0":[1]}}')
-        await until(lambda: paths.state("ancient", 0) in cluster.tree)
+        await run_until(lambda: paths.state("ancient", 0) in cluster.tree)
 
         assert len(json.loads(cluster.data(paths.topic("ancient")) or b"")["topic_id"]) == 22
         leader = await cluster.leader()
@@ -482,7 +482,7 @@ async def test_undecodable_topic_is_not_overwritten_and_blocks_no_other(
         leader = await cluster.leader()
         client = cluster.server.connect()
         await client.create(paths.topic("broken"), b"no json")
-        await until(lambda: leader.controller.loads > 1)
+        await run_until(lambda: leader.controller.loads > 1)
         leader = await cluster.leader()
         broken = leader.submit(_creating("broken"))
         fine = leader.submit(_creating("fine"))
@@ -502,7 +502,7 @@ async def test_change_that_would_lose_undecodable_configs_is_rejected(autojump_c
         await client.create(paths.broker_config("1"), json.dumps(config).encode())
         await client.create(paths.topic("orders"), b'{"version":1,"partitions":{"0":[1]}}')
         await client.create(paths.topic_config("orders"), b'{"version":1,"config":{"retention.ms":7}}')
-        await until(lambda: paths.state("orders", 0) in cluster.tree)
+        await run_until(lambda: paths.state("orders", 0) in cluster.tree)
         leader = await cluster.leader()
 
         for kind, name, key in (
@@ -529,9 +529,9 @@ async def test_state_written_by_another_client_is_reloaded_before_a_write(
         await client.set(path, cluster.data(path))  # the same data, but a new version
         cluster.kill(cluster.brokers[3])
 
-        await until(lambda: 3 not in cluster.state("orders", 0)[0].isr)
+        await run_until(lambda: 3 not in cluster.state("orders", 0)[0].isr)
         assert cluster.state("orders", 0)[1] == 2
-        await until(lambda: leader.controller.is_active)
+        await run_until(lambda: leader.controller.is_active)
         assert same_but_for_ids(image_of(leader), cluster.loaded().image) == []
 
 

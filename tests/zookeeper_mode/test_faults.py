@@ -19,8 +19,8 @@ from tests.zookeeper_mode.cluster import (
     NotController,
     broker_cluster,
     claim_as_another_controller,
+    run_until,
     same_but_for_ids,
-    until,
 )
 
 STEP = size(3, full=1)
@@ -102,11 +102,11 @@ async def _retry(cluster: BrokerCluster, what: str, name: str) -> None:
 
 
 async def _check(cluster: BrokerCluster, there: dict[str, bool]) -> None:
-    await until(cluster.all_are_served)
+    await run_until(cluster.all_are_served)
     for name, wanted in there.items():
         assert (paths.topic(name) in cluster.tree) is wanted, name
     leader = await cluster.leader()
-    await until(lambda: _is_settled(cluster))
+    await run_until(lambda: _is_settled(cluster))
     image = leader.controller.image()
     loaded = cluster.loaded()
     assert image is not None
@@ -155,7 +155,7 @@ async def test_controller_loads_again_after_a_bug(
             patch.setattr("quorate.zookeeper_mode.watcher.TreeWatcher.check", lambda _: 1 / 0)
             with pytest.raises(NotController), trio.fail_after(600):
                 await leader.create("unlucky", replicas=1)
-            await until(lambda: unexpected_errors)
+            await run_until(lambda: unexpected_errors)
         await trio.sleep(10)
 
         assert await leader.create("after", replicas=1) == [ErrorCode.none]

@@ -11,7 +11,7 @@ from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.nodes import BrokerListener
 from quorate.zookeeper_mode.registration import CannotRegister, Registration, ensure_paths, find_cluster_id
 from tests.metadata.zookeeper.faulty import FaultyServer, FaultyZooKeeper
-from tests.zookeeper_mode.cluster import until
+from tests.zookeeper_mode.cluster import run_until
 
 PATH = f"{paths.BROKER_IDS}/3"
 PATIENCE_S = 30.0
@@ -111,7 +111,7 @@ async def test_broker_registers_again_after_its_session_expires(autojump_clock: 
         await broker.registered.wait()
         first = broker.epoch
         server.expire(session.session_id)
-        await until(lambda: broker.epoch not in (-1, first))
+        await run_until(lambda: broker.epoch not in (-1, first))
         nursery.cancel_scope.cancel()
 
     node = server.znodes()[PATH]
@@ -146,7 +146,7 @@ async def test_broker_recreates_its_deleted_znode(autojump_clock: MockClock) -> 
         await broker.registered.wait()
         first = broker.epoch
         await server.connect().delete(PATH)
-        await until(lambda: broker.epoch != first)
+        await run_until(lambda: broker.epoch != first)
         nursery.cancel_scope.cancel()
 
     assert server.znodes()[PATH].stat.czxid == broker.epoch

@@ -10,7 +10,7 @@ from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 from quorate.zookeeper_mode.registration import ensure_path, ensure_paths
 from quorate.zookeeper_mode.users import UserFollower, needs_users
 from tests.metadata.zookeeper.faulty import FaultyServer, FaultyZooKeeper
-from tests.zookeeper_mode.cluster import until
+from tests.zookeeper_mode.cluster import run_until
 
 SCRAM = "salt=bXNhbHQ=,stored_key=c2s=,server_key=c3Y=,iterations=4096"
 
@@ -52,9 +52,9 @@ async def test_added_and_removed_users_are_seen_after_a_notification(
 ) -> None:
     session, follower = await followed(nursery)
     await write_user(session, "User/1@prod", {"SCRAM-SHA-256": SCRAM})
-    await until(lambda: users(follower) == {"alice", "User/1@prod"})
+    await run_until(lambda: users(follower) == {"alice", "User/1@prod"})
     await write_user(session, "alice", {"consumer_byte_rate": "1048576"})
-    await until(lambda: users(follower) == {"User/1@prod"})
+    await run_until(lambda: users(follower) == {"User/1@prod"})
 
 
 async def test_first_token_is_seen_although_its_parent_was_missing(
@@ -76,7 +76,7 @@ async def test_first_token_is_seen_although_its_parent_was_missing(
     await session.create(paths.token("p0Xq"), json.dumps(token).encode())
     await session.create(paths.TOKEN_CHANGE_PREFIX, b"p0Xq", sequential=True)
 
-    await until(lambda: "p0Xq" in follower.image.tokens.by_id)
+    await run_until(lambda: "p0Xq" in follower.image.tokens.by_id)
 
 
 async def test_changes_during_a_disconnect_are_read_after_the_reconnect(
@@ -92,7 +92,7 @@ async def test_changes_during_a_disconnect_are_read_after_the_reconnect(
     await trio.sleep(1)
     assert users(follower) == set()
     its_own.reconnect()
-    await until(lambda: users(follower) == {"bob"})
+    await run_until(lambda: users(follower) == {"bob"})
 
 
 def test_users_are_followed_only_with_a_scram_listener() -> None:

@@ -12,10 +12,10 @@ from tests.admin.command import dev_cluster
 from tests.admin.commands.documented_json import EXAMPLES
 from tests.compatibility.record import members
 from tests.secured import PASSWORD, USER, secured
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 
-_TRIES = 200
 _SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule"
 _PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule"
 
@@ -61,15 +61,6 @@ def by_token(ask_as):
     return ask
 
 
-def _until(look, expected):
-    """Repeats a read, since a node may not have the change yet."""
-    for _ in range(_TRIES):
-        found = look()
-        if expected(found):
-            return found
-    raise AssertionError(found)
-
-
 def test_a_token_is_created_used_renewed_and_expired(as_alice, by_token):
     code, made = as_alice("tokens create --renewer-principal User:bob --max-life-time-period 3600000")
     token = made["token"]
@@ -82,7 +73,7 @@ def test_a_token_is_created_used_renewed_and_expired(as_alice, by_token):
     assert token["ends_ms"] - token["issued_ms"] == 3_600_000
     assert members(made) == members(json.loads(EXAMPLES["tokens create"]))
 
-    _until(lambda: by_token(token, "features describe")[0], lambda code: code == 0)
+    wait_until(lambda: by_token(token, "features describe")[0] == 0, "the node does not learn of the token")
     described = as_alice("tokens describe")[1]
     assert token in described["tokens"]
     assert members(described) == members(json.loads(EXAMPLES["tokens describe"]))
@@ -103,7 +94,7 @@ def test_a_token_is_created_used_renewed_and_expired(as_alice, by_token):
     code, gone = as_alice(f"tokens expire --hmac {token['hmac']}")
     assert (code, gone) == (0, {"expires_ms": None, "removed": True})
     assert members(gone) == members(json.loads(EXAMPLES["tokens expire"]))
-    _until(lambda: by_token(token, "features describe")[0], lambda code: code == 1)
+    wait_until(lambda: by_token(token, "features describe")[0] == 1, "the node still accepts the token")
 
 
 @pytest.mark.slow

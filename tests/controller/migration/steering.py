@@ -16,6 +16,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.protocol.migration import SteerMigrationRequest
 from quorate.metadata.records import MigrationOrder
 from tests.controller.migration.rig import Migration, real_tree
+from tests.waiting import until
 
 S = DriverState
 SMALL = real_tree("small.jsonl")
@@ -61,12 +62,10 @@ async def driven(made: Migration) -> AsyncIterator[Callable[[S], Any]]:
     """Runs a new driver in the background, as after a restart. Yields a function that waits for a state."""
     made.replace_driver()
 
-    async def until(state: S) -> None:
-        with trio.fail_after(300):
-            while made.state is not state:  # noqa: ASYNC110  virtual time
-                await trio.sleep(0.05)
+    async def wait_for_state(state: S) -> None:
+        await until(lambda: made.state is state, f"the driver is not in {state}", within_s=300, every_s=0.05)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(made.driver.run)
-        yield until
+        yield wait_for_state
         nursery.cancel_scope.cancel()

@@ -11,7 +11,7 @@ from tests.e2e.disasters import jvms
 from tests.e2e.disasters.clients import Clients, Complaint
 from tests.e2e.disasters.drawing import THIRD_BROKER, Drawn, Event, OpenTransaction, Runbook, draw
 from tests.e2e.disasters.history import BACKUP, RECREATED, History
-from tests.e2e.disasters.servers import METADATA_LOG, Result, Servers, listens, until
+from tests.e2e.disasters.servers import METADATA_LOG, Result, Servers, listens, wait_for_server
 from tests.e2e.drawn_runs import Trial
 from tests.e2e.offline.site import java_clients
 
@@ -127,7 +127,7 @@ class Disaster:
             assert not await listens(broker), f"{broker.name} serves after a restore without inventories"
             return sum(_REJECTED in line for line in broker.lines()[earlier_lines:]) >= _REJECTIONS
 
-        await until(broker, "try to register", is_rejected)
+        await wait_for_server(broker, "try to register", is_rejected)
         await self._expect_unfinished("while the brokers are held back")
         await self._stop_everything()
         changed = {str(path) for path, _ in before.items() ^ servers.partition_files().items()}

@@ -21,6 +21,7 @@ from quorate.metadata.ids import random_uuid, uuid_to_text
 from tests.e2e.disasters import jvms
 from tests.e2e.disasters.drawing import THIRD_BROKER, Drawn
 from tests.e2e.offline.site import release
+from tests.waiting import until
 
 METADATA_LOG: Final = "__cluster_metadata-0"
 _WITHIN_S: Final = 600.0
@@ -234,15 +235,19 @@ class Servers:
         }
 
 
-async def until(
+async def wait_for_server(
     server: Controller | KafkaProcess, what: str, condition: Callable[[], Awaitable[bool]]
 ) -> None:
-    with trio.move_on_after(_WITHIN_S):
-        while server.running:
-            if await condition():
-                return
-            await trio.sleep(0.5)
-    raise AssertionError(f"{server.name} did not {what}:\n{server.last_output()}")
+    """Waits for the condition, and fails at once if the server ends."""
+
+    def complaint() -> str:
+        return f"{server.name} did not {what}:\n{server.last_output()}"
+
+    async def holds() -> bool:
+        assert server.running, complaint()
+        return await condition()
+
+    await until(holds, complaint, within_s=_WITHIN_S, every_s=0.5)
 
 
 async def listens(server: Controller | KafkaProcess) -> bool:
@@ -255,4 +260,4 @@ async def listens(server: Controller | KafkaProcess) -> bool:
 
 
 async def _until_listening(server: Controller | KafkaProcess) -> None:
-    await until(server, "listen", lambda: listens(server))
+    await wait_for_server(server, "listen", lambda: listens(server))

@@ -7,12 +7,12 @@ import re
 import socket
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, QUICK_START, class_path
+from tests.waiting import wait_until
 
 WITHIN_S: Final = 120.0
 """A timeout that only a hang exceeds."""
@@ -71,10 +71,10 @@ class Server:
         """Returns when it listens. It may still wait for its peers."""
         with self.log.open("ab") as log:
             self._process = subprocess.Popen(self.command, stdin=subprocess.PIPE, stdout=log, stderr=log)
-        self._wait_until("listen", self._is_listening)
+        self._wait_while_running("listen", self._is_listening)
 
     def wait_until_serving(self) -> None:
-        self._wait_until("serve", lambda: self.mode() is not None)
+        self._wait_while_running("serve", lambda: self.mode() is not None)
 
     def mode(self) -> str | None:
         """Its role according to `srvr`. None: it does not serve."""
@@ -119,20 +119,13 @@ class Server:
             return True
         return False
 
-    def _wait_until(self, what: str, condition: Callable[[], bool]) -> None:
+    def _wait_while_running(self, what: str, condition: Callable[[], bool]) -> None:
         def holds() -> bool:
             assert self._process is not None
             assert self._process.poll() is None, f"{self.address} has ended:\n{self.log.read_text()[-3000:]}"
             return condition()
 
         wait_until(holds, f"{self.address} does not {what}; see {self.log}")
-
-
-def wait_until(condition: Callable[[], object], otherwise: str) -> None:
-    deadline = time.monotonic() + WITHIN_S
-    while not condition():
-        assert time.monotonic() < deadline, otherwise
-        time.sleep(0.05)
 
 
 @contextlib.contextmanager

@@ -11,11 +11,12 @@ from kazoo.client import KazooClient
 
 from quorate.admin.ports import LOOPBACK
 from tests.e2e.conftest import needs
-from tests.e2e.ensemble.servers import WITHIN_S, Server, ensemble, wait_until
+from tests.e2e.ensemble.servers import WITHIN_S, Server, ensemble
 from tests.e2e.java.artifacts import class_path
 from tests.e2e.kafka.cluster import FLAGS
 from tests.e2e.kafka.messages import Stream, everything, produce
 from tests.ports import free_port
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 

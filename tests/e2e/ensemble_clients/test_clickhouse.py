@@ -9,11 +9,11 @@ import pytest
 
 from quorate.admin.ports import LOOPBACK
 from tests.e2e.conftest import needs
-from tests.e2e.ensemble.servers import wait_until
 from tests.e2e.ensemble_clients import software, web
 from tests.e2e.ensemble_clients.members import Members
 from tests.e2e.ensemble_clients.program import Program
 from tests.e2e.ensemble_clients.writer import Writer
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 

@@ -20,13 +20,14 @@ import pytest
 from kazoo.exceptions import NoAuthError
 
 from tests.e2e.conftest import needs
-from tests.e2e.ensemble.servers import WITHIN_S, wait_until
+from tests.e2e.ensemble.servers import WITHIN_S
 from tests.e2e.ensemble_clients import software
 from tests.e2e.ensemble_clients.members import Members, running
 from tests.e2e.ensemble_clients.program import Program
 from tests.e2e.ensemble_clients.relay import Relay
 from tests.e2e.ensemble_clients.writer import Writer
 from tests.sizes import size
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

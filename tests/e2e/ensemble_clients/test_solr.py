@@ -10,12 +10,13 @@ from typing import Any
 import pytest
 
 from tests.e2e.conftest import needs
-from tests.e2e.ensemble.servers import WITHIN_S, wait_until
+from tests.e2e.ensemble.servers import WITHIN_S
 from tests.e2e.ensemble_clients import software, web
 from tests.e2e.ensemble_clients.members import Members
 from tests.e2e.ensemble_clients.program import Program
 from tests.e2e.ensemble_clients.solr_configset import CONFIGSET
 from tests.e2e.ensemble_clients.writer import Writer
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 

@@ -5,7 +5,7 @@ import threading
 from collections.abc import Callable
 from typing import Self
 
-from tests.e2e.ensemble.servers import wait_until
+from tests.waiting import wait_until
 
 _PAUSE_S = 0.1
 

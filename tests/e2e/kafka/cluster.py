@@ -21,6 +21,7 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest, MetadataRequestTopic
 from tests.e2e.java.artifacts import QUICK_START, class_path
 from tests.e2e.java.jvm import Jvm, Ran
+from tests.waiting import until
 
 WITHIN_S: Final = 90.0
 """A timeout that only a hang exceeds."""
@@ -108,7 +109,7 @@ class KafkaCluster:
                         return node
             return None
 
-        return await until(look, "an active controller", self)
+        return await wait_for_cluster(look, "an active controller", self)
 
     async def unfenced(self) -> set[int]:
         """The unfenced brokers, according to the first controller that responds."""
@@ -126,7 +127,7 @@ class KafkaCluster:
             self.check_alive()
             return {id for id in await self.unfenced() if id >= FIRST_ID} == wanted
 
-        await until(look, f"brokers {sorted(wanted)} unfenced, and no other", self, within_s)
+        await wait_for_cluster(look, f"brokers {sorted(wanted)} unfenced, and no other", self, within_s)
 
     async def partitions(self, topic: str) -> list[Partition]:
         """In the active controller's image, by number; empty if there is no such topic."""
@@ -154,7 +155,7 @@ class KafkaCluster:
             found = await self.partitions(topic)
             return bool(found) and as_wanted(found)
 
-        await until(look, f"{topic}: {what}", self, within_s)
+        await wait_for_cluster(look, f"{topic}: {what}", self, within_s)
 
     async def in_sync(self, topic: str) -> None:
         """Waits until every replica of a topic is in sync, and each partition has a leader."""
@@ -189,17 +190,16 @@ class KafkaCluster:
         return "\n".join(f"--- {one.name}\n{one.last_output()}" for one in self.brokers)
 
 
-async def until(
+async def wait_for_cluster(
     look: Callable[[], Awaitable[Any]], what: str, cluster: KafkaCluster, within_s: float = WITHIN_S
 ) -> Any:
-    """Polls until the result is true, and returns it."""
-    with trio.move_on_after(within_s):
-        while True:
-            found = await look()
-            if found:
-                return found
-            await trio.sleep(_LOOK_AGAIN_S)
-    raise AssertionError(f"not within {within_s:g} s: {what}\n{cluster.trouble()}")
+    """Returns the first true result. A failure shows the trouble that the cluster's nodes have."""
+    return await until(
+        look,
+        lambda: f"still waiting for: {what}\n{cluster.trouble()}",
+        within_s=within_s,
+        every_s=_LOOK_AGAIN_S,
+    )
 
 
 @attrs.frozen(kw_only=True)

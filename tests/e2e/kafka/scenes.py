@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from tests.e2e.java.artifacts import class_path
-from tests.e2e.kafka.cluster import FLAGS, KafkaCluster, Partition, until
+from tests.e2e.kafka.cluster import FLAGS, KafkaCluster, Partition, wait_for_cluster
 from tests.e2e.kafka.messages import NotDelivered, Stream, consume, everything, produce, transact
 
 Scene = Callable[[KafkaCluster], Awaitable[None]]
@@ -57,7 +57,7 @@ async def topics_come_and_go(cluster: KafkaCluster) -> None:
     async def gone() -> bool:
         return "short-lived" not in (await cluster.done("kafka-topics", "--list")).split()
 
-    await until(gone, "the topic is gone", cluster)
+    await wait_for_cluster(gone, "the topic is gone", cluster)
 
 
 async def messages_by_group(cluster: KafkaCluster) -> None:
@@ -148,7 +148,7 @@ async def settings_take_effect(cluster: KafkaCluster) -> None:
             return False
         return True
 
-    await until(takes_it, "the topic takes larger messages", cluster)
+    await wait_for_cluster(takes_it, "the topic takes larger messages", cluster)
     first = str(cluster.brokers[0].files.id)
     await cluster.done(
         "kafka-configs", "--alter", "--entity-type", "brokers", "--entity-name", first,
@@ -178,7 +178,7 @@ async def quotas_hold(cluster: KafkaCluster) -> None:
         await in_thread(produce, cluster.bootstrap, "limited", ["z" * 1500] * 20, settings)
         return any(throttled)
 
-    await until(is_throttled, "the quota holds", cluster)
+    await wait_for_cluster(is_throttled, "the quota holds", cluster)
     await cluster.done("kafka-configs", "--alter", *quota, "--delete-config", "producer_byte_rate")
 
 
@@ -235,11 +235,11 @@ async def users_and_their_rights(cluster: KafkaCluster) -> None:
     async def is_known() -> bool:
         return "TOPIC_AUTHORIZATION_FAILED" in await why_not()
 
-    await until(is_known, "alice is known, and may do nothing", cluster)
+    await wait_for_cluster(is_known, "alice is known, and may do nothing", cluster)
     await cluster.done(
         "kafka-acls", "--add", "--allow-principal", "User:alice", "--operation", "Write", "--topic", "guarded"
     )
-    await until(writes, "alice may write", cluster)
+    await wait_for_cluster(writes, "alice may write", cluster)
     with pytest.raises(NotDelivered):
         await in_thread(produce, cluster.guarded, "guarded", ["x"], {**login, "sasl.password": "wrong"})
     await cluster.done(
@@ -250,7 +250,7 @@ async def users_and_their_rights(cluster: KafkaCluster) -> None:
     async def refused() -> bool:
         return not await writes()
 
-    await until(refused, "alice may write no more", cluster)
+    await wait_for_cluster(refused, "alice may write no more", cluster)
     found = await in_thread(everything, cluster.bootstrap, "guarded", PARTITIONS)
     assert set(found) == {"by alice"}
 
@@ -355,4 +355,4 @@ async def flowing(cluster: KafkaCluster, stream: Stream, more: int = 50) -> None
         cluster.check_alive()
         return len(stream.acknowledged) >= wanted
 
-    await until(look, f"{more} messages more", cluster)
+    await wait_for_cluster(look, f"{more} messages more", cluster)

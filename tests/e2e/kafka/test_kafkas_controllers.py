@@ -8,7 +8,6 @@ import re
 import shutil
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -19,6 +18,7 @@ from quorate.admin.entry import main
 from tests.admin.command import Ran, environment
 from tests.e2e.conftest import full, needs
 from tests.e2e.kafka.kraft import Kraft, kraft_cluster
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
@@ -109,20 +109,24 @@ ON_DISK: Final = (
 )
 
 
-def until(words: list[str], expected: Callable[[Ran], object]) -> Ran:
+def repeat_command(words: list[str], expected: Callable[[Ran], object]) -> Ran:
     """Repeats a command until it ends as expected: Kafka's nodes learn of a change after it is acknowledged."""
-    deadline = time.monotonic() + WITHIN_S
-    while True:
+    runs: list[Ran] = []
+
+    def ends_as_expected() -> bool:
         with (
             contextlib.redirect_stdout(io.StringIO()) as out,
             contextlib.redirect_stderr(io.StringIO()) as err,
         ):
             ran = Ran(main(words), out.getvalue(), err.getvalue())
+        runs.append(ran)
         if expected(ran):
-            return ran
+            return True
         assert ran.code != 2, ran.err
-        assert time.monotonic() < deadline, f"{words}: {ran}"
-        time.sleep(_POLL_S)
+        return False
+
+    wait_until(ends_as_expected, lambda: f"{words}: {runs[-1]}", within_s=WITHIN_S, every_s=_POLL_S)
+    return runs[-1]
 
 
 @attrs.frozen
@@ -158,13 +162,13 @@ class Walk:
             "cluster": kraft.cluster_id,
             "release": kraft.version[:3],
         }
-        until(
+        repeat_command(
             [*(word.format(**values) for word in row.line.split()), *self.options],
             lambda ran: ran.code == row.code and re.search(row.shows.format(**values), ran.err + ran.out),
         )
 
     def documents(self, line: str) -> list[Any]:
-        ran = until([*line.split(), *self.options, "--output", "json"], lambda ran: ran.code == 0)
+        ran = repeat_command([*line.split(), *self.options, "--output", "json"], lambda ran: ran.code == 0)
         return [json.loads(text) for text in (ran.out.splitlines() if line.startswith("log") else [ran.out])]
 
 
@@ -189,7 +193,7 @@ def _snapshots(kraft: Kraft, expected: Callable[[list[int]], bool]) -> list[int]
         return [int(id.partition("@")[0]) for id in json.loads(ran.out).get("snapshots", ())]
 
     words = ["storage", "info", str(kraft.data(1)), "--output", "json"]
-    return offsets(until(words, lambda ran: offsets(ran) and expected(offsets(ran))))
+    return offsets(repeat_command(words, lambda ran: offsets(ran) and expected(offsets(ran))))
 
 
 def _check_history(walk: Walk) -> None:

@@ -14,7 +14,16 @@ from quorate.metadata.raft.log.layout import snapshot_id_of
 from tests.e2e.conftest import full, needs
 from tests.e2e.java.artifacts import class_path
 from tests.e2e.kafka import scenes
-from tests.e2e.kafka.cluster import FIRST_ID, FLAGS, NEWEST, OLDEST, Cell, KafkaCluster, kafka_cluster, until
+from tests.e2e.kafka.cluster import (
+    FIRST_ID,
+    FLAGS,
+    NEWEST,
+    OLDEST,
+    Cell,
+    KafkaCluster,
+    kafka_cluster,
+    wait_for_cluster,
+)
 from tests.e2e.kafka.messages import Stream, consume, produce, transact
 
 pytestmark = pytest.mark.e2e
@@ -47,7 +56,7 @@ async def log_starts_behind(cluster: KafkaCluster, offset: int) -> None:
         found = [one for name in os.listdir(node.files.data) if (one := snapshot_id_of(name)) is not None]
         return any(one.offset > offset for one in found) and min(one.offset for one in found) > offset
 
-    await until(look, f"the log starts behind {offset}", cluster)
+    await wait_for_cluster(look, f"the log starts behind {offset}", cluster)
 
 
 def metadata_end(broker: KafkaProcess) -> int:

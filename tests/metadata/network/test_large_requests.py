@@ -39,7 +39,7 @@ def created(count: int) -> CreateTopicsResponse:
     return CreateTopicsResponse(topics=(CreatableTopicResult(name="t" * 200),) * count)
 
 
-async def until(holds: Callable[[], bool]) -> None:
+async def settle_until(holds: Callable[[], bool]) -> None:
     """Threads work meanwhile, so no task shows when it is time."""
     with trio.fail_after(60):
         while not holds():
@@ -65,13 +65,13 @@ async def test_client_is_not_read_from_until_its_large_request_has_a_response() 
         client, other = served.connect(), served.connect()
         await client.send(creating(1_000), 7, 1)
         await client.send(unregister(1), 0, 2)
-        await until(lambda: len(served.service.calls) == 1)
+        await settle_until(lambda: len(served.service.calls) == 1)
         await other.send(unregister(2), 0, 1)
         await trio.testing.wait_all_tasks_blocked()
         assert [call.request for call in served.service.calls] == [creating(1_000), unregister(2)]
 
         served.service.calls[0].respond(created(1))
-        await until(lambda: len(served.service.calls) == 3)
+        await settle_until(lambda: len(served.service.calls) == 3)
         respond(served.service.calls[2])
 
         assert [(await client.response(*api))[0] for api in ((CREATE, 7), (UNREGISTER, 0))] == [1, 2]
@@ -89,13 +89,13 @@ async def test_large_request_is_decoded_outside_the_event_loop(monkeypatch: pyte
     monkeypatch.setattr(RecordingService, "serves", {CREATE, EnvelopeRequest.api_key})
     async with serving() as served:
         await served.connect().send(large, 7, 1)
-        await until(lambda: len(served.service.calls) == 1)
+        await settle_until(lambda: len(served.service.calls) == 1)
         broker, inner = served.connect(), []
         await broker.send(envelope_of(served.service.calls[0]), 0, 1)
         await broker.send(CreateTopicsRequest(topics=(), timeout_ms=1), 7, 2)
-        await until(lambda: len(served.service.calls) == 3)  # an envelope does not stop its connection
+        await settle_until(lambda: len(served.service.calls) == 3)  # an envelope does not stop its connection
         handle_envelope(served.service.calls[1], {CREATE}, lambda: 0, inner.append)
-        await until(lambda: len(inner) == 1)
+        await settle_until(lambda: len(inner) == 1)
         inner[0].respond(created(1_000))
 
         _, response = await broker.response(EnvelopeRequest.api_key, 0)
@@ -114,7 +114,7 @@ async def test_large_response_is_encoded_outside_the_event_loop_and_keeps_its_or
         client = served.connect()
         await client.send(creating(1), 7, 1)
         await client.send(unregister(1), 0, 2)
-        await until(lambda: len(served.service.calls) == 2)
+        await settle_until(lambda: len(served.service.calls) == 2)
         served.service.calls[0].respond(created(6_000))
         respond(served.service.calls[1])
 
@@ -149,11 +149,11 @@ async def test_request_over_the_limit_of_elements_closes_its_connection(
         with structlog.testing.capture_logs() as logs:
             await client.send(creating(1_000), 7, 1)
             assert await client.is_closed()
-            await until(lambda: bool(logs))
+            await settle_until(lambda: bool(logs))
         assert "more than 999 list elements" in logs[0]["why"]
 
         await served.connect().send(creating(999), 7, 1)  # it needs the budget of the first
-        await until(lambda: len(served.service.calls) == 1)
+        await settle_until(lambda: len(served.service.calls) == 1)
 
 
 @pytest.mark.parametrize("end", ["answered", "disconnected"])
@@ -163,7 +163,7 @@ async def test_large_requests_wait_for_the_memory_budget(monkeypatch: pytest.Mon
         clients = [served.connect() for _ in range(4)]
         for number, client in enumerate(clients[:3], 1):
             await client.send(creating(1_000), 7, number)
-            await until(lambda: len(served.service.calls) == min(number, 2))  # noqa: B023
+            await settle_until(lambda: len(served.service.calls) == min(number, 2))  # noqa: B023
         await clients[3].send(unregister(1), 0, 4)
         await trio.testing.wait_all_tasks_blocked(0.05)
         calls: list[Call] = served.service.calls
@@ -173,7 +173,7 @@ async def test_large_requests_wait_for_the_memory_budget(monkeypatch: pytest.Mon
             calls[0].respond(created(1))
         else:
             await clients[0].stream.aclose()
-        await until(lambda: len(calls) == 4)
+        await settle_until(lambda: len(calls) == 4)
 
 
 async def test_incomplete_requests_share_one_limit_of_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -205,9 +205,9 @@ async def test_full_garbage_collections_wait_while_a_huge_request_is_in_progress
     usual = gc.get_threshold()
     async with serving() as served:
         await served.connect().send(creating(30_000), 7, 1)
-        await until(lambda: len(served.service.calls) == 1)
+        await settle_until(lambda: len(served.service.calls) == 1)
         assert 100 < gc.get_threshold()[2] - gc.get_count()[2] < 1_000
 
         served.service.calls[0].respond(created(1))
 
-        await until(lambda: gc.get_threshold() == usual)
+        await settle_until(lambda: gc.get_threshold() == usual)

@@ -43,6 +43,7 @@ from tests.metadata.zookeeper.kafka_znodes.trees import (
     with_lightweight_brokers,
 )
 from tests.ports import PORTS
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 
@@ -193,13 +194,17 @@ def _run(capsys, *words):
     return ran
 
 
-def _until(quorate, *states):
-    """The status once it is in one of these states."""
-    for _ in range(_TRIES):
+def _status_in(quorate, *states):
+    """Returns the status once it is in one of these states."""
+    runs = []
+
+    def is_reached():
         ran = quorate("status", "-o", "json")
-        if ran.code == 0 and json.loads(ran.out)["state"] in states:
-            return json.loads(ran.out)
-    raise AssertionError(f"not in {states}: {ran}")
+        runs.append(ran)
+        return ran.code == 0 and json.loads(ran.out)["state"] in states
+
+    wait_until(is_reached, lambda: f"not in {states}: {runs[-1]}")
+    return json.loads(runs[-1].out)
 
 
 def _check(name, ran):
@@ -224,7 +229,7 @@ def _check(name, ran):
 
 def test_status_names_the_brokers_that_it_waits_for(quorate, quorum):
     quorum.register(1, 3)
-    _until(quorate, "WAIT_FOR_BROKERS")
+    _status_in(quorate, "WAIT_FOR_BROKERS")
 
     ran = quorate("status")
 
@@ -260,7 +265,7 @@ def test_run_waits_for_dual_write_and_is_idempotent(quorate, quorum):
 
     assert ran.code == 0
     _check("run", attrs.evolve(ran, err=""))
-    before = _until(quorate, "DUAL_WRITE")["log"]
+    before = _status_in(quorate, "DUAL_WRITE")["log"]
     again = quorate("run", "-o", "json")
     assert again.code == 0
     assert json.loads(again.out)["log"]["attempt"] == before["attempt"]
@@ -268,11 +273,11 @@ def test_run_waits_for_dual_write_and_is_idempotent(quorate, quorum):
 
 def test_run_names_unregistered_brokers_and_waits_for_them(quorate, quorum):
     quorum.register(1)
-    _until(quorate, "WAIT_FOR_BROKERS")
+    _status_in(quorate, "WAIT_FOR_BROKERS")
 
     with ThreadPoolExecutor(1) as beside:
         given = beside.submit(_alone, "run", "--bootstrap", f"127.0.0.1:{quorum.port}")
-        while _until(quorate, "WAIT_FOR_BROKERS")["log"]["order"] != "RUN":
+        while _status_in(quorate, "WAIT_FOR_BROKERS")["log"]["order"] != "RUN":
             pass
         quorum.register(2, 3)
 
@@ -285,16 +290,16 @@ def test_run_names_unregistered_brokers_and_waits_for_them(quorate, quorum):
 def test_run_with_no_wait_returns_at_once_and_dry_run_gives_no_order(quorate, quorum):
     """Broker 2 never registers."""
     quorum.register(1, 3)
-    _until(quorate, "WAIT_FOR_BROKERS")
+    _status_in(quorate, "WAIT_FOR_BROKERS")
 
     assert quorate("run", "--dry-run").code == 0
-    assert _until(quorate, "WAIT_FOR_BROKERS")["log"]["order"] == "WAIT"
+    assert _status_in(quorate, "WAIT_FOR_BROKERS")["log"]["order"] == "WAIT"
     assert quorate("run", "--no-wait").code == 0
-    assert _until(quorate, "WAIT_FOR_BROKERS")["log"]["order"] == "RUN"
+    assert _status_in(quorate, "WAIT_FOR_BROKERS")["log"]["order"] == "RUN"
     assert quorate("rollback", "--withdraw").code == 0
-    assert _until(quorate, "WAIT_FOR_BROKERS")["log"]["order"] == "WAIT"
+    assert _status_in(quorate, "WAIT_FOR_BROKERS")["log"]["order"] == "WAIT"
     assert quorate("run", "--force").code == 0
-    assert _until(quorate, "DUAL_WRITE")["copied"]["records"] == 29
+    assert _status_in(quorate, "DUAL_WRITE")["copied"]["records"] == 29
 
 
 def test_run_refuses_a_kafka_broker_until_it_is_unregistered(quorate, quorum, capsys):
@@ -306,7 +311,7 @@ def test_run_refuses_a_kafka_broker_until_it_is_unregistered(quorate, quorum, ca
         assert ran.code == 1
         assert "Broker 4 is Apache Kafka in ZooKeeper mode" in ran.err
     assert "`quorate brokers unregister --id 4`" in ran.err
-    assert _until(quorate, "WAIT_FOR_BROKERS")["log"]["order"] == "WAIT"
+    assert _status_in(quorate, "WAIT_FOR_BROKERS")["log"]["order"] == "WAIT"
 
     assert main(("brokers", "unregister", "--id", "4")) == 0, capsys.readouterr()
     assert quorate("run").code == 0
@@ -314,14 +319,14 @@ def test_run_refuses_a_kafka_broker_until_it_is_unregistered(quorate, quorum, ca
 
 def test_run_exits_1_on_a_blocker_and_succeeds_once_it_is_fixed(quorate, quorum):
     quorum.register(1, 2, 3)
-    _until(quorate, "WAIT_FOR_ORDER")
+    _status_in(quorate, "WAIT_FOR_ORDER")
     quorum.write("/config/users/dave", b'{"version":1,"config":{"producer_byte_rate":"fast"}}')
 
     ran = quorate("run")
 
     assert ran.code == 1
     assert "BLOCKED BY" in ran.out
-    assert _until(quorate, "WAIT_FOR_ORDER")["copied"] is None
+    assert _status_in(quorate, "WAIT_FOR_ORDER")["copied"] is None
     _check(
         "run-blocked",
         attrs.evolve(quorate("status"), err=ran.err[ran.err.index("Nothing was copied.") :].rstrip()),
@@ -333,7 +338,7 @@ def test_run_exits_1_on_a_blocker_and_succeeds_once_it_is_fixed(quorate, quorum)
 def test_every_command_reports_a_leftover_claim_with_the_same_remedy(quorate, quorum, config, tmp_path):
     """As after a manual rollback from Kafka's own controllers, which leaves /migration behind."""
     quorum.register(1, 2, 3)
-    _until(quorate, "WAIT_FOR_ORDER")
+    _status_in(quorate, "WAIT_FOR_ORDER")
     quorum.write("/migration", encode_migration(MigrationZnode(controller_id=3000, offset=812, epoch=6)))
     dump = tmp_path / "tree.jsonl"
     tree = {node.path: node for node in all_znodes(quorum.server.state.tree)}
@@ -352,7 +357,7 @@ def test_every_command_reports_a_leftover_claim_with_the_same_remedy(quorate, qu
     }  # fmt: skip
     for name, ran in told.items():
         assert command in " ".join(ran.err.split()), name
-    assert command in _until(quorate, "WAIT_FOR_ORDER")["what_to_do"]
+    assert command in _status_in(quorate, "WAIT_FOR_ORDER")["what_to_do"]
 
     replace = command.strip("`").split()[-2:]
     assert quorate("plan", *given, *replace).code == 0
@@ -373,7 +378,7 @@ def test_finalize_is_refused_while_brokers_are_in_zookeeper_mode(quorate, quorum
     assert (dry.code, wet.code) == (1, 1)
     assert dry.err == wet.err
     _check("finalize-too-early", wet)
-    assert _until(quorate, "DUAL_WRITE")["log"]["migration_state"] == "MIGRATION"
+    assert _status_in(quorate, "DUAL_WRITE")["log"]["migration_state"] == "MIGRATION"
 
 
 def test_finalize_succeeds_and_a_later_rollback_is_refused(quorate, quorum):
@@ -402,7 +407,7 @@ def test_finalize_and_rollback_require_confirmation(quorate, quorum):
 
     assert quorate("finalize").code == 2
     assert quorate("rollback").code == 2
-    assert _until(quorate, "DUAL_WRITE")["log"]["order"] == "RUN"
+    assert _status_in(quorate, "DUAL_WRITE")["log"]["order"] == "RUN"
 
 
 # --- rollback
@@ -410,7 +415,7 @@ def test_finalize_and_rollback_require_confirmation(quorate, quorum):
 
 def test_rollback_before_the_copy_writes_nothing_to_zookeeper(quorate, quorum):
     quorum.register(1, 2, 3)
-    _until(quorate, "WAIT_FOR_ORDER")
+    _status_in(quorate, "WAIT_FOR_ORDER")
     before = quorum.server.state.tree
 
     ran = quorate("rollback", "--yes")
@@ -429,10 +434,10 @@ def test_rollback_waits_for_kraft_brokers_and_can_be_withdrawn_or_forced(quorate
     quorum.register(1, migrating=False)
 
     assert quorate("rollback", "--yes", "--no-wait").code == 0
-    _until(quorate, "ROLLBACK_WAIT_FOR_BROKERS")
+    _status_in(quorate, "ROLLBACK_WAIT_FOR_BROKERS")
     _check("rollback-waiting", quorate("status"))
     assert quorate("rollback", "--withdraw").code == 0
-    _until(quorate, "DUAL_WRITE")
+    _status_in(quorate, "DUAL_WRITE")
     ran = quorate("rollback", "--yes", "--force")
     assert ran.code == 0
     _check("rollback-forced", attrs.evolve(ran, err=""))
