@@ -3,6 +3,7 @@
 Three members hold znodes of 100 bytes. During `snapshot save`, a client of each member writes without a pause.
 """
 
+import argparse
 import contextlib
 import pathlib
 import random
@@ -12,6 +13,7 @@ from typing import Any, Final
 import trio
 
 from benchmarks.commands import measured
+from benchmarks.options import InvalidOptions
 from quorate.admin.clusters.ensemble import Ensemble, MemberFiles, plan_members, write_members
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.zookeeper.client import KazooZooKeeper, connected
@@ -22,8 +24,14 @@ _CHILDREN: Final = 1000
 _WITHIN_S: Final = 120
 
 
+def add_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--znodes", type=int, default=1_000_000, help="the larger of two sizes (%(default)s)")
+
+
 async def run(directory: pathlib.Path, znodes: int) -> dict[str, Any]:
-    """With a tenth of the znodes, and with all."""
+    """Measures the commands with a tenth of the znodes, and with all."""
+    if znodes < 10 * _CHILDREN:
+        raise InvalidOptions(f"--znodes must be at least {10 * _CHILDREN}")
     return {f"{size:,} znodes": await _steps(directory / str(size), size) for size in (znodes // 10, znodes)}
 
 

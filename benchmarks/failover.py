@@ -1,64 +1,58 @@
 """How long writes are unavailable after the leader is killed (SIGKILL), paused (SIGSTOP) or stopped (SIGTERM)."""
 
+import argparse
 import pathlib
+import random
 import statistics
 import time
-from typing import Any
+from typing import Any, Final
 
-import attrs
 import trio
 
 from benchmarks import load, machine
-from benchmarks.clusters import fresh_cluster
-from quorate.admin.clusters.cluster import Cluster, NodeProcess
+from benchmarks.options import add_times
+from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
+from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.network.addresses import Address
 
-_WITHIN_S = 30.0
+_WITHIN_S: Final = 30.0
+_FAILURES: Final = {"kill": NodeProcess.kill, "pause": NodeProcess.suspend, "stop": NodeProcess.terminate}
+
+
+def add_options(parser: argparse.ArgumentParser) -> None:
+    add_times(parser, default=20, what="the number of failures of each kind")
 
 
 async def run(directory: pathlib.Path, *, times: int) -> dict[str, Any]:
     """Repeats each kind of failure. The node is restarted between two rounds."""
-    baseline = await machine.measure(directory)
-    async with fresh_cluster(directory, controllers=3, brokers=0) as cluster:
-        gaps = {way: [await _gap_ms(cluster, way) for _ in range(times)] for way in ("kill", "pause", "stop")}
-    return {
-        "machine": attrs.asdict(baseline),
-        "gap_ms": {
-            way: {"median": statistics.median(all_), "max": max(all_), "all": [round(gap) for gap in all_]}
-            for way, all_ in gaps.items()
-        },
-    }
+    results: dict[str, Any] = {"machine": machine.describe(directory), "gap_ms": {}}
+    with HeldPorts() as ports:
+        files = lay_out(directory / "cluster", ports, random.Random(), ClusterSpec(controllers=3, brokers=0))
+    async with running(files) as cluster:
+        for failure in _FAILURES:
+            gaps = [await _gap_ms(cluster, failure) for _ in range(times)]
+            results["gap_ms"][failure] = {
+                "median": statistics.median(gaps),
+                "max": max(gaps),
+                "all": [round(gap) for gap in gaps],
+            }
+    return results
 
 
-async def _gap_ms(cluster: Cluster[NodeProcess], way: str) -> float:
-    """The time from the leader's failure to the next write that another controller acknowledges."""
-    await _wait_until_ready(cluster)
-    leader = await load.find_writer(_addresses(cluster), within_s=_WITHIN_S)
-    node = next(one for one in cluster.controllers if one.files.port == leader.port)
-    others = [address for address in _addresses(cluster) if address != leader]
+async def _gap_ms(cluster: Cluster[NodeProcess], failure: str) -> float:
+    """Returns the time from the leader's failure to the next write that another controller acknowledges."""
+    await cluster.ready(within_s=_WITHIN_S)
+    await trio.sleep(1)  # Followers fetch again by then, so that this is no double failure.
+    nodes = {Address(LOOPBACK, node.files.port): node for node in cluster.controllers}
+    leader = nodes.pop(await load.find_writer(list(nodes), within_s=_WITHIN_S))
     began = time.perf_counter()
-    match way:
-        case "kill":
-            node.kill()
-        case "pause":
-            node.suspend()
-        case _:
-            node.terminate()
-    await load.find_writer(others, within_s=_WITHIN_S)
-    gap = (time.perf_counter() - began) * 1000
-    if way == "pause":
-        node.resume()
+    _FAILURES[failure](leader)
+    await load.find_writer(list(nodes), within_s=_WITHIN_S)
+    gap_ms = (time.perf_counter() - began) * 1000
+    if failure == "pause":
+        leader.resume()
     else:
-        await node.wait()
-        await node.start()
-    return gap
-
-
-async def _wait_until_ready(cluster: Cluster[NodeProcess]) -> None:
-    readiness = await cluster.ready(within_s=_WITHIN_S)
-    del readiness
-    await trio.sleep(1)  # followers fetch again: a benchmark of the ordinary case, not of a double failure
-
-
-def _addresses(cluster: Cluster[NodeProcess]) -> list[Address]:
-    return [Address("127.0.0.1", node.port) for node in cluster.files.controllers]
+        await leader.wait()
+        await leader.start()
+    return gap_ms

@@ -8,6 +8,7 @@ process; of the brokers' steps, the slower one counts. ZooKeeper is Quorate's se
 eight brokers, because Kafka keeps a descriptor and two memory maps for each replica. `verify` is timed when all lead.
 """
 
+import argparse
 import contextlib
 import json
 import os
@@ -25,17 +26,16 @@ from crc32c import crc32c
 
 from benchmarks import machine
 from benchmarks.commands import measured
-from benchmarks.zookeeper import server
+from benchmarks.options import count
 from quorate.admin.clusters import kafka_distribution
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.kafka_process import MAIN_CLASS
 from quorate.admin.clusters.moving_kafka import Release
 from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.ensemble import child
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.znodes import Create
-
-SIZES: Final = (10_000, 100_000)
 
 _CLUSTER: Final = "k3hT0mWcQ1uV8yZb5xN2Lg"
 _KAFKA: Final = "4.4.0"
@@ -55,10 +55,21 @@ class _Cluster:
     """Their addresses, by id."""
 
 
+def add_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--sizes",
+        nargs="+",
+        type=count,
+        default=(10_000, 100_000),
+        help="numbers of partitions (10000 100000)",
+    )
+    parser.add_argument("--without-kafka", action="store_true", help="run only the steps that need no JVM")
+
+
 async def run(directory: pathlib.Path, sizes: Sequence[int], *, with_kafka: bool) -> dict[str, Any]:
     """Seconds and MB, by number of partitions and step."""
     kafka = Release(_KAFKA, kafka_distribution.from_maven(_KAFKA)) if with_kafka else None
-    baseline = await machine.measure(directory)
+    described = machine.describe(directory)
     steps = {}
     for size in sizes:
         async with _stopped_cluster(directory / str(size), size, brokers=2) as cluster:
@@ -68,15 +79,15 @@ async def run(directory: pathlib.Path, sizes: Sequence[int], *, with_kafka: bool
         async with _stopped_cluster(directory / f"{size}-started", size, brokers=8) as cluster:
             _measured_steps(cluster, _steps_there(cluster))
             steps[size] |= _steps_after_start(cluster, kafka)
-    return {"machine": attrs.asdict(baseline), "steps": steps}
+    return {"machine": described, "steps": steps}
 
 
 @contextlib.asynccontextmanager
 async def _stopped_cluster(root: pathlib.Path, size: int, brokers: int) -> AsyncIterator[_Cluster]:
-    with server(root / "zookeeper") as (address, _), HeldPorts() as ports:
+    with child.member(_write_zoo_cfg(root), log=root / "zookeeper.log") as member, HeldPorts() as ports:
         controller, *others = (f"{LOOPBACK}:{ports.reserve(random.Random())}" for _ in range(brokers + 1))
-        cluster = _Cluster(root, address, controller, dict(enumerate(others, 1)))
-        async with connected(ConnectSettings(hosts=address)) as zookeeper:
+        cluster = _Cluster(root, member.address, controller, dict(enumerate(others, 1)))
+        async with connected(ConnectSettings(hosts=member.address)) as zookeeper:
             for ops in _znodes(size, brokers):
                 await zookeeper.multi(ops)
         for broker in cluster.brokers:
@@ -90,6 +101,13 @@ async def _stopped_cluster(root: pathlib.Path, size: int, brokers: int) -> Async
         os.sync()
         _drop_from_page_cache(root)
         yield cluster
+
+
+def _write_zoo_cfg(root: pathlib.Path) -> pathlib.Path:
+    root.mkdir()
+    path = root / "zoo.cfg"
+    path.write_text(f"dataDir={root / 'zookeeper'}\nclientPortAddress={LOOPBACK}\nclientPort=0\n")
+    return path
 
 
 def _drop_from_page_cache(root: pathlib.Path) -> None:
@@ -115,10 +133,10 @@ def table(steps: dict[int, dict[str, dict[str, float]]]) -> str:
 def _partitions(size: int, brokers: int) -> Iterator[tuple[str, dict[int, int]]]:
     """Each topic, with the broker of each partition."""
     for first in range(0, size, _PER_TOPIC):
-        count = min(_PER_TOPIC, size - first)
+        partitions = min(_PER_TOPIC, size - first)
         yield (
             f"topic{first // _PER_TOPIC}",
-            {index: 1 + (first + index) % brokers for index in range(count)},
+            {index: 1 + (first + index) % brokers for index in range(partitions)},
         )
 
 

@@ -8,7 +8,7 @@ import trio
 
 from benchmarks.controllers.channel import Controllers, back_off, prepare
 from benchmarks.controllers.fetcher import Fetcher
-from benchmarks.kafka_sides import LEVEL
+from benchmarks.kafka_controllers import LEVEL
 from benchmarks.load import LoadFailed
 from quorate.admin.ports import LOOPBACK
 from quorate.metadata.errors import ErrorCode

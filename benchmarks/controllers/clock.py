@@ -1,16 +1,12 @@
-"""The figures of one phase: time, CPU time, peak memory and the longest wait of another client.
-
-`probe_loops` is the time in another unit: the loops that `probe` could have run on one core meanwhile.
-"""
+"""The figures of one phase: time, CPU time, peak memory and the longest wait of another client."""
 
 import os
 import pathlib
 import time
 
-from benchmarks.clusters import resident_mb
-from benchmarks.controllers.probe import Probe
 from benchmarks.controllers.quorums import Quorum
 from benchmarks.controllers.writer import Writer
+from benchmarks.machine import resident_mb
 
 Figures = dict[str, float]
 
@@ -18,15 +14,14 @@ Figures = dict[str, float]
 class Clock:
     """Starts when it is created. CPU time and memory come from Linux's /proc."""
 
-    def __init__(self, quorum: Quorum, writer: Writer, probe: Probe) -> None:
-        self._quorum, self._writer, self._probe = quorum, writer, probe
+    def __init__(self, quorum: Quorum, writer: Writer) -> None:
+        self._quorum = quorum
+        self._writer = writer
         self._cpu_before = {pid: _cpu_s(pid) for pid in quorum.pids().values()}
         for pid in self._cpu_before:
             pathlib.Path(f"/proc/{pid}/clear_refs").write_text("5")  # resets the peak
         writer.longest_wait_s = 0.0
         self._driver_before = time.process_time()
-        self._stolen_before = _stolen_s()
-        self._probe_before = probe.position()
         self.began = time.perf_counter()
 
     async def read(self) -> Figures:
@@ -34,24 +29,15 @@ class Clock:
         seconds = time.perf_counter() - self.began
         pids = self._quorum.pids().values()
         cpu = [_cpu_s(pid) - self._cpu_before.get(pid, 0.0) for pid in pids]
-        stolen_s, speed = _stolen_s() - self._stolen_before, self._probe.speed(self._probe_before)
         figures = {
             "seconds": seconds,
-            "probe_loops": max(seconds - stolen_s / (os.cpu_count() or 1), 0.0) * speed,
-            "probe_speed": speed,
             "cpu_s": sum(cpu),
             "busiest_cpu_s": max(cpu),
             "driver_cpu_s": time.process_time() - self._driver_before,
-            "stolen_s": stolen_s,
             "peak_mb": max(resident_mb(pid, "VmHWM") for pid in pids),
         }
         await self._writer.pause()
         return figures | {"longest_wait_s": self._writer.longest_wait_s}
-
-
-def _stolen_s() -> float:
-    """The time for which the hypervisor has kept the cores waiting, in all (proc(5), "steal")."""
-    return int(pathlib.Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK")
 
 
 def _cpu_s(pid: int) -> float:

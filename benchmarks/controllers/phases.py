@@ -9,7 +9,6 @@ import contextlib
 import functools
 import pathlib
 import random
-import statistics
 from collections import deque
 from collections.abc import (
     AsyncIterator,
@@ -25,7 +24,6 @@ from typing import Final
 
 import trio
 
-from benchmarks.clusters import resident_mb
 from benchmarks.controllers import requests
 from benchmarks.controllers.brokers import HEARTBEAT_INTERVAL_S, Broker
 from benchmarks.controllers.channel import Channel, Controllers, Prepared, back_off
@@ -40,9 +38,7 @@ from benchmarks.controllers.partitions import (
     Partitions,
     State,
 )
-from benchmarks.controllers.probe import Probe
 from benchmarks.controllers.quorums import NEW_CONTROLLER, VOTERS, Quorum, Side
-from benchmarks.controllers.report import combined
 from benchmarks.controllers.writer import Writer
 from benchmarks.load import LoadFailed, acknowledged
 from quorate.metadata.errors import ErrorCode
@@ -108,7 +104,6 @@ class Run:
         self._brokers: dict[int, Broker] = {}
         self._admin = controllers.channel()
         self._writer = Writer(controllers)
-        self._probe = Probe(quorum.directory / "probe")
         self._partitions = Partitions(watched=(_FENCED, _STOPPING))
         self._down: set[int] = set()
         self._topics: list[Topic] = []
@@ -117,7 +112,6 @@ class Run:
     async def start(self) -> None:
         await self.quorum.format(VOTERS)
         await self.quorum.start(VOTERS)
-        await self._nursery.start(self._probe.run)
         self._nursery.start_soon(self._fetcher.run)
         self._nursery.start_soon(self._writer.run)
         await self._fetcher.until(lambda: self._fetcher.epoch > 0)
@@ -194,30 +188,6 @@ class Run:
             epoch = self._fetcher.epoch
             figures = await PHASES[phase](self)
             return figures | {"new_epochs": self._fetcher.epoch - epoch}
-
-    async def median_failover(self, kills: int) -> Figures:
-        """Between two kills, the killed controller starts again and catches up."""
-        found = [await self.measure("failover")]
-        for _ in range(kills - 1):
-            await self.quorum.start([id for id in VOTERS if id not in self.quorum.pids()])
-            found.append(await self.measure("failover"))
-        seconds = [one["seconds"] for one in found]
-        return combined(found, statistics.median) | {"fastest_s": min(seconds), "slowest_s": max(seconds)}
-
-    async def footprint(self) -> Figures:
-        """The memory and the snapshot of each controller, as soon as it has a snapshot of the present topics."""
-        offset = self._fetcher.offset
-        figures: Figures = {}
-
-        async def read(id: int, pid: int) -> None:
-            began = trio.current_time()
-            while (snapshot := self.quorum.newest_snapshot(id))[0] <= offset:
-                await back_off(began)
-            figures.update({f"resident_mb_{id}": resident_mb(pid), f"snapshot_bytes_{id}": snapshot[1]})
-
-        with _within(_SNAPSHOT_WITHIN_S, "the wait for snapshots"):
-            await _together(functools.partial(read, *node) for node in self.quorum.pids().items())
-        return dict(sorted(figures.items()))
 
     # --- phases that change partitions
 
@@ -316,7 +286,7 @@ class Run:
             waiting.deadline = trio.current_time() + _RECORDS_WITHIN_S
 
         async with trio.open_nursery() as nursery:
-            clock = Clock(self.quorum, self._writer, self._probe)
+            clock = Clock(self.quorum, self._writer)
             nursery.start_soon(work_and_set_deadline)
             with waiting:
                 while expected:
@@ -378,19 +348,17 @@ class Run:
 
     async def write(self) -> Figures:
         """One client changes a config, one request at a time. `concurrent_s`: then many clients do so."""
-        figures = {"began_idle": int(await self.until_idle())}
-        return figures | await self.write_now(_WRITES, _WRITES_PER_CLIENT)
+        began_idle = await self._until_idle()
+        alone = await self._write_from(1, _WRITES)
+        together = await self._write_from(_CLIENTS, _WRITES_PER_CLIENT)
+        return alone | {"began_idle": int(began_idle), "concurrent_s": together["seconds"]}
 
-    async def write_now(self, alone: int, per_client: int) -> Figures:
-        figures = await self._write_from(1, alone)
-        return figures | {"concurrent_s": (await self._write_from(_CLIENTS, per_client))["seconds"]}
-
-    async def until_idle(self) -> bool:
+    async def _until_idle(self) -> bool:
         """Waits for the snapshots that follow the last phase. They begin only when the log has been quiet for a while,
         so one idle interval may lie before them. False: the controllers stayed busy."""
         idle = 0
         for _ in range(_SNAPSHOT_WITHIN_S // _IDLE_S):
-            clock = Clock(self.quorum, self._writer, self._probe)
+            clock = Clock(self.quorum, self._writer)
             await trio.sleep(_IDLE_S)
             idle = idle + 1 if (await clock.read())["cpu_s"] < _IDLE_CPU_S else 0
             if idle == _IDLE_INTERVALS:
@@ -408,7 +376,7 @@ class Run:
 
         decode = prepared[0].decode
         await _together(functools.partial(write, channel, 1) for channel in channels)  # connects
-        clock = Clock(self.quorum, self._writer, self._probe)
+        clock = Clock(self.quorum, self._writer)
         await _together(functools.partial(write, channel, each) for channel in channels)
         figures = await clock.read()
         for channel in channels:
@@ -424,8 +392,9 @@ class Run:
         No request is sent twice, so no response comes from the cache.
         """
         topics = random.Random(0).sample(self._topics, min(len(self._topics), _SINGLE_TOPICS))
-        single_topics_s, of_all = (await self.read_singly(topics))["seconds"], requests.metadata(None)
-        clock = Clock(self.quorum, self._writer, self._probe)
+        single_topics_s = await self._seconds_to_read_singly(topics)
+        of_all = requests.metadata(None)
+        clock = Clock(self.quorum, self._writer)
         self._writer.resume()
         everything = await self._admin.send(of_all)
         figures = await clock.read()
@@ -433,16 +402,16 @@ class Run:
             raise LoadFailed(f"the Metadata response has {listed:,} of {len(self._topics):,} topics")
         return figures | {"single_topics_s": single_topics_s, "response_bytes": len(everything)}
 
-    async def read_singly(self, topics: Sequence[Topic]) -> Figures:
+    async def _seconds_to_read_singly(self, topics: Sequence[Topic]) -> float:
         prepared = [requests.metadata(topic) for topic in topics]
-        clock = Clock(self.quorum, self._writer, self._probe)
+        clock = Clock(self.quorum, self._writer)
         responses = [await self._admin.send(request) for request in prepared]
         figures = await clock.read()
         for topic, response in zip(topics, map(prepared[0].decode, responses), strict=True):
-            listed = [(one.name, len(one.partitions)) for one in response.topics]
+            listed = [(described.name, len(described.partitions)) for described in response.topics]
             if listed != [(topic.name, topic.partitions)]:
                 raise LoadFailed(f"the Metadata response for {topic.name} is wrong: {response}")
-        return figures
+        return figures["seconds"]
 
     # --- phases that start or kill controllers
 
@@ -450,7 +419,7 @@ class Run:
         """From the start of a fourth controller with an empty disk, until it shows the last write before its start."""
         await self.quorum.format([NEW_CONTROLLER])
         value = await self._writer.write()
-        clock = Clock(self.quorum, self._writer, self._probe)
+        clock = Clock(self.quorum, self._writer)
         self._writer.resume()
         await self.quorum.start([NEW_CONTROLLER])
         await self._writer.until_shown(NEW_CONTROLLER, value)
@@ -461,7 +430,7 @@ class Run:
     async def fail_over(self) -> Figures:
         """From SIGKILL of the leader to the next acknowledged write."""
         leader = self.controllers.leader
-        clock = Clock(self.quorum, self._writer, self._probe)
+        clock = Clock(self.quorum, self._writer)
         self.quorum.nodes[leader].kill()
         figures = await self._until_write(clock, [id for id in VOTERS if id != leader])
         await self.quorum.kill([leader])
@@ -470,7 +439,7 @@ class Run:
     async def restart(self) -> Figures:
         """All controllers are killed. From their start to the next acknowledged write."""
         await self.quorum.kill(VOTERS)
-        clock = Clock(self.quorum, self._writer, self._probe)
+        clock = Clock(self.quorum, self._writer)
         await self.quorum.start(VOTERS)
         return await self._until_write(clock, VOTERS)
 

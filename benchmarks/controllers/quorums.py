@@ -1,18 +1,16 @@
 """The controllers of one side as processes: Kafka's, or those of any installation of Quorate."""
 
-import contextlib
 import os
 import pathlib
 import random
 import subprocess
-import sys
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Protocol
 
 import attrs
 import trio
 
-from benchmarks.kafka_sides import LEVEL, kafka_controllers
+from benchmarks.kafka_controllers import LEVEL, kafka_controllers
 from benchmarks.load import LoadFailed
 from quorate.admin.clusters.child_process import ChildProcess
 from quorate.admin.ports import LOOPBACK, HeldPorts
@@ -20,7 +18,6 @@ from quorate.metadata.ids import random_uuid, uuid_to_text
 
 VOTERS: Final = (1, 2, 3)
 NEW_CONTROLLER: Final = 4
-THIS_TREE: Final = (sys.executable, "-P", "-m", "quorate.admin")
 _SETTINGS: Final = {
     "auto.leader.rebalance.enable": "false",
     "broker.session.timeout.ms": "3600000",
@@ -57,13 +54,6 @@ class Quorum:
     def pids(self) -> dict[int, int]:
         """Of the running controllers, by node id."""
         return {id: pid for id, node in self.nodes.items() if (pid := node.pid) is not None}
-
-    def newest_snapshot(self, id: int) -> tuple[int, int]:
-        """Its end offset and its size in bytes, on a controller of Quorate; zeros: there is none."""
-        for path in sorted(self.directory.glob(f"controller-{id}/**/*-*.checkpoint"), reverse=True):
-            with contextlib.suppress(FileNotFoundError):
-                return int(path.name.partition("-")[0]), path.stat().st_size
-        return 0, 0
 
     async def format(self, ids: Sequence[int]) -> None:
         self.nodes.update(zip(ids, await self._side.format(self, ids), strict=True))

@@ -2,7 +2,7 @@
 
 import statistics
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from benchmarks.controllers.clusters import MIXED
@@ -17,7 +17,6 @@ _TITLES: Final = {
     "rack": "a rack fails",
     "writes": "writes of one client",
     "metadata": "Metadata of all topics",
-    "single-topics": "Metadata of single topics",
     "new-controller": "a new controller catches up",
     "failover": "leader killed",
     "restart": "all restarted",
@@ -28,29 +27,22 @@ _SUBTITLES: Final = {
     "concurrent_s": "… of 64 clients",
     "single_topics_s": "… of single topics",
 }
-_COSTS: Final = ("cpu_s", "peak_mb", "longest_wait_s")
+_COSTS: Final = ("peak_mb", "longest_wait_s")
 
 
 def medians(runs: Sequence[Row]) -> list[Row]:
-    """A row for each cluster, phase and side, over the rounds that completed that phase.
-
-    Several runs of a side in one round count as their mean, because a long run includes its slow moments too.
-    """
-    rounds: defaultdict[tuple[str, int, str, str], dict[int, list[Row]]] = defaultdict(dict)
+    """Returns a row for each cluster, phase and side, over the rounds that completed that phase."""
+    rounds: defaultdict[tuple[str, int, str, str], list[Row]] = defaultdict(list)
     for run in runs:
         for phase, figures in run["phases"].items():
-            found = rounds[run["cluster"], run["brokers"], phase, run["side"]]
-            found.setdefault(run["round"], []).append(figures)
-    return [
-        {"cluster": cluster, "brokers": brokers, "phase": phase, "side": side, "rounds": len(found)}
-        | combined([combined(one, statistics.mean) for one in found.values()], statistics.median)
-        for (cluster, brokers, phase, side), found in rounds.items()
-    ]
-
-
-def combined(found: Sequence[Row], average: Callable[[list[float]], float]) -> Row:
-    """The average of each figure that the first has."""
-    return {key: average([one[key] for one in found if key in one]) for key in found[0]}
+            rounds[run["cluster"], run["brokers"], phase, run["side"]].append(figures)
+    rows = []
+    for (cluster, brokers, phase, side), found in rounds.items():
+        row = {"cluster": cluster, "brokers": brokers, "phase": phase, "side": side, "rounds": len(found)}
+        for key in found[0]:
+            row[key] = statistics.median(figures[key] for figures in found if key in figures)
+        rows.append(row)
+    return rows
 
 
 def label(run: Row) -> str:
@@ -67,17 +59,22 @@ def line(figures: Mapping[str, float]) -> str:
 
 
 def tables(rows: Sequence[Row]) -> str:
-    """The times with the first side's ratio to each other side, the same in loops of the probe, then the costs."""
+    """Returns three tables: the times, the CPU time of all controllers together, and the other costs.
+
+    The first two have the first side's ratio to each other side.
+    """
     sides = list(dict.fromkeys(row["side"] for row in rows))
     clusters = list(dict.fromkeys(_brokers(row) for row in rows))
     found = {(_brokers(row), row["phase"], row["side"]): row for row in rows}
-    times, loops, costs = [], [], []
+    times = []
+    cpu_times = []
+    costs = []
     for brokers in clusters:
         for phase, title in _TITLES.items():
             cells = [found.get((brokers, phase, side), {}) for side in sides]
             if any(cells):
                 times.append([title, brokers, *_with_ratios([cell.get("seconds") for cell in cells])])
-                loops.append([title, brokers, *_with_ratios([cell.get("probe_loops") for cell in cells])])
+                cpu_times.append([title, brokers, *_with_ratios([cell.get("cpu_s") for cell in cells])])
                 costs.append([title, brokers, *map(_costs, cells)])
             for key, subtitle in _SUBTITLES.items():
                 if any(seconds := [cell.get(key) for cell in cells]):
@@ -86,29 +83,10 @@ def tables(rows: Sequence[Row]) -> str:
     return "\n\n".join(
         (
             _table(["seconds", "brokers", *sides, *ratios], times),
-            _table(["loops of the probe", "brokers", *sides, *ratios], loops),
-            _table(["CPU s / peak MB / longest wait s", "brokers", *sides], costs),
+            _table(["CPU seconds", "brokers", *sides, *ratios], cpu_times),
+            _table(["peak MB / longest wait s", "brokers", *sides], costs),
         )
     )
-
-
-def paired(runs: Sequence[Row]) -> str:
-    """The first side's ratio to each other side within a round: the median, and the quartiles."""
-    seconds: defaultdict[tuple[str, str], dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
-    for run in runs:
-        for phase, figures in run["phases"].items():
-            for key, title in {"seconds": _TITLES[phase], **_SUBTITLES}.items():
-                if key in figures:
-                    seconds[title, _brokers(run)][run["side"]].append(figures[key])
-    rows = []
-    for labels, sides in seconds.items():
-        first, *others = sides
-        for other in others:
-            ratios = sorted(mine / theirs for mine, theirs in zip(sides[first], sides[other], strict=True))
-            quartiles = f"{ratios[len(ratios) // 4]:.2f} to {ratios[-1 - len(ratios) // 4]:.2f}"
-            median = f"{statistics.median(ratios):.2f}"
-            rows.append([*labels, f"{first} / {other}", str(len(ratios)), median, quartiles])
-    return _table(["ratios within a turn", "brokers", "sides", "turns", "median", "quartiles"], rows)
 
 
 def _brokers(row: Row) -> str:

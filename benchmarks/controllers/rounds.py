@@ -14,10 +14,9 @@ import attrs
 
 from benchmarks import machine
 from benchmarks.controllers import report
-from benchmarks.controllers.clock import Figures
 from benchmarks.controllers.clusters import Cluster
-from benchmarks.controllers.phases import Run, possible, started
-from benchmarks.controllers.quorums import Quorate, Side
+from benchmarks.controllers.phases import possible, started
+from benchmarks.controllers.quorums import Kafka, Side
 
 _INTERRUPTED: Final = "interrupted"
 
@@ -25,25 +24,17 @@ _INTERRUPTED: Final = "interrupted"
 @attrs.frozen(kw_only=True)
 class Plan:
     sides: Mapping[str, Side]
-    phases: Mapping[str, Sequence[str]]
-    """Of each side."""
+    phases: Sequence[str]
     settings: Mapping[str, str]
     partitions: int
     warm_up_partitions: int
     clusters: Sequence[Cluster]
     times: int
-    kills: int = 1
-    repeat: int = 0
-    """Repetitions of create and delete, before the phases."""
-    smaller: Mapping[str, int] = attrs.field(factory=dict)
-    """The partitions of sides that have fewer."""
-    smaller_runs: int = 1
-    """Of each such side in a round. A short run has the machine's speed of one moment, and a long run an average."""
 
 
 async def run(directory: pathlib.Path, *, plan: Plan) -> dict[str, Any]:
     """Every run, and the medians. Ctrl-C ends the benchmark with the figures so far."""
-    found = {"machine": attrs.asdict(await machine.floor(directory)), "partitions": plan.partitions}
+    found = {"machine": machine.describe(directory), "partitions": plan.partitions}
     runs = []
     for name, cluster, number in _turns(plan):
         with tempfile.TemporaryDirectory(dir=directory) as own:
@@ -56,17 +47,13 @@ async def run(directory: pathlib.Path, *, plan: Plan) -> dict[str, Any]:
 
 
 def _turns(plan: Plan) -> Iterator[tuple[str, Cluster, int]]:
-    """(side, cluster, round). Every second round has the sides in reverse.
-
-    The runs of a smaller side stand before and after the others, so that a steady drift of the speed cancels out.
-    """
-    names, further = list(plan.sides), [*plan.smaller] * (plan.smaller_runs - 1)
-    before, after = further[len(further) // 2 :], further[: len(further) // 2]
+    """Yields (side, cluster, round). Every second round has the sides in reverse, so that a drift cancels out."""
+    names = list(plan.sides)
     for number in range(1, plan.times + 1):
         for cluster in plan.clusters:
-            yield from ((name, cluster, number) for name in (*before, *names, *after))
+            for name in names:
+                yield name, cluster, number
         names.reverse()
-        before, after = after, before
 
 
 async def run_side(
@@ -80,31 +67,29 @@ async def run_side(
         "side": name,
         "phases": {},
     }
-    label, began = report.label(found), time.perf_counter()
-    with measuring(found):
-        async with started(plan.sides[name], cluster, directory, plan.settings) as one:
-            await one.warm_up(plan.warm_up_partitions)
-            await one.add_brokers(up_to=cluster.brokers)
-            pids = one.quorum.pids()
-            _print(
-                f"{label}: ready after {time.perf_counter() - began:.0f} s; leader's pid {pids[one.controllers.leader]}"
-            )
-            if plan.repeat and isinstance(plan.sides[name], Quorate):
-                await _repeat(one, plan, label, found.setdefault("repetitions", []))
-            one.plan_topics("topic", plan.smaller.get(name, plan.partitions))
-            for phase in possible(plan.phases[name], cluster):
+    label = report.label(found)
+    side = plan.sides[name]
+    began = time.perf_counter()
+    with _measuring(found):
+        async with started(side, cluster, directory, plan.settings) as clients:
+            await clients.warm_up(plan.warm_up_partitions)
+            await clients.add_brokers(up_to=cluster.brokers)
+            leader_pid = clients.quorum.pids()[clients.controllers.leader]
+            _print(f"{label}: ready after {time.perf_counter() - began:.0f} s; leader's pid {leader_pid}")
+            clients.plan_topics("topic", plan.partitions)
+            for phase in possible(plan.phases, cluster):
+                if phase == "metadata" and isinstance(side, Kafka):
+                    continue  # Kafka's controllers do not serve Metadata.
                 if cluster.is_mixed and list(found["phases"]) == ["create"]:
-                    await one.mix_epochs()
-                found["phases"][phase] = await (
-                    one.median_failover(plan.kills) if phase == "failover" else one.measure(phase)
-                )
+                    await clients.mix_epochs()
+                found["phases"][phase] = await clients.measure(phase)
                 _print(f"{label}, {phase}: {report.line(found['phases'][phase])}")
     _print(f"{label}: ended after {time.perf_counter() - began:.0f} s")
     return found
 
 
 @contextlib.contextmanager
-def measuring(found: report.Row) -> Iterator[None]:
+def _measuring(found: report.Row) -> Iterator[None]:
     """An error or Ctrl-C ends the block, and becomes the run's `error`."""
     gc.disable()  # a collection of the driver's partitions would stall its clients
     try:
@@ -116,15 +101,6 @@ def measuring(found: report.Row) -> Iterator[None]:
         _print(f"{report.label(found)} failed:\n{''.join(traceback.format_exception(errors))}")
     finally:
         gc.enable()
-
-
-async def _repeat(one: Run, plan: Plan, label: str, found: list[Figures]) -> None:
-    """Each repetition has new names of the same length, so that a leak by name shows and sizes are comparable."""
-    for number in range(1, plan.repeat + 1):
-        one.plan_topics(f"r{number:04}", plan.partitions)
-        figures = {"create_s": (await one.measure("create"))["seconds"]} | await one.footprint()
-        found.append(figures | {"delete_s": (await one.measure("delete"))["seconds"]})
-        _print(f"{label}, repetition {number}: {report.line(found[-1])}")
 
 
 def _first_message(error: BaseException) -> str:

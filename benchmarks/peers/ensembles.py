@@ -1,6 +1,8 @@
-"""Quorate's ZooKeeper ensemble beside Apache's, from the same zoo.cfg: writes, memory, failover and capacity.
+"""ZooKeeper ensembles side by side, from the same zoo.cfg: writes, memory, failover and capacity.
 
-Writes are measured as in `rounds`, but the other ensemble idles instead of being suspended. Memory is the resident size
+A side is Apache's server, or any installation of Quorate.
+
+Writes are measured as in `rounds`, but the other ensembles idle instead of being suspended. Memory is the resident size
 of the largest member. A failover lasts from SIGKILL of the leader until a client of another member has a write
 acknowledged; if it is disconnected, it resumes its session at once. The member is then restarted, and warmed again.
 """
@@ -13,20 +15,18 @@ import resource
 import statistics
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
-import attrs
 import trio
 
 from benchmarks import machine
-from benchmarks.kafka_sides import WITHIN_S
-from benchmarks.load import LoadFailed
+from benchmarks.load import WITHIN_S, LoadFailed
 from benchmarks.peers import capacity
 from benchmarks.peers.rounds import Cluster, describe
 from benchmarks.peers.sessions import KEY
-from benchmarks.peers.systems import Ensemble, FromZooCfg, Programs, ZooKeeper
+from benchmarks.peers.systems import Ensemble, FromZooCfg, ZooKeeper
 from benchmarks.peers.znode_client import connected, set_data
 
 _CLIENTS: Final = (1, 64)
@@ -38,19 +38,20 @@ Figures = dict[str, float]
 async def run(
     directory: pathlib.Path,
     *,
-    programs: Programs,
+    sides: Mapping[str, Sequence[str] | None],
     seconds: float,
     times: int,
     warm_up_s: float,
     sessions: int,
     znodes: int,
 ) -> dict[str, Any]:
+    """Measures each side. `sides` has the `quorate` command of each, or None for Apache's server."""
     _allow_sockets(sessions)
-    baseline = await machine.measure(directory)
-    systems = {
-        "ensemble": Ensemble(directory / "ours", programs),
-        "zookeeper": ZooKeeper(directory / "theirs", programs),
-    }
+    described = machine.describe(directory)
+    systems: dict[str, FromZooCfg] = {}
+    for number, (name, command) in enumerate(sides.items()):
+        home = directory / f"side-{number}"
+        systems[name] = ZooKeeper(home) if command is None else Ensemble(home, command)
     clusters = [Cluster(name, one, clients=_CLIENTS, suspends=False) for name, one in systems.items()]
     columns: list[Figures] = []
     try:
@@ -72,9 +73,10 @@ async def run(
             for cluster in clusters:
                 await cluster.kill()
     return {
-        "machine": attrs.asdict(baseline),
+        "machine": described,
         "method": {"rounds": times, "seconds": seconds, "warm_up_limit_s": warm_up_s},
         **describe(clusters),
+        "sides": list(sides),
         "rows": {title: [column[title] for column in columns] for title in columns[0]},
     }
 

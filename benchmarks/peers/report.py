@@ -56,13 +56,19 @@ def _cells(row: Mapping[str, Any]) -> tuple[str, ...]:
     )
 
 
-def side_by_side(rows: Mapping[str, Sequence[float]]) -> str:
-    """Markdown, for docs/benchmarks.md. A row has Quorate's figure and Apache's. Counts of events have no ratio."""
-    lines = ["| | Quorate | ZooKeeper | ratio |", "|---|---:|---:|---:|"]
-    for title, (ours, theirs) in rows.items():
-        ratio = f"{ours / theirs:.2f}" if isinstance(ours, float) and theirs else ""
-        lines.append(f"| {title} | {_figure(ours)} | {_figure(theirs)} | {ratio} |")
+def side_by_side(sides: Sequence[str], rows: Mapping[str, Sequence[float]]) -> str:
+    """Returns a Markdown table with each side's figures, and the first side's ratio to each other side."""
+    headings = [*sides, *(f"{sides[0]} / {side}" for side in sides[1:])]
+    lines = [f"| | {' | '.join(headings)} |", "|---|" + "---:|" * len(headings)]
+    for title, figures in rows.items():
+        ratios = [_ratio(figures[0], other) for other in figures[1:]]
+        lines.append(f"| {' | '.join([title, *map(_figure, figures), *ratios])} |")
     return "\n".join(lines)
+
+
+def _ratio(first: float, other: float) -> str:
+    """Counts of events, which are integers, have no ratio."""
+    return f"{first / other:.2f}" if isinstance(first, float) and other else ""
 
 
 def _figure(value: float) -> str:

@@ -19,11 +19,10 @@ import sys
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-import attrs
 import trio
 
 from benchmarks import load, machine
-from benchmarks.kafka_sides import WITHIN_S
+from benchmarks.load import WITHIN_S
 from benchmarks.peers.generator import Sample, generate
 from benchmarks.peers.report import summarize
 from benchmarks.peers.sessions import FIRST_VALUE
@@ -46,7 +45,7 @@ async def run(
     times: int,
     warm_up_s: float,
 ) -> dict[str, Any]:
-    baseline = await machine.measure(directory)
+    described = machine.describe(directory)
     clusters: list[Cluster] = []
     missing = {}
     try:
@@ -68,7 +67,7 @@ async def run(
             for cluster in clusters:
                 await cluster.kill()
     return {
-        "machine": attrs.asdict(baseline),
+        "machine": described,
         "method": {"rounds": times, "seconds": seconds, "warm_up_limit_s": warm_up_s},
         **describe(clusters),
         "rows": summarize({one.name: one.rounds for one in clusters}),

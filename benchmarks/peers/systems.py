@@ -21,7 +21,6 @@ import re
 import shutil
 import socket
 import subprocess
-import sys
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
@@ -30,7 +29,8 @@ import trio
 from kazoo.client import KazooClient
 
 from benchmarks import load
-from benchmarks.kafka_sides import WITHIN_S, kafka_controllers
+from benchmarks.kafka_controllers import kafka_controllers
+from benchmarks.load import WITHIN_S
 from benchmarks.peers.sessions import KEY, EtcdSession, KafkaSession, Session, ZooKeeperSession
 from quorate.admin.client.node_client import RequestOptions, call_node, failure_text
 from quorate.admin.clusters.child_process import ChildProcess
@@ -204,15 +204,17 @@ class FromZooCfg(System):
 
 
 class Ensemble(FromZooCfg):
-    def __init__(self, directory: pathlib.Path, programs: Programs) -> None:
-        self.version = _own_version()
-        self._lay_out(directory, [sys.executable, "-m", "quorate.admin", "zookeeper", "start"])
+    """The members of one installation of Quorate, whose `quorate` command is given."""
+
+    def __init__(self, directory: pathlib.Path, command: Sequence[str]) -> None:
+        self.version = _version(*command).removeprefix("quorate ")
+        self._lay_out(directory, [*command, "zookeeper", "start"])
 
 
 class ZooKeeper(FromZooCfg):
     is_jvm = True
 
-    def __init__(self, directory: pathlib.Path, programs: Programs) -> None:
+    def __init__(self, directory: pathlib.Path) -> None:
         command = [_java(), "-Xmx1000m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
         class_path = from_maven(_LAST_KAFKA_WITH_ZOOKEEPER)
         command += ["-cp", class_path, "org.apache.zookeeper.server.quorum.QuorumPeerMain"]
@@ -228,7 +230,7 @@ class _ZooKeeperKeepingLeader(ZooKeeper):
 SYSTEMS: Final[Mapping[str, Callable[[pathlib.Path, Programs], System]]] = {
     "quorate": Quorate,
     "etcd": Etcd,
-    "zookeeper": _ZooKeeperKeepingLeader,
+    "zookeeper": lambda directory, _programs: _ZooKeeperKeepingLeader(directory),
     "kafka": Kafka,
     "kafka-no-linger": KafkaWithoutLinger,
 }
@@ -261,8 +263,8 @@ def _own_version() -> str:
     return f"{importlib.metadata.version('quorate')}, Python {platform.python_version()}"
 
 
-def _version(program: str) -> str:
-    done = subprocess.run([program, "--version"], capture_output=True, text=True, check=False)
+def _version(*command: str) -> str:
+    done = subprocess.run([*command, "--version"], capture_output=True, text=True, check=False)
     return done.stdout.partition("\n")[0]
 
 

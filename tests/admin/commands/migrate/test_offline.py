@@ -10,7 +10,6 @@ import attrs
 import pytest
 import trio
 
-from benchmarks.zookeeper import server
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.directories.backup import backup_bytes, read_backup
@@ -27,6 +26,7 @@ from quorate.admin.offline_migration.formats import (
     write_inventory,
     write_manifest,
 )
+from quorate.ensemble import child
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.metadata.zookeeper.client import connected
@@ -71,9 +71,11 @@ def zookeeper(tmp_path):
         async with connected(ConnectSettings(hosts=address)) as session:
             await load_tree(session, tree(DROPPED))
 
-    with server(tmp_path / "zookeeper") as (address, _):
-        trio.run(load, address)
-        yield address
+    zoo_cfg = tmp_path / "zoo.cfg"
+    zoo_cfg.write_text(f"dataDir={tmp_path / 'zookeeper'}\nclientPortAddress=127.0.0.1\nclientPort=0\n")
+    with child.member(zoo_cfg, log=tmp_path / "zookeeper.log") as member:
+        trio.run(load, member.address)
+        yield member.address
 
 
 @pytest.fixture

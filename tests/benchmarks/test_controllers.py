@@ -1,17 +1,12 @@
 """`benchmarks controllers`: its phases run on real controllers and need the work, and its tables are right."""
 
-import argparse
-import os
 import uuid
-from array import array
-from unittest import mock
 
-import attrs
 import pytest
 import trio
 
 from benchmarks import __main__ as command
-from benchmarks.controllers import clock, options, phases, report, requests, rounds, short_turns
+from benchmarks.controllers import options, phases, report, requests, rounds
 from benchmarks.controllers.brokers import Broker
 from benchmarks.controllers.channel import prepare
 from benchmarks.controllers.clusters import MIXED, UNIFORM, Cluster
@@ -24,9 +19,9 @@ from benchmarks.controllers.partitions import (
     State,
     topic_name,
 )
-from benchmarks.controllers.probe import Probe
-from benchmarks.controllers.quorums import THIS_TREE, Quorate
+from benchmarks.controllers.quorums import Quorate
 from benchmarks.load import LoadFailed
+from benchmarks.options import THIS_TREE, InvalidOptions
 from quorate.metadata.records import PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord
 from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch
 
@@ -166,7 +161,8 @@ def test_fetcher_ignores_a_batch_that_is_cut_off():
 
 def _run(side, seconds, **more):
     figures = {"seconds": seconds, "cpu_s": 2 * seconds, "peak_mb": 1234.0, "longest_wait_s": 0.25}
-    figures["probe_loops"] = seconds * (100 if side == "kafka" else 200)
+    if side == "kafka":
+        figures["cpu_s"] = seconds
     return {
         "round": 1,
         "cluster": UNIFORM,
@@ -192,80 +188,23 @@ def test_tables_have_medians_and_ratios_and_omit_phases_that_a_side_did_not_run(
         "| … until its leaders have moved | 12 | 0.50 |  |  |",
         "| create | 12, mixed |  | 3.0 |  |",
         "",
-        "| loops of the probe | brokers | quorate | kafka | quorate / kafka |",
+        "| CPU seconds | brokers | quorate | kafka | quorate / kafka |",
         "|---|---|---|---|---|",
-        "| create | 12 | 400 | 800 | 0.50 |",
-        "| a broker is fenced | 12 | 200 |  |  |",
-        "| create | 12, mixed |  | 300 |  |",
+        "| create | 12 | 4.0 | 8.0 | 0.50 |",
+        "| a broker is fenced | 12 | 2.0 |  |  |",
+        "| create | 12, mixed |  | 3.0 |  |",
         "",
-        "| CPU s / peak MB / longest wait s | brokers | quorate | kafka |",
+        "| peak MB / longest wait s | brokers | quorate | kafka |",
         "|---|---|---|---|",
-        "| create | 12 | 4.0 / 1,234 / 0.25 | 16.0 / 1,234 / 0.25 |",
-        "| a broker is fenced | 12 | 2.0 / 1,234 / 0.25 |  |",
-        "| create | 12, mixed |  | 6.0 / 1,234 / 0.25 |",
+        "| create | 12 | 1,234 / 0.25 | 1,234 / 0.25 |",
+        "| a broker is fenced | 12 | 1,234 / 0.25 |  |",
+        "| create | 12, mixed |  | 1,234 / 0.25 |",
     ]
     assert report.failures(runs) == ["round 1, uniform, 12 brokers, kafka failed: it exited"]
 
 
-async def test_growth_compares_a_large_run_with_the_mean_of_the_small_runs_around_it(tmp_path, monkeypatch):
-    small_seconds = iter([1, 1, 1, 5, 3, 3, 3, 3, 1, 1, 1, 1])
-
-    async def run_side(directory, plan, name, cluster, number):
-        return _run(name, 20 if name == "quorate" else next(small_seconds), round=number)
-
-    monkeypatch.setattr(rounds, "run_side", run_side)
-    plan = _plan_of("--sides quorate small=sh --brokers 12 --tenth small --tenth-runs 4", partitions=500)
-
-    found = await rounds.run(tmp_path, plan=plan)
-
-    assert [one["side"] for one in found["runs"]] == ["small", "small", "quorate", "small", "small"] * 3
-    assert [one["rounds"] for one in found["medians"]] == [3, 3]
-    assert "| create | 12 | 20 | 2 | 10.00 |" in report.tables(found["medians"])
-
-
-def test_paired_ratios_compare_the_sides_within_each_round():
-    pairs = [(1, 2), (9, 3), (2, 2), (8, 1), (40, 20)]
-    runs = [one for mine, theirs in pairs for one in (_run("a", mine), _run("b", theirs))]
-
-    assert report.paired(runs).splitlines()[2:] == ["| create | 12 | a / b | 5 | 2.00 | 1.00 to 3.00 |"]
-
-
-@pytest.mark.parametrize(("samples", "speed"), [((), 10), ((20, 60), 30)])
-async def test_a_phase_is_measured_at_the_speed_of_its_own_time_without_the_stolen_part(
-    tmp_path, monkeypatch, samples, speed
-):
-    monkeypatch.setattr(clock, "time", mock.Mock(perf_counter=iter([1, 9]).__next__, process_time=float))
-    monkeypatch.setattr(clock, "_stolen_s", iter([5, 11]).__next__)
-    monkeypatch.setattr(os, "cpu_count", lambda: 2)
-    (path := tmp_path / "probe").write_bytes(array("d", [999, 10]))
-    running = clock.Clock(mock.Mock(pids=lambda: {1: os.getpid()}), mock.AsyncMock(), Probe(path))
-    path.write_bytes(array("d", [999, 10, *samples]))
-
-    figures = await running.read()
-
-    assert (figures["seconds"], figures["stolen_s"], figures["probe_speed"]) == (8, 6, speed)
-    assert figures["probe_loops"] == 5 * speed
-
-
-def _arguments_of(words, partitions=100):
-    parser = argparse.ArgumentParser()
-    options.add_to(parser)
-    parser.add_argument("--times", type=int)
-    parser.set_defaults(partitions=partitions)
-    return parser.parse_args(words.split())
-
-
-def _plan_of(words, partitions=100):
-    return options.plan(_arguments_of(words, partitions))
-
-
-@pytest.mark.parametrize(
-    ("words", "load"), [("--times 2", short_turns.WritesAndReads), ("--phases restart", short_turns.Restarts)]
-)
-def test_phases_select_the_load_of_short_turns(words, load):
-    work = command._controllers(_arguments_of(f"--short-turns --sides quorate other=sh {words}"))
-
-    assert (work.func, work.keywords["load"]) == (short_turns.run, load)
+def _plan_of(words):
+    return options.plan(command.parse(["controllers", *words.split()]))
 
 
 @pytest.mark.parametrize(
@@ -281,10 +220,20 @@ def test_options_select_the_clusters(words, clusters):
     assert _plan_of(f"--sides quorate {words}").clusters == [Cluster(*one) for one in clusters]
 
 
-def test_until_limits_the_phases_of_one_side():
-    plan = _plan_of("--sides quorate other=sh --phases delete fence --until other=return")
+def test_chosen_phases_follow_the_creation_in_their_fixed_order():
+    assert _plan_of("--sides quorate --phases delete fence").phases == ["create", "fence", "delete"]
 
-    assert plan.phases == {"quorate": ["create", "fence", "delete"], "other": ["create", "fence"]}
+
+async def test_every_second_round_has_the_sides_in_reverse(tmp_path, monkeypatch):
+    async def run_side(directory, plan, name, cluster, number):
+        return _run(name, 1.0, round=number)
+
+    monkeypatch.setattr(rounds, "run_side", run_side)
+    monkeypatch.setattr(rounds.machine, "describe", lambda directory: {})
+
+    found = await rounds.run(tmp_path, plan=_plan_of("--sides quorate old=sh --brokers 12"))
+
+    assert [run["side"] for run in found["runs"]] == ["quorate", "old", "old", "quorate", "quorate", "old"]
 
 
 @pytest.mark.parametrize(
@@ -294,23 +243,13 @@ def test_until_limits_the_phases_of_one_side():
         ("--phases return", "return needs shutdown"),
         ("--sides quorate quorate", "a name of its own"),
         ("--sides other=/nonexistent/quorate", "an executable"),
-        ("--sides quorate --tenth other", "names of --sides"),
-        ("--sides quorate --tenth quorate", "a multiple of 500"),
-        ("--sides quorate --tenth-runs 2", "needs --tenth"),
-        ("--sides quorate --tenth quorate --tenth-runs 0", "--tenth-runs must be at least 1"),
-        ("--kills 0", "at least 1"),
-        ("--repeat -1", "not be negative"),
-        ("--sides quorate --until kafka=return", "one of --sides"),
+        ("--partitions 70", "a multiple of 50"),
         ("--brokers 12 --phases rack", "rack needs --clusters mixed"),
         ("--set key", "KEY=VALUE"),
-        ("--short-turns", "without kafka"),
-        ("--short-turns --sides quorate other=sh --phases fence", "give --phases restart"),
-        ("--short-turns --sides quorate other=sh --kills 2", "excludes --until"),
-        ("--short-turns --sides quorate other=sh", "50 --partitions for each"),
     ],
 )
 def test_invalid_options_are_rejected(words, message):
-    with pytest.raises(options.InvalidOptions, match=message):
+    with pytest.raises(InvalidOptions, match=message):
         _plan_of(words)
 
 
@@ -327,12 +266,9 @@ async def test_every_phase_completes_on_real_controllers_after_another_side_has_
     monkeypatch.setitem(phases.PHASES, "fence", fence)
     plan = rounds.Plan(
         sides={"broken": Quorate(["false"]), "quorate": Quorate(THIS_TREE)},
-        phases={"broken": ["create"], "quorate": list(phases.PHASES)},
+        phases=list(phases.PHASES),
         settings={"metadata.log.max.snapshot.interval.ms": "500"},
-        kills=2,
-        repeat=1,
-        partitions=300,
-        smaller={"quorate": 200},
+        partitions=200,
         warm_up_partitions=50,
         clusters=[Cluster(MIXED, 6)],
         times=1,
@@ -351,72 +287,9 @@ async def test_every_phase_completes_on_real_controllers_after_another_side_has_
     assert len({one.leader_epoch for one in before_fence}) >= 2
     assert len({one.partition_epoch for one in before_fence}) >= 5
     assert figures["failover"]["new_epochs"] >= 1
-    assert figures["failover"]["fastest_s"] < figures["failover"]["slowest_s"]
     assert figures["metadata"]["response_bytes"] > 200 * 30
-    assert all(found["repetitions"][0][f"snapshot_bytes_{id}"] > 1_000 for id in (1, 2, 3))
     assert figures["restart"]["cpu_s"] > 0
-    assert figures["restart"]["probe_speed"] != figures["create"]["probe_speed"]
     assert all(one["peak_mb"] > 10 for one in figures.values())
-
-
-@pytest.mark.slow
-async def test_sides_alternate_in_short_turns_and_no_side_reads_a_topic_twice(tmp_path, monkeypatch):
-    monkeypatch.setattr(phases, "_IDLE_S", 1)
-    monkeypatch.setattr(requests, "metadata", reads := mock.Mock(wraps=requests.metadata))
-    sides = dict.fromkeys("ab", Quorate(THIS_TREE))
-    plan = attrs.evolve(_plan_of("--sides quorate --brokers 3"), sides=sides, times=2)
-
-    found = await short_turns.run(tmp_path, plan=plan, load=short_turns.WritesAndReads)
-
-    assert [one["side"] for one in found["runs"]] == ["a", "b", "b", "a"]
-    first, second, third, fourth = reads.call_args_list
-    assert first == second != third == fourth
-    assert "| Metadata of single topics | 3 | a / b |" in report.paired(found["runs"])
-
-
-@pytest.mark.slow
-async def test_a_side_restarts_in_its_turn_only_when_the_other_side_is_idle(tmp_path, monkeypatch):
-    events, measure = [], phases.Run.measure
-
-    async def noted(run, phase):
-        events.append((run, phase))
-        return await measure(run, phase)
-
-    async def until_idle(run):
-        events.append((run, "idle"))
-        return True
-
-    monkeypatch.setattr(phases, "_WRITES", 10)
-    monkeypatch.setattr(phases, "_WRITES_PER_CLIENT", 2)
-    monkeypatch.setattr(phases.Run, "until_idle", until_idle)
-    monkeypatch.setattr(phases.Run, "measure", noted)
-    sides = dict.fromkeys("ab", Quorate(THIS_TREE))
-    plan = attrs.evolve(_plan_of("--sides quorate --brokers 3"), sides=sides, times=1)
-
-    found = await short_turns.run(tmp_path, plan=plan, load=short_turns.Restarts)
-
-    a, b = dict.fromkeys(run for run, _ in events)
-    history = ["create", "fence", "shutdown", "return", "writes", "idle", "idle"]
-    parts = [(a, history), (b, history), (a, ["restart", "idle"]), (b, ["restart", "idle"])]
-    assert events == [(run, event) for run, own in parts for event in own]
-    assert "| all restarted | 3 | a / b | 1 |" in report.paired(found["runs"])
-
-
-@pytest.mark.slow
-async def test_an_error_in_a_short_turn_names_its_round_and_its_side_and_keeps_the_whole_turns(
-    tmp_path, monkeypatch
-):
-    monkeypatch.setattr(short_turns, "_fill", mock.AsyncMock())
-    monkeypatch.setattr(
-        phases.Run, "read_singly", mock.AsyncMock(side_effect=[{"seconds": 1}] * 3 + [LoadFailed("no topic")])
-    )
-    sides = dict.fromkeys("ab", Quorate(THIS_TREE))
-    plan = attrs.evolve(_plan_of("--sides quorate --brokers 3"), sides=sides, times=2)
-
-    found = await short_turns.run(tmp_path, plan=plan, load=short_turns.WritesAndReads)
-
-    assert report.failures(found["runs"]) == ["round 2, uniform, 3 brokers, a failed: no topic"]
-    assert "| Metadata of single topics | 3 | a / b | 1 | 1.00 |" in report.paired(found["runs"])
 
 
 @pytest.mark.slow

@@ -126,7 +126,9 @@ def test_the_table_has_no_ratio_without_quorate() -> None:
 def test_the_table_of_the_ensembles_has_ratios_of_measurements_only() -> None:
     rows = {"writes/s": [1500.4, 3000.8], "load, s": [2.5, 0.5], "elections": [0, 2]}
 
-    assert side_by_side(rows).splitlines()[2:] == [
+    assert side_by_side(["new", "old"], rows).splitlines() == [
+        "| | new | old | new / old |",
+        "|---|---:|---:|---:|",
         "| writes/s | 1,500 | 3,001 | 0.50 |",
         "| load, s | 2.5 | 0.5 | 5.00 |",
         "| elections | 0 | 2 |  |",

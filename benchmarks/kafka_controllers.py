@@ -1,0 +1,75 @@
+"""A static quorum of Apache Kafka's controllers, as processes."""
+
+import pathlib
+import random
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from quorate.admin.clusters.kafka_distribution import java
+from quorate.admin.clusters.kafka_process import KafkaProcess
+from quorate.admin.directories.kafka_broker_files import (
+    KafkaBrokerFiles,
+    write_meta,
+)
+from quorate.admin.ports import LOOPBACK
+from quorate.metadata.raft.log.directory import first_snapshot
+from quorate.metadata.records import features
+from quorate.metadata.records.batch import decode_batches
+from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
+
+LEVEL: Final = 25
+"""The metadata.version of Kafka's controllers, and of Quorate's beside them."""
+_CONTROLLER_FLAGS: Final = (
+    "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+    "-Xmx1g",
+    "-Xms1g",
+    "-XX:-UseSerialGC",
+    "-XX:+UseG1GC",
+    "-XX:MaxGCPauseMillis=20",
+    "-XX:InitiatingHeapOccupancyPercent=35",
+    "-XX:+ExplicitGCInvokesConcurrent",
+)
+"""The heap and the garbage collector are those of Kafka's start scripts."""
+
+
+def kafka_controllers(
+    directory: pathlib.Path,
+    class_path: str,
+    cluster_id: str,
+    ports: Mapping[int, int],
+    settings: Mapping[str, str],
+    flags: Sequence[str] = (),
+) -> list[KafkaProcess]:
+    """A formatted static quorum that does not run yet. `ports`: by node id. `flags` override those of the JVM."""
+    found = []
+    for id, port in ports.items():
+        files = KafkaBrokerFiles(id=id, port=port, directory=directory / f"controller-{id}")
+        data = files.directory / "data"
+        data.mkdir(parents=True)
+        write_meta(data, cluster_id=cluster_id, broker_id=id, rng=random.Random())
+        (data / "bootstrap.checkpoint").write_bytes(_bootstrap())
+        values = {
+            "node.id": id,
+            "process.roles": "controller",
+            "listeners": f"CONTROLLER://{LOOPBACK}:{port}",
+            "controller.listener.names": "CONTROLLER",
+            "listener.security.protocol.map": "CONTROLLER:PLAINTEXT",
+            "log.dirs": data,
+            **_voters(ports),
+            **settings,
+        }
+        files.config.write_text("".join(f"{key}={value}\n" for key, value in values.items()))
+        found.append(
+            KafkaProcess(files, java=java(), class_path=class_path, flags=(*_CONTROLLER_FLAGS, *flags))
+        )
+    return found
+
+
+def _voters(ports: Mapping[int, int]) -> dict[str, str]:
+    return {"controller.quorum.voters": ",".join(f"{id}@{LOOPBACK}:{port}" for id, port in ports.items())}
+
+
+def _bootstrap() -> bytes:
+    """What `kafka-storage format --release-version` would write."""
+    records = features.format_records(LEVEL, features.default_features(LEVEL))
+    return b"".join(in_kafkas_form(batch) for batch in decode_batches(first_snapshot(None, records)))

@@ -1,0 +1,61 @@
+"""The options that several benchmarks have: counts, and the sides of a comparison."""
+
+import argparse
+import shutil
+import sys
+from collections.abc import Sequence
+from typing import Final
+
+THIS_TREE: Final = (sys.executable, "-P", "-m", "quorate.admin")
+"""The `quorate` command of the installation that runs the benchmark."""
+
+
+class InvalidOptions(Exception):
+    """The message says which option is wrong, and why."""
+
+
+def count(text: str) -> int:
+    """Parses the value of an option that counts something."""
+    number = int(text)
+    if number < 1:
+        raise argparse.ArgumentTypeError("must be at least 1")
+    return number
+
+
+def add_times(parser: argparse.ArgumentParser, *, default: int, what: str) -> None:
+    parser.add_argument("--times", type=count, default=default, metavar="N", help=f"{what} (%(default)s)")
+
+
+def add_sides(parser: argparse._ActionsContainer, *, peer: str) -> None:
+    parser.add_argument(
+        "--sides",
+        nargs="+",
+        metavar="SIDE",
+        help=f"quorate (this tree), {peer}, or NAME=PATH of another `quorate` command; "
+        f"the tables have the first side's ratio to each other side (quorate {peer})",
+    )
+
+
+def side_commands(sides: Sequence[str] | None, *, peer: str) -> dict[str, Sequence[str] | None]:
+    """Returns the `quorate` command of each side by its name. The peer, which is another product, has None.
+
+    Raises:
+        InvalidOptions: two sides have one name, or a side names no executable file.
+    """
+    commands: dict[str, Sequence[str] | None] = {}
+    for side in sides or ("quorate", peer):
+        name, _, path = side.partition("=")
+        if name in commands:
+            raise InvalidOptions("--sides: each side needs a name of its own")
+        if side == "quorate":
+            commands[name] = THIS_TREE
+        elif side == peer:
+            commands[name] = None
+        else:
+            program = shutil.which(path)
+            if program is None:
+                raise InvalidOptions(
+                    f"--sides {side}: give quorate, {peer}, or NAME=PATH of an executable `quorate` command"
+                )
+            commands[name] = (program,)
+    return commands

@@ -1,0 +1,52 @@
+"""The options of `python -m benchmarks peers`, and the run that they describe."""
+
+import argparse
+import pathlib
+from typing import Any
+
+from benchmarks.options import InvalidOptions, add_sides, add_times, count, side_commands
+from benchmarks.peers import ensembles, rounds, systems
+
+
+def add_to(parser: argparse.ArgumentParser) -> None:
+    add_times(parser, default=5, what="the number of rounds")
+    parser.add_argument("--seconds", type=float, default=1.0, help="the length of each load (%(default)g)")
+    parser.add_argument(
+        "--warm-up",
+        type=float,
+        default=80.0,
+        metavar="SECONDS",
+        help="the limit for each cluster (%(default)g)",
+    )
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument(
+        "--systems",
+        nargs="+",
+        choices=systems.SYSTEMS,
+        default=systems.DEFAULT,
+        help="the systems to compare (all but kafka-no-linger)",
+    )
+    choice.add_argument(
+        "--ensembles", action="store_true", help="compare ZooKeeper ensembles, also in failover and capacity"
+    )
+    group = parser.add_argument_group("with --systems")
+    group.add_argument("--kafka", default="4.4.0", metavar="RELEASE", help="Kafka's release (%(default)s)")
+    group.add_argument("--etcd", default="etcd", metavar="PATH", help="etcd's program")
+    group = parser.add_argument_group("with --ensembles")
+    add_sides(group, peer="zookeeper")
+    group.add_argument("--sessions", type=count, default=5000, help="the sessions to hold (%(default)s)")
+    group.add_argument("--znodes", type=count, default=1_000_000, help="the znodes to create (%(default)s)")
+
+
+async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[str, Any]:
+    """Runs the comparison that the options describe, or raises InvalidOptions."""
+    method = {"seconds": arguments.seconds, "times": arguments.times, "warm_up_s": arguments.warm_up}
+    if arguments.ensembles:
+        sides = side_commands(arguments.sides, peer="zookeeper")
+        return await ensembles.run(
+            directory, sides=sides, sessions=arguments.sessions, znodes=arguments.znodes, **method
+        )
+    if arguments.sides:
+        raise InvalidOptions("--sides needs --ensembles; without it, choose with --systems")
+    programs = systems.Programs(kafka=arguments.kafka, etcd=arguments.etcd)
+    return await rounds.run(directory, names=arguments.systems, programs=programs, **method)
