@@ -2,6 +2,8 @@
 
     python -P tools/check_package.py DIST…    wheels and sdists
     python -P tools/check_package.py          this Python's installation, editable or not; imports every module
+
+Without `-P`, the link tools/quorate would be on the import path.
 """
 
 import importlib
@@ -77,7 +79,7 @@ def main(paths: list[Path]) -> int:
     results = results or {f"the installation in {sys.prefix}": check_installation()}
     for name, problems in results.items():
         for line in problems or [f"all {len(source_files())} files, and no others"]:
-            print(f"{name}: {line}")
+            sys.stdout.write(f"{name}: {line}\n")
     return 1 if any(results.values()) else 0
 
 

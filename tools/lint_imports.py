@@ -1,7 +1,7 @@
 """Runs import-linter on the packages of quorate: `python tools/lint_imports.py`.
 
-import-linter looks for packages in one folder or in a namespace. Quorate's packages are mapped from several folders, so this
-script gives it a temporary namespace of symbolic links.
+import-linter looks for packages in one folder or in a namespace. Quorate's packages are mapped from several folders,
+so this script gives it a temporary namespace of symbolic links.
 """
 
 import os
@@ -22,7 +22,8 @@ def main() -> int:
         settings = tomllib.loads((root / "pyproject.toml").read_text())["tool"]["importlinter"]
         for package in (name.removeprefix("quorate.") for name in settings["root_packages"]):
             (namespace / package).symlink_to(root / package, target_is_directory=True)
-        return subprocess.run([linter, "--no-logo"], cwd=root, env={**os.environ, "PYTHONPATH": folder}, check=False).returncode
+        environment = {**os.environ, "PYTHONPATH": folder}
+        return subprocess.run([linter, "--no-logo"], cwd=root, env=environment, check=False).returncode
 
 
 if __name__ == "__main__":

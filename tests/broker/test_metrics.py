@@ -26,7 +26,7 @@ from quorate.broker.metrics import (
     broker_samples,
 )
 from quorate.metadata.server.metrics.families import Family
-from tests.metadata.server.metrics.page import declared_in
+from tools.pages.metrics import declared_in
 
 
 class SteppedLifecycle:

@@ -12,7 +12,7 @@ from tests.controller.stepped_controller import (
     create,
     registration,
 )
-from tests.metadata.server.metrics.page import declared_in
+from tools.pages.metrics import declared_in
 
 
 def values(node: SteppedController) -> dict[Family, object]:

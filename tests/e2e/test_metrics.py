@@ -11,7 +11,7 @@ from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from tests.broker.running_nodes import BROKER, CONTROLLER, NodeDirectories, place
 from tests.e2e.scraping import LONGEST_S, Scrape, ask, running, scrape
-from tests.metadata.server.metrics.page import declared_by
+from tools.pages.metrics import declared_by
 
 __all__ = ["place"]
 TIMEOUT_MS = 20_000

@@ -16,7 +16,7 @@ from quorate.metadata.records.features import (
     SUPPORTED,
     default_features,
 )
-from tests.metadata.protocol.apis_page import BY_BROKERS, BY_CONTROLLERS, is_offered
+from tests.metadata.protocol.offered import BY_BROKERS, BY_CONTROLLERS, is_offered
 
 _CONFIGS: Final[Mapping[str, Mapping[str, ConfigKey]]] = {
     "topic": TOPIC_KEYS,

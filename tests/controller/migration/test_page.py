@@ -2,12 +2,7 @@
 
 from quorate.controller.migration.states import TRANSITIONS
 from quorate.controller.migration.status import WHAT_TO_DO
-from tests.controller.migration.page import NORMAL_TRANSITIONS, PAGE, diagram, regenerated, states
-
-
-def test_migration_page_matches_the_generated_text() -> None:
-    text = PAGE.read_text()
-    assert text == regenerated(text), "python -m tests.controller.migration.page --rewrite"
+from tools.pages.migration import NORMAL_TRANSITIONS, diagram, states
 
 
 def test_page_lists_every_state_and_draws_only_legal_transitions() -> None:

@@ -2,11 +2,8 @@
 
 from quorate.metadata.protocol.api_names import API_NAMES, OWN_NAMES
 from quorate.metadata.protocol.table import APIS, Access
-from tests.metadata.protocol.apis_page import OWN, PAGE, PER_RESOURCE, is_offered, page, why_missing
-
-
-def test_api_page_matches_the_request_table() -> None:
-    assert PAGE.read_text() == page(), "python -m tests.metadata.protocol.apis_page --rewrite"
+from tests.metadata.protocol.offered import is_offered
+from tools.pages.apis import OWN, PER_RESOURCE, why_missing
 
 
 def test_every_unsupported_api_has_a_reason() -> None:

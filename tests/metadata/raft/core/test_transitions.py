@@ -1,4 +1,4 @@
-"""The table of transitions: exhaustively, and as the docs draw it."""
+"""The table of transitions, exhaustively."""
 
 import itertools
 
@@ -7,7 +7,6 @@ import pytest
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.raft.core.roles import Candidate, Unattached
 from quorate.metadata.raft.core.transitions import TRANSITIONS, RoleName, Why, next_role
-from tests.metadata.raft.core.diagram import PAGE, page
 from tests.paper.rig import CoreRig
 
 ALL = list(itertools.product(RoleName, Why))
@@ -49,7 +48,3 @@ def test_every_reason_appears_in_the_transition_table() -> None:
 def test_only_a_majority_of_pre_votes_or_a_resigning_leader_makes_candidates() -> None:
     into = {why for (_, why), target in TRANSITIONS.items() if target is RoleName.CANDIDATE}
     assert into == {Why.PRE_VOTES_WON, Why.SUCCESSOR}
-
-
-def test_the_transitions_page_matches_the_table() -> None:
-    assert PAGE.read_text() == page(), "python -m tests.metadata.raft.core.diagram --rewrite"

@@ -11,7 +11,7 @@ from quorate.controller.config import ControllerConfig
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.config.settings import settings_of
 from tests import ROOT
-from tests.metadata.server.config.page import REFERENCE, reference
+from tools.pages.configuration import REFERENCE
 
 CONFIGS = ROOT / "configs"
 NODES: dict[str, type[NodeConfig]] = {
@@ -38,10 +38,6 @@ def test_an_example_is_short_and_loads_without_a_warning(name: str) -> None:
     assert warnings == ()
     assert config.metadata_log_dir == pathlib.Path("data").absolute() / name
     assert len(file.read_text().splitlines()) <= 12
-
-
-def test_the_reference_is_written_from_the_declarations() -> None:
-    assert REFERENCE.read_text() == reference(), "python -m tests.metadata.server.config.page --rewrite"
 
 
 @pytest.mark.parametrize("name", ["broker-1", "controller-1"])

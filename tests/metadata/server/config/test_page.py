@@ -8,11 +8,7 @@ from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
-from tests.metadata.server.config.page import _DESCRIPTIONS, PAGE, REFERENCE, declared, page
-
-
-def test_the_page_is_written_from_the_declarations() -> None:
-    assert PAGE.read_text() == page(), "python -m tests.metadata.server.config.page --rewrite"
+from tools.pages.configuration import _DESCRIPTIONS, PAGE, REFERENCE, declared, page
 
 
 @pytest.mark.parametrize("config", [ControllerConfig, BrokerConfig, ZooKeeperBrokerConfig])

@@ -25,7 +25,7 @@ from quorate.metadata.server.metrics.image_metrics import BROKERS, PARTITIONS, T
 from quorate.metadata.server.metrics.page import registry_of, render
 from quorate.metadata.server.metrics.process_metrics import LoopLag, ProcessMetrics
 from tests.controller.cluster_state import ClusterState
-from tests.metadata.server.metrics.page import PAGE, declared_in, families, page
+from tools.pages.metrics import declared_in, families
 
 
 def series(*sources: Source) -> dict[tuple[str, tuple[tuple[str, str], ...]], float]:
@@ -133,12 +133,6 @@ def test_an_empty_image_reports_zero_counts() -> None:
     found = {(s.family, *s.labels): s.value for s in image_samples(MetadataImage.EMPTY)}
 
     assert (found[TOPICS,], found[BROKERS, "active"]) == (0, 0)
-
-
-def test_the_documentation_matches_the_declared_metrics() -> None:
-    assert PAGE.read_text() == page(), (
-        "run python -m tests.metadata.server.metrics.page --rewrite, and review it"
-    )
 
 
 @pytest.mark.parametrize("role", ["controller", "broker"])

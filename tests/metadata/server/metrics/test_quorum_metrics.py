@@ -33,8 +33,8 @@ from quorate.metadata.server.metrics.quorum_metrics import (
     VOTERS,
     quorum_samples,
 )
-from tests.metadata.server.metrics.page import declared_in
 from tests.paper.rig import KEYS, CoreRig
+from tools.pages.metrics import declared_in
 
 
 def values(rig: CoreRig) -> dict[Family, object]:

@@ -1,11 +1,7 @@
-"""docs/configuration.md and configs/reference.toml, written from the declarations.
-
-`python -m tests.metadata.server.config.page --rewrite` writes both.
-"""
+"""Generates docs/configuration.md and configs/reference.toml from the declarations of the settings."""
 
 import json
 import re
-import sys
 import textwrap
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
@@ -19,7 +15,7 @@ from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
 from quorate.metadata.server.config.node import inherited_keys
 from quorate.metadata.server.config.settings import Setting, settings_of
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
-from tests import ROOT
+from tools.pages import ROOT
 
 PAGE: Final = ROOT / "docs" / "configuration.md"
 REFERENCE: Final = ROOT / "configs" / "reference.toml"
@@ -82,7 +78,7 @@ quotation mark. A path that contains ` #` is written with `\\#`, or in TOML.
 _KEYS: Final = """
 ## Keys
 
-Written from the declarations by `python -m tests.metadata.server.config.page --rewrite`. The role is the node that
+Written from the declarations by `python -m tools.pages configuration`. The role is the node that
 reads the key. "ZooKeeper" is a broker in [ZooKeeper mode](zookeeper-mode.md), which reads the keys of brokers and
 controllers as well.
 
@@ -382,7 +378,7 @@ def sentence(one: Setting) -> str:
 
 _REFERENCE_HEAD: Final = """# Every key of controllers and brokers with its default; an empty value: no default.
 # Copy the lines that you change into the file of a node. docs/configuration.md has types and limits.
-# Written by `python -m tests.metadata.server.config.page --rewrite`.
+# Written by `python -m tools.pages configuration`.
 """
 
 
@@ -432,10 +428,3 @@ def _toml(one: Setting) -> str:
 
 
 _UNQUOTED: Final = {ConfigType.BOOLEAN, ConfigType.SHORT, ConfigType.INT, ConfigType.LONG, ConfigType.DOUBLE}
-
-
-if __name__ == "__main__":
-    if sys.argv[1:] != ["--rewrite"]:
-        sys.exit(__doc__)
-    PAGE.write_text(page())
-    REFERENCE.write_text(reference())

@@ -1,13 +1,12 @@
-"""The generated parts of docs/migration.md: `python -m tests.controller.migration.page --rewrite`."""
+"""Generates the marked parts of docs/migration.md. The rest of that page is written by hand."""
 
 import itertools
 import re
-import sys
 from collections.abc import Iterator
 
 from quorate.controller.migration.states import DriverState
 from quorate.controller.migration.status import WHAT_TO_DO
-from tests import ROOT
+from tools.pages import ROOT
 
 PAGE = ROOT / "docs" / "migration.md"
 S = DriverState
@@ -48,24 +47,16 @@ def diagram() -> Iterator[str]:
 
 
 PARTS = {"what to do": states, "the driver": diagram}
+_END = "<!-- end -->"
 
 
-def regenerated(text: str) -> str:
-    """The page with its generated parts up to date."""
+def page() -> str:
+    """Returns the page with its generated parts up to date."""
+    text = PAGE.read_text()
     for name, lines in PARTS.items():
-        begin, end = f"<!-- {name}: made by tests.controller.migration.page -->", "<!-- end -->"
-        text, found = re.subn(
-            f"{re.escape(begin)}.*?{end}",
-            lambda _, b=begin, e=end, part=lines: "\n".join((b, *part(), e)),
-            text,
-            flags=re.DOTALL,
-        )
-        if found != 1:
-            raise LookupError(f"{PAGE}: there is not one part {name!r}")
+        begin = f"<!-- {name}: made by python -m tools.pages migration -->"
+        old_parts = re.findall(f"{re.escape(begin)}.*?{_END}", text, re.DOTALL)
+        if len(old_parts) != 1:
+            raise LookupError(f"{PAGE} must have one part {name!r}, but has {len(old_parts)}")
+        text = text.replace(old_parts[0], "\n".join((begin, *lines(), _END)))
     return text
-
-
-if __name__ == "__main__":
-    if sys.argv[1:] != ["--rewrite"]:
-        sys.exit(__doc__)
-    PAGE.write_text(regenerated(PAGE.read_text()))

@@ -1,30 +1,23 @@
-"""docs/apis.md, from the request table and what servers declare.
-
-`python -m tests.metadata.protocol.apis_page --rewrite` writes it.
+"""Generates docs/apis.md from the request table and from what the servers declare.
 
 The ACLs that are checked for each resource are written by hand here. The reasons for unsupported APIs are in
 tests/kafka_says/differences.toml. A test checks both against the code.
 """
 
-import sys
 import textwrap
 from collections.abc import Mapping
 from typing import Final
 
 from quorate.metadata.network.security.sasl_server import SASL_KEYS
 from quorate.metadata.protocol.api_names import API_NAMES, OWN_NAMES
-from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.table import APIS, Access, Api
 from quorate.metadata.server.queries.image_reads import SAME_EVERYWHERE
-from tests import ROOT
-from tests.broker.authorizing_broker import AuthorizingBroker
-from tests.controller.server_rig import FakeBackend, serving
 from tests.kafka_says.listed import for_readers, reason
+from tests.metadata.protocol.offered import BY_BROKERS, BY_CONTROLLERS, is_offered
+from tools.pages import ROOT
 
 PAGE: Final = ROOT / "docs" / "apis.md"
 
-BY_BROKERS: Final = frozenset({*AuthorizingBroker().server.serves, ApiVersionsRequest.api_key})
-BY_CONTROLLERS: Final = frozenset({*serving(FakeBackend()).serves, ApiVersionsRequest.api_key})
 
 _HEADER: Final = """# Kafka's APIs
 
@@ -50,7 +43,7 @@ DESCRIBE_CONFIGS.
 - New since Kafka 4.1: AddRaftVoter 1 (4.2), BrokerHeartbeat 2 (4.3), and ApiVersions 5, UnregisterController and
   StreamsGroupTopologyDescriptionUpdate (4.4).
 
-Written from the code (`python -m tests.metadata.protocol.apis_page --rewrite`); a test compares them.
+Written from the code (`python -m tools.pages apis`); a test compares them.
 
 | key | API | versions | at brokers | at controllers | needs |
 |---|---|---|---|---|---|
@@ -115,13 +108,6 @@ GONE: Final = ("LeaderAndIsr", "StopReplica", "UpdateMetadata", "ControlledShutd
 """Removed in Kafka 4.0."""
 
 
-def is_offered(api: Api) -> bool:
-    """A broker declares all that may be forwarded, and hides what no controller takes."""
-    if api.key in SASL_KEYS:
-        return True
-    return api.key in BY_CONTROLLERS or (api.key in BY_BROKERS and not api.forwardable)
-
-
 def why_missing(key: int, name: str) -> str | None:
     """As tests/kafka_says/differences.toml has it."""
     return "Kafka 4.0 removed them" if name in GONE else reason(f"api broker {key} {name}")
@@ -184,9 +170,3 @@ def _needs(api: Api) -> str:
             return PER_RESOURCE[api.name]
         case _:
             return f"{api.access.name} on the cluster"
-
-
-if __name__ == "__main__":
-    if sys.argv[1:] != ["--rewrite"]:
-        sys.exit(__doc__)
-    PAGE.write_text(page())

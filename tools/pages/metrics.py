@@ -1,6 +1,5 @@
-"""docs/metrics.md, written from the declarations: `python -m tests.metadata.server.metrics.page --rewrite`."""
+"""Generates docs/metrics.md from the declarations of the metrics."""
 
-import sys
 from types import ModuleType
 from typing import Final, Literal
 
@@ -16,7 +15,7 @@ from quorate.metadata.server.metrics import (
     quorum_metrics,
 )
 from quorate.metadata.server.metrics.families import Family, Kind
-from tests import ROOT
+from tools.pages import ROOT
 
 PAGE: Final = ROOT / "docs" / "metrics.md"
 
@@ -30,7 +29,7 @@ Values may be half a second old, because a node reuses its page for that long.
 [deploy.md](deploy.md) has health probes, a scrape configuration, alert rules and a dashboard.
 A member of a [ZooKeeper ensemble](ensemble.md) serves them at `metricsProvider.httpPort`, without the section Metadata.
 
-The tables below are written from the declarations by `python -m tests.metadata.server.metrics.page --rewrite`.
+The tables below are written from the declarations by `python -m tools.pages metrics`.
 """
 
 
@@ -82,9 +81,3 @@ def _row(family: Family) -> str:
     if family.kafka:
         meaning += f" [{family.kafka}]"
     return f"| `{family.name}{labels}` | {family.kind.value} | {family.unit} | {meaning} |\n"
-
-
-if __name__ == "__main__":
-    if sys.argv[1:] != ["--rewrite"]:
-        sys.exit(__doc__)
-    PAGE.write_text(page())

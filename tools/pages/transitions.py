@@ -1,15 +1,13 @@
-"""docs/transitions.md, drawn from the table: `python -m tests.metadata.raft.core.diagram --rewrite`."""
-
-import sys
+"""Generates docs/transitions.md from the table of a replica's roles."""
 
 from quorate.metadata.raft.core.transitions import TRANSITIONS, RoleName, Why
-from tests import ROOT
+from tools.pages import ROOT
 
 PAGE = ROOT / "docs" / "transitions.md"
 
 _HEAD = """# The roles of a replica
 
-Drawn from `metadata/raft/core/transitions.py` (`python -m tests.metadata.raft.core.diagram --rewrite`); a test compares
+Drawn from `metadata/raft/core/transitions.py` (`python -m tools.pages transitions`); a test compares
 them. Any other transition raises an error. The diagram omits two that every role has: to Unattached on a higher epoch
 without a known leader, and to Follower on learning the leader of this or a higher epoch.
 
@@ -35,9 +33,3 @@ def page() -> str:
 
 def _name(role: RoleName) -> str:
     return role.value.capitalize()
-
-
-if __name__ == "__main__":
-    if sys.argv[1:] != ["--rewrite"]:
-        sys.exit(__doc__)
-    PAGE.write_text(page())

@@ -1,0 +1,48 @@
+"""Rewrites the pages that are generated from the code, and prints the files that changed. Review the diff."""
+
+import argparse
+import pathlib
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
+
+from tools.pages import apis, configuration, metrics, migration, transitions
+
+Generators = Mapping[pathlib.Path, Callable[[], str]]
+
+PAGES: Final[Mapping[str, Generators]] = {
+    "apis": {apis.PAGE: apis.page},
+    "configuration": {
+        configuration.PAGE: configuration.page,
+        configuration.REFERENCE: configuration.reference,
+    },
+    "metrics": {metrics.PAGE: metrics.page},
+    "migration": {migration.PAGE: migration.page},
+    "transitions": {transitions.PAGE: transitions.page},
+}
+"""For each name on the command line, its files and the functions that return their texts."""
+
+
+def main(arguments: Sequence[str], pages: Mapping[str, Generators] = PAGES) -> None:
+    known = ", ".join(pages)
+    parser = argparse.ArgumentParser(prog="python -m tools.pages", description=__doc__)
+    parser.add_argument("names", nargs="*", metavar="PAGE", help=f"any of {known}; the default is all")
+    names = parser.parse_args(arguments).names
+    for name in names:
+        if name not in pages:  # before Python 3.12, `choices` would reject an empty list
+            parser.error(f"there is no page {name!r}; choose from {known}")
+
+    for name in names or pages:
+        for path, generate in pages[name].items():
+            _rewrite(path, generate())
+
+
+def _rewrite(path: pathlib.Path, text: str) -> None:
+    if path.exists() and path.read_text() == text:
+        return
+    path.write_text(text)
+    sys.stdout.write(f"rewrote {path}\n")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
