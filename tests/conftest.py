@@ -31,6 +31,23 @@ for _name in [name for name in os.environ if name.startswith("QUORATE_")]:
 with mock.patch.dict(os.environ, QUORATE_FROZEN_VALUES="1"):
     import quorate.metadata.values  # noqa: F401 - reads the variable once
 
+# pytest shows the compared values only in test modules, and in the rigs that are named here.
+pytest.register_assert_rewrite(
+    "tests.admin.offline_migration.finishing",
+    "tests.broker.server_rig",
+    "tests.controller.handlers.config_requests",
+    "tests.controller.handlers.quota_requests",
+    "tests.controller.migration.steering",
+    "tests.e2e.scraping",
+    "tests.ensemble.limited_server",
+    "tests.metadata.raft.core.steps",
+    "tests.metadata.raft.log.crash_script",
+    "tests.metadata.raft.log.damaged_logs",
+    "tests.metadata.raft.log.directories",
+    "tests.paper.roles",
+    "tests.paper.voter_changes",
+)
+
 _TESTS = pathlib.Path(__file__).resolve().parent
 
 settings.register_profile(
