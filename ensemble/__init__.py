@@ -4,5 +4,6 @@
        ◀── events, then the answer ── the member applies the record ◀────────┘
 
 The log holds the changes that the leader has computed, not the requests: otherwise every rule of validation would be a
-part of the stored format. Read `member.py` first, then `leader.py` and `leases.py`.
+part of the stored format. Read `connection/__init__.py` first, then `connections.py`, `leases.py`, `leader.py` and
+`member.py`, which joins them.
 """

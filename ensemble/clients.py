@@ -13,8 +13,8 @@ from quorate.ensemble import four_letter_words
 from quorate.ensemble.agreement import Rivals
 from quorate.ensemble.config import MemberConfig
 from quorate.ensemble.connection import Connection
-from quorate.ensemble.connections import LINGER_MS
 from quorate.ensemble.four_letter_words import Mode, NotServing, Status
+from quorate.ensemble.leases import LINGER_MS
 from quorate.ensemble.member import Member
 from quorate.ensemble.sockets import BufferBudget, ClientSocket
 from quorate.metadata.errors import RemoteProtocolError

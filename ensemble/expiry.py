@@ -1,33 +1,44 @@
 """When a leader expires a session: after its timeout and the grace, unless the silence is the leader's fault (pure).
 
-A leader that was paused, or whose commits were late, has kept clients from renewing and reconnecting. After such a
-stall of a third of its timeout, a session gets a whole timeout again. So it does under a new leader. Constant stalls or
-elections therefore keep dead sessions alive; that is the safe side. Load is no stall: touches and handshakes pass it.
+This is the leader's side of `leases.py`. A leader that was paused, or whose commits were late, has kept clients from
+renewing and reconnecting. That is a *stall*. After a stall of a third of its timeout, a session gets a whole timeout
+again, as it does under a new leader. Constant stalls or elections therefore keep dead sessions alive, which is the safe
+side. Load is no stall, because touches and handshakes overtake it.
 """
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from quorate.ensemble.leases import grace_ms
 from quorate.metadata.zookeeper.sessions import ExpiryQueue
 
 _STALL_STEP_MS: Final = 50
-"""Stalls are measured in such steps."""
+"""Stalls are rounded down to a multiple of this, which bounds how many different ones are remembered."""
+
+
+class _Stall(NamedTuple):
+    duration_ms: int
+    ended_ms: int
 
 
 class SessionExpiry:
     def __init__(self) -> None:
         self._queue: Final = ExpiryQueue()
         self._timeouts_ms: Final[dict[int, int]] = {}
-        self._stalls: Final[list[tuple[int, int]]] = []
-        """(duration, end) of the stalls that no later one has matched: the longest first."""
+        self._stalls: Final[list[_Stall]] = []
+        """Each is shorter and later than the one before it. A stall that a later one has matched does not matter."""
 
     @property
     def due_ms(self) -> int | None:
+        """No session expires before this time."""
         return self._queue.next_ms()
 
     def touch(self, session: int, timeout_ms: int, heard_ms: int) -> None:
-        """Never shortens a session: a member may still hold a lease for its former timeout."""
-        ends_ms = heard_ms + timeout_ms + grace_ms(timeout_ms)
+        """Extends a session from the time at which its client was heard.
+
+        Safety rule: this never shortens a session. Its client may have reconnected with a shorter timeout, while
+        another member still holds a lease for the former one.
+        """
+        ends_ms = _ends_ms(timeout_ms, heard_ms)
         if session not in self._timeouts_ms or ends_ms > self._queue.ends_ms(session):
             self._queue.set(session, ends_ms)
         self._timeouts_ms[session] = timeout_ms
@@ -37,19 +48,31 @@ class SessionExpiry:
         self._timeouts_ms.pop(session, None)
 
     def on_stall(self, duration_ms: int, now_ms: int) -> None:
-        if duration_ms >= _STALL_STEP_MS:
-            duration_ms -= duration_ms % _STALL_STEP_MS
-            while self._stalls and self._stalls[-1][0] <= duration_ms:
-                self._stalls.pop()
-            self._stalls.append((duration_ms, now_ms))
+        """Notes that the leader has been unable to serve for so long, up to now."""
+        if duration_ms < _STALL_STEP_MS:
+            return
+        duration_ms -= duration_ms % _STALL_STEP_MS
+        while self._stalls and self._stalls[-1].duration_ms <= duration_ms:
+            self._stalls.pop()
+        self._stalls.append(_Stall(duration_ms, now_ms))
 
     def pop_expired(self, now_ms: int) -> int | None:
+        """Removes and returns a session that must expire now, if there is one."""
         while (session := self._queue.pop_ended(now_ms)) is not None:
             timeout_ms = self._timeouts_ms.pop(session)
-            stalled_ms = next(
-                (end for duration, end in reversed(self._stalls) if 3 * duration >= timeout_ms), None
-            )
-            if stalled_ms is None or stalled_ms + timeout_ms + grace_ms(timeout_ms) <= now_ms:
+            stall = self._last_stall_for(timeout_ms)
+            if stall is None or _ends_ms(timeout_ms, stall.ended_ms) <= now_ms:
                 return session
-            self.touch(session, timeout_ms, stalled_ms)
+            self.touch(session, timeout_ms, stall.ended_ms)
         return None
+
+    def _last_stall_for(self, timeout_ms: int) -> _Stall | None:
+        """Returns the latest stall that has lasted a third of this timeout."""
+        for stall in reversed(self._stalls):
+            if 3 * stall.duration_ms >= timeout_ms:
+                return stall
+        return None
+
+
+def _ends_ms(timeout_ms: int, heard_ms: int) -> int:
+    return heard_ms + timeout_ms + grace_ms(timeout_ms)

@@ -1,4 +1,13 @@
-"""What a member sends to the leader for its clients, what it gets back, and the bytes of both (pure)."""
+"""The Forward, in which a member sends its clients' traffic to the leader; its result; and the bytes of both (pure).
+
+    Forward     format u8 · handshakes · writes · touches · the age of each touch (i32; release 0.2 lacks them)
+    handshake   ticket i64 · session i64 · password · timeout i32 · last zxid i64
+    writes      session i64 · attachment i64 · identities · first number i64 · frames
+    touch       session i64 · attachment i64
+    Taken       zxid i64 · refused sessions
+
+Each list begins with its length (i32). Texts and buffers are in Jute, as in ZooKeeper's own messages.
+"""
 
 import enum
 from collections.abc import Callable, Sequence
@@ -14,29 +23,33 @@ from quorate.metadata.zookeeper.messages import Kind, Request
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
 
 MAX_ITEMS: Final = 10_000
-"""Of each list in a Forward."""
+"""Each list in a Forward has at most so many items."""
 RETRY_MS: Final = 10
-"""After a Forward that the leader has not taken."""
+"""A member waits so long after a Forward that the leader has not taken."""
 _MAX_IDENTITIES: Final = 1024
 _MULTI: Final = Kind.MULTI.to_bytes(4, "big")
-_HEADER_BYTES: Final = 8
+HEADER_BYTES: Final = 8
+"""A client's request begins with its xid and its type."""
+_TYPE: Final = slice(4, HEADER_BYTES)
 _OP_BYTES: Final = 24
-"""A short op of a multi."""
+"""A short op of a multi has about so many bytes."""
 _DATA_BYTES: Final = 4096
 """So much data takes about as long as a short write."""
 
 
 def work_of(frame: bytes) -> int:
-    """What a write costs, in short writes, as far as that is known without decoding it."""
-    return 1 + len(frame) // (_OP_BYTES if frame[4:8] == _MULTI else _DATA_BYTES)
+    """Returns what a write costs, counted in short writes, as far as that is known without decoding it."""
+    bytes_per_unit = _OP_BYTES if frame[_TYPE] == _MULTI else _DATA_BYTES
+    return 1 + len(frame) // bytes_per_unit
 
 
 class Handshake(NamedTuple):
-    """Opens a session, or resumes one."""
+    """A client's wish to open a session, or to resume one."""
 
     ticket: int
-    """Drawn by the member, which finds it again in the record."""
+    """The member has drawn this number, and finds it again in the record."""
     session: int
+    """It is 0 for a new session."""
     password: bytes
     timeout_ms: int
     last_zxid: int
@@ -51,16 +64,16 @@ class Writes(NamedTuple):
     first_number: int
     frames: Sequence[bytes]
     requests: Sequence[Request] = ()
-    """The same, decoded but for the ops of a multi. They are not sent: only the leader's own clients have them."""
+    """These are the frames decoded, without the ops of a multi. Only the leader's own member passes them on."""
 
 
 class Touch(NamedTuple):
-    """A client was heard from."""
+    """A member's report that it has heard from a client; see `leases`."""
 
     session: int
     attachment: int
     age_ms: int = 0
-    """How long ago. Release 0.2 neither sends nor reads it."""
+    """The client was heard so long ago. Release 0.2 neither sends nor reads it."""
 
 
 class Forward(NamedTuple):
@@ -79,9 +92,9 @@ class Taken(NamedTuple):
     """The leader has queued the handshakes and the writes, and extended the sessions."""
 
     zxid: int = 0
-    """For touches: it covers everything that was committed when they arrived."""
+    """In the answer to touches, it covers every record that was committed when they arrived."""
     refused: Sequence[int] = ()
-    """The touched sessions that have ended, or have another attachment."""
+    """These touched sessions have ended, or have another attachment."""
 
 
 class NotTaken(enum.Enum):
@@ -92,31 +105,30 @@ class NotTaken(enum.Enum):
 Result: TypeAlias = Taken | NotTaken
 OnResult: TypeAlias = Callable[[Result], None]
 Send: TypeAlias = Callable[[LeaderAndEpoch, Forward, OnResult], None]
-"""Calls `OnResult` exactly once, possibly before it returns."""
+"""It calls `OnResult` exactly once, possibly before it returns."""
 
 
 def in_format_1(forward: Forward) -> Forward:
-    """For a leader of release 0.2, which rejects a whole Forward with a large request. Without one: the same object.
+    """Makes a Forward readable for a leader of release 0.2, which rejects all of it for one large request.
 
     A large request keeps only its header. So the leader refuses it in its turn, and later writes keep their numbers.
+    A Forward without a large request is returned as the same object.
     """
     if all(len(frame) <= JUTE_MAXBUFFER for writes in forward.writes for frame in writes.frames):
         return forward
-    return forward._replace(
-        writes=[
-            writes._replace(
-                frames=[one if len(one) <= JUTE_MAXBUFFER else one[:_HEADER_BYTES] for one in writes.frames],
-                requests=(),
-            )
-            for writes in forward.writes
-        ]
-    )
+    return forward._replace(writes=[_without_large_requests(writes) for writes in forward.writes])
+
+
+def _without_large_requests(writes: Writes) -> Writes:
+    frames = [frame if len(frame) <= JUTE_MAXBUFFER else frame[:HEADER_BYTES] for frame in writes.frames]
+    return writes._replace(frames=frames, requests=())
 
 
 def write_forward(forward: Forward) -> bytes:
     writer = Writer().byte(FORMAT).i32(len(forward.handshakes))
-    for one in forward.handshakes:
-        writer.i64(one.ticket).i64(one.session).buffer(one.password).i32(one.timeout_ms).i64(one.last_zxid)
+    for handshake in forward.handshakes:
+        writer.i64(handshake.ticket).i64(handshake.session).buffer(handshake.password)
+        writer.i32(handshake.timeout_ms).i64(handshake.last_zxid)
     writer.i32(len(forward.writes))
     for writes in forward.writes:
         writer.i64(writes.session).i64(writes.attachment).i32(len(writes.identities))
@@ -136,26 +148,41 @@ def write_forward(forward: Forward) -> bytes:
 def read_forward(epoch: int, data: bytes) -> Forward:
     """Raises: RemoteProtocolError: no member would have sent it."""
     reader = Reader(data)
-    form = reader.byte()
-    if (why := why_incompatible(form, form)) is not None:
+    sent_format = reader.byte()
+    if (why := why_incompatible(sent_format, sent_format)) is not None:
         raise RemoteProtocolError(f"a member and its leader cannot work together: {why}")
-    handshakes = [
-        Handshake(reader.i64(), reader.i64(), reader.buffer() or b"", reader.i32(), reader.i64())
-        for _ in _items(reader, MAX_ITEMS)
-    ]
-    writes, room = [], MAX_ITEMS
+    handshakes = [_read_handshake(reader) for _ in _items(reader, MAX_ITEMS)]
+    all_writes = []
+    frames_left = MAX_ITEMS
     for _ in _items(reader, MAX_ITEMS):
-        session, attachment = reader.i64(), reader.i64()
-        identities = tuple([Identity(reader.text(), reader.text()) for _ in _items(reader, _MAX_IDENTITIES)])
-        first_number, frames = reader.i64(), [reader.buffer() or b"" for _ in _items(reader, room)]
-        if max(map(len, frames), default=0) > MAX_REQUEST_BYTES:
-            raise RemoteProtocolError(f"a forwarded request has more than {MAX_REQUEST_BYTES} bytes")
-        room -= len(frames)
-        writes.append(Writes(session, attachment, identities, first_number, frames))
-    touches = [Touch(reader.i64(), reader.i64()) for _ in _items(reader, MAX_ITEMS)]
+        writes = _read_writes(reader, frames_left)
+        frames_left -= len(writes.frames)
+        all_writes.append(writes)
+    touches = [Touch(session=reader.i64(), attachment=reader.i64()) for _ in _items(reader, MAX_ITEMS)]
     if not reader.at_end():
-        touches = [one._replace(age_ms=max(0, reader.i32())) for one in touches]
-    return Forward(epoch, handshakes, writes, touches)
+        touches = [touch._replace(age_ms=max(0, reader.i32())) for touch in touches]
+    return Forward(epoch, handshakes, all_writes, touches)
+
+
+def _read_handshake(reader: Reader) -> Handshake:
+    return Handshake(
+        ticket=reader.i64(),
+        session=reader.i64(),
+        password=reader.buffer() or b"",
+        timeout_ms=reader.i32(),
+        last_zxid=reader.i64(),
+    )
+
+
+def _read_writes(reader: Reader, max_frames: int) -> Writes:
+    session = reader.i64()
+    attachment = reader.i64()
+    identities = tuple([Identity(reader.text(), reader.text()) for _ in _items(reader, _MAX_IDENTITIES)])
+    first_number = reader.i64()
+    frames = [reader.buffer() or b"" for _ in _items(reader, max_frames)]
+    if max(map(len, frames), default=0) > MAX_REQUEST_BYTES:
+        raise RemoteProtocolError(f"a forwarded request has more than {MAX_REQUEST_BYTES} bytes")
+    return Writes(session, attachment, identities, first_number, frames)
 
 
 def write_taken(taken: Taken) -> bytes:
@@ -166,12 +193,13 @@ def write_taken(taken: Taken) -> bytes:
 
 
 def read_taken(data: bytes) -> Taken:
-    """Raises: RemoteProtocolError."""
+    """Raises: RemoteProtocolError: no leader would have sent it."""
     reader = Reader(data)
     return Taken(reader.i64(), [reader.i64() for _ in _items(reader, MAX_ITEMS)])
 
 
 def _items(reader: Reader, limit: int) -> range:
+    """Reads the length of a list, and returns a range of that length."""
     count = reader.count()
     if count > limit:
         raise RemoteProtocolError(f"a Forward has a list of {count} items, above the limit of {limit}")

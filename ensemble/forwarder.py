@@ -1,54 +1,70 @@
 """Brings the handshakes and writes of a member's clients to the leader (pure).
 
-One Forward of each kind is under way, so a handshake never waits behind writes.
+Handshakes and writes travel in separate *lanes*, so a handshake never waits behind writes. Each lane has one Forward
+under way at a time.
 
-The writes of a connection are numbered, and the leader takes only the next number. So whatever is not applied yet is
-simply sent again after a failure or an election: the client sees a pause, and keeps its connection. A handshake has no
-number. One that the leader may have taken is never sent again; its connection is closed.
+The writes of a connection are numbered, and the leader takes only the next number. So whatever is not applied yet can
+simply be sent again after a failure or an election: the client sees a pause, and keeps its connection. A handshake has
+no number, and a second copy would open a second session. So one that the leader may have taken is never sent again; its
+connection is closed.
+
+Only this module writes `Connection.delivery`.
 """
 
 from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import islice
-from typing import Final
+from typing import Final, NamedTuple
 
-from quorate.ensemble.connection import MESSAGE_OVERHEAD, Connection
+from quorate.ensemble.connection import Connection
 from quorate.ensemble.forward import RETRY_MS, Forward, NotTaken, Result, Send, Taken, Writes
-from quorate.ensemble.limits import ServerLimits
+from quorate.ensemble.limits import MESSAGE_OVERHEAD, ServerLimits
 from quorate.ensemble.turns import Turns
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 
 _FORWARD_BYTES: Final = 256 * 1024
 """A Forward ends with the request that reaches this size."""
 _LIGHT_WORK: Final = 8
-"""A connection that sends more in one turn is a heavy one; see `Turns`."""
+"""A connection with more short writes to send is a heavy one; see `Turns`."""
 
-_Sent = list[tuple[Connection, int]]
-"""The connections in a Forward, each with its `sent_number` before."""
+
+class _Sent(NamedTuple):
+    """One connection's part in a Forward."""
+
+    connection: Connection
+    earlier_number: int = 0
+    """Its `sent_number` goes back to this one if the leader does not take the Forward."""
 
 
 class _Lane:
     def __init__(self) -> None:
         self.waiting: Final = Turns()
         self.refused: Final[deque[Connection]] = deque()
-        """They go first. A heavy one would otherwise lose its turn again and again."""
-        self.in_flight: _Sent | None = None
+        """The leader has not taken their last Forward. They go first, or a heavy one could lose every turn."""
+        self.in_flight: list[_Sent] | None = None
+        """The leader has not answered this Forward yet."""
         self.retry_ms = 0
+        """No Forward is sent before this time."""
 
     @property
     def is_ready(self) -> bool:
         return self.in_flight is None and bool(self.refused or self.waiting)
 
     def pop(self) -> Connection | None:
-        return self.refused.popleft() if self.refused else self.waiting.pop()
+        if self.refused:
+            return self.refused.popleft()
+        return self.waiting.pop()
 
 
 class Forwarder:
     def __init__(
         self, limits: ServerLimits, send: Send, close: Callable[[Connection], None], now_ms: Callable[[], int]
     ) -> None:
-        self._limits, self._send, self._close, self._now_ms = limits, send, close, now_ms
+        self._limits = limits
+        self._send = send
+        self._close = close
+        self._now_ms = now_ms
         self._leader: LeaderAndEpoch | None = None
         self._handshakes: Final = _Lane()
         self._writes: Final = _Lane()
@@ -57,8 +73,9 @@ class Forwarder:
         self._handshakes.waiting.add(connection, is_heavy=False)
 
     def add_write(self, connection: Connection) -> None:
-        """The last one in `forwarded` is new."""
-        is_heavy = len(connection.forwarded) > _LIGHT_WORK or connection.forwarded[-1].work > _LIGHT_WORK
+        """Takes note that the connection's newest forwarded write is to be sent."""
+        forwarded = connection.requests.forwarded
+        is_heavy = len(forwarded) > _LIGHT_WORK or forwarded[-1].work > _LIGHT_WORK
         self._writes.waiting.add(connection, is_heavy=is_heavy)
 
     def forget(self, connection: Connection) -> None:
@@ -66,80 +83,139 @@ class Forwarder:
         self._writes.waiting.discard(connection)
 
     def on_leader_change(self, leader: LeaderAndEpoch | None, connections: Iterable[Connection]) -> None:
-        """The former leader may have lost anything that is not applied here."""
+        """Sends every write again that is not applied here, because the former leader may have lost it."""
         self._leader = leader
         for lane in (self._handshakes, self._writes):
-            lane.in_flight, lane.retry_ms = None, 0
+            lane.in_flight = None
+            lane.retry_ms = 0
         for connection in connections:
-            if connection.handshake is not None and connection.sent_number == 0:
+            if connection.handshake is not None and connection.delivery.is_handshake_sent:
                 self._close(connection)
-            elif connection.forwarded:
-                connection.sent_number = 0
+            elif connection.requests.forwarded:
+                connection.delivery.sent_number = 0
                 self.add_write(connection)
+
+    # ---- sending -------------------------------------------------------------------------------------
 
     @property
     def due_ms(self) -> int | None:
-        """When `send_if_due` has work."""
-        handshakes, writes = self._handshakes, self._writes
+        """Returns the time at which `send_if_due` has work."""
         if self._leader is None:
             return None
-        if handshakes.is_ready:
-            return min(handshakes.retry_ms, writes.retry_ms) if writes.is_ready else handshakes.retry_ms
-        return writes.retry_ms if writes.is_ready else None
+        due_ms = self._writes.retry_ms if self._writes.is_ready else None
+        if self._handshakes.is_ready and (due_ms is None or self._handshakes.retry_ms < due_ms):
+            return self._handshakes.retry_ms
+        return due_ms
 
     def send_if_due(self) -> None:
-        for lane, compose in ((self._handshakes, self._next_handshakes), (self._writes, self._next_writes)):
-            if lane.is_ready and (leader := self._leader) and lane.retry_ms <= self._now_ms():
-                forward, sent = compose(leader.epoch)
-                if sent:
-                    lane.in_flight = sent
-                    self._send(leader, forward, partial(self._on_result, lane, sent))
+        if self._leader is not None and self._is_due(self._handshakes):
+            self._send_handshakes(self._leader)
+        if self._leader is not None and self._is_due(self._writes):
+            self._send_writes(self._leader)
 
-    def _next_handshakes(self, epoch: int) -> tuple[Forward, _Sent]:
-        taken = islice(iter(self._handshakes.pop, None), self._limits.forward_requests)
-        sent = [(one, one.sent_number) for one in taken if not one.is_closed]
-        for one, _ in sent:
-            one.sent_number = 0
-        return Forward(epoch, [one.handshake for one, _ in sent if one.handshake is not None]), sent
+    def _is_due(self, lane: _Lane) -> bool:
+        return lane.is_ready and lane.retry_ms <= self._now_ms()
 
-    def _next_writes(self, epoch: int) -> tuple[Forward, _Sent]:
-        lane, room, size = self._writes, self._limits.forward_requests, 0
-        share = max(_LIGHT_WORK, room // (len(lane.waiting) + len(lane.refused)))
-        writes: list[Writes] = []
-        sent: _Sent = []
-        while room > 0 and size < _FORWARD_BYTES and (one := lane.pop()) is not None:
-            if not one.forwarded or one.sent_number >= one.last_number:
+    def _send_handshakes(self, leader: LeaderAndEpoch) -> None:
+        handshakes = []
+        sent = []
+        for _ in range(self._limits.forward_requests):
+            connection = self._handshakes.pop()
+            if connection is None:
+                break
+            if connection.handshake is not None and not connection.is_closed:
+                connection.delivery.is_handshake_sent = True
+                handshakes.append(connection.handshake)
+                sent.append(_Sent(connection))
+        if sent:
+            self._handshakes.in_flight = sent
+            self._send(leader, Forward(leader.epoch, handshakes), partial(self._on_handshakes_result, sent))
+
+    def _send_writes(self, leader: LeaderAndEpoch) -> None:
+        """Fills one Forward, in which each waiting connection gets an equal share of the work."""
+        lane = self._writes
+        work_left = self._limits.forward_requests
+        bytes_left = _FORWARD_BYTES
+        share = max(_LIGHT_WORK, work_left // (len(lane.waiting) + len(lane.refused)))
+        all_writes: list[Writes] = []
+        sent: list[_Sent] = []
+        while work_left > 0 and bytes_left > 0:
+            connection = lane.pop()
+            if connection is None:
+                break
+            if not connection.requests.forwarded or not _has_unsent_numbers(connection):
                 continue
-            skipped = max(0, one.sent_number + 1 - one.forwarded[0].number)
-            first, until = one.forwarded[0].number + skipped, max(0, room - share)
-            frames, requests = [], []
-            size += sum([MESSAGE_OVERHEAD + len(identity.id) for identity in one.identities])
-            for write in islice(one.forwarded, skipped, None):
-                frames.append(write.frame)
-                requests.append(write.request)
-                room, size = room - write.work, size + len(write.frame)
-                if room <= until or size >= _FORWARD_BYTES:
-                    break
-            sent.append((one, first - 1))
-            writes.append(Writes(one.session, one.attachment, one.identities, first, frames, requests))
-            one.sent_number = first - 1 + len(frames)
-        for one, _ in sent:
-            if one.sent_number < one.last_number:
-                lane.waiting.add(one, is_heavy=True)
-        return Forward(epoch, writes=writes), sent
+            writes, work, size_bytes = _unsent_writes(connection, min(share, work_left), bytes_left)
+            work_left -= work
+            bytes_left -= size_bytes
+            all_writes.append(writes)
+            sent.append(_Sent(connection, earlier_number=writes.first_number - 1))
+            connection.delivery.sent_number = writes.first_number - 1 + len(writes.frames)
+        for connection, _ in sent:
+            if _has_unsent_numbers(connection):
+                lane.waiting.add(connection, is_heavy=True)
+        if sent:
+            lane.in_flight = sent
+            self._send(
+                leader, Forward(leader.epoch, writes=all_writes), partial(self._on_writes_result, sent)
+            )
 
-    def _on_result(self, lane: _Lane, sent: _Sent, result: Result) -> None:
+    # ---- the leader's answers ------------------------------------------------------------------------
+
+    def _on_handshakes_result(self, sent: list[_Sent], result: Result) -> None:
+        lane = self._handshakes
         if sent is not lane.in_flight:
-            return  # it went to a former leader
+            return  # It went to a former leader.
         lane.in_flight = None
         if isinstance(result, Taken):
             return
         lane.retry_ms = self._now_ms() + RETRY_MS
-        for connection, before in reversed(sent):  # it may be there twice
-            if lane is self._handshakes and connection.handshake is None:
-                continue  # its record is applied already
-            if lane is self._handshakes and result is NotTaken.UNKNOWN:
+        for connection, _ in reversed(sent):
+            if connection.handshake is None or connection.is_closed:
+                continue  # Its record has overtaken the answer, or it has ended.
+            if result is NotTaken.UNKNOWN:
                 self._close(connection)
-            elif not connection.is_closed:
-                connection.sent_number = before
+            else:
+                connection.delivery.is_handshake_sent = False
                 lane.refused.appendleft(connection)
+
+    def _on_writes_result(self, sent: list[_Sent], result: Result) -> None:
+        lane = self._writes
+        if sent is not lane.in_flight:
+            return  # It went to a former leader.
+        lane.in_flight = None
+        if isinstance(result, Taken):
+            return
+        lane.retry_ms = self._now_ms() + RETRY_MS
+        # A connection can be in a Forward twice. In the reverse order, its lower number is set last.
+        for connection, earlier_number in reversed(sent):
+            if not connection.is_closed:
+                connection.delivery.sent_number = earlier_number
+                lane.refused.appendleft(connection)
+
+
+def _has_unsent_numbers(connection: Connection) -> bool:
+    return connection.delivery.sent_number < connection.requests.last_number
+
+
+def _unsent_writes(connection: Connection, max_work: int, max_bytes: int) -> tuple[Writes, int, int]:
+    """Returns the next writes, their work and their bytes. They end with the write that reaches either limit."""
+    forwarded = connection.requests.forwarded
+    oldest_number = forwarded[0].number
+    # The numbers below the oldest forwarded one are applied, whatever was sent to this leader.
+    first_number = max(oldest_number, connection.delivery.sent_number + 1)
+    frames = []
+    requests = []
+    work = 0
+    size_bytes = sum([MESSAGE_OVERHEAD + len(identity.id) for identity in connection.identities])
+    for write in islice(forwarded, first_number - oldest_number, None):
+        frames.append(write.frame)
+        requests.append(write.request)
+        work += write.work
+        size_bytes += len(write.frame)
+        if work >= max_work or size_bytes >= max_bytes:
+            break
+    writes = Writes(
+        connection.session, connection.attachment, connection.identities, first_number, frames, requests
+    )
+    return writes, work, size_bytes

@@ -102,7 +102,8 @@ def _membership(member: Member) -> str:
 def _client_lines(connections: Collection[Connection], member: Member | None = None) -> str:
     """With `member` they show the sessions too."""
     lines = [
-        f" /{one.address}[{1 if one.session else 0}](queued={one.requests},recved={one.received},sent={one.sent}"
+        f" /{one.address}[{1 if one.session else 0}](queued={one.requests.count},"
+        f"recved={one.traffic.received},sent={one.traffic.sent}"
         + (f",{_session_fields(one, member)})\n" if member and one.session else ")\n")
         for one in islice(connections, MAX_LISTED_CLIENTS)
     ]
@@ -113,13 +114,13 @@ def _client_lines(connections: Collection[Connection], member: Member | None = N
 
 def _session_fields(connection: Connection, member: Member) -> str:
     """go-zookeeper needs all of them, in this order. Pings are not counted; the latency is that of writes."""
-    of = connection.answers
-    xid, kind = struct.unpack("!Ii", of.header) if of.header else (0, None)
+    of = connection.traffic
+    xid, kind = struct.unpack("!Ii", of.last_header) if of.last_header else (0, None)
     operation = "SESS" if kind is None else _OPERATIONS.get(kind, "NA")
     return (
         f"sid={connection.session:#x},lop={operation},est={member.wall_ms_at(connection.opened_ms)},"
-        f"to={connection.timeout_ms},lcxid={xid:#x},lzxid={of.zxid or connection.attachment:#x},"
-        f"lresp={member.wall_ms_at(of.at_ms or connection.opened_ms)},llat={of.last_write_ms},"
+        f"to={connection.timeout_ms},lcxid={xid:#x},lzxid={of.last_zxid or connection.attachment:#x},"
+        f"lresp={member.wall_ms_at(of.last_answer_ms or connection.opened_ms)},llat={of.last_write_ms},"
         f"minlat={of.lowest_write_ms},avglat={of.all_writes_ms // max(of.writes, 1)},maxlat={of.highest_write_ms}"
     )
 
@@ -176,7 +177,7 @@ def _traffic(status: Status) -> Sequence[tuple[str, object]]:
         ("packets_received", traffic.received),
         ("packets_sent", traffic.sent),
         ("num_alive_connections", len(status.connections)),
-        ("outstanding_requests", sum([one.requests for one in status.connections])),
+        ("outstanding_requests", sum([one.requests.count for one in status.connections])),
     ]
 
 

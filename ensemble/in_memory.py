@@ -27,7 +27,8 @@ class MemoryLink:
 
     def __init__(self, address: str, identities: tuple[Identity, ...] = ()) -> None:
         self.connection: Final = Connection(self, address, identities)
-        self.is_behind = self.may_read_ahead = False
+        self.is_congested = False
+        self.may_read_ahead = False
         self.unread_bytes = 0
         self._frames = FrameBuffer()
 
@@ -35,13 +36,13 @@ class MemoryLink:
         self._frames.feed(data)
 
     def resume(self) -> None:
-        """`Connection.is_full` shows it."""
+        """Does nothing: the caller reads `Connection.is_full`."""
 
     def close(self) -> None:
-        """`Connection.is_closed` shows it."""
+        """Does nothing: the caller reads `Connection.is_closed`."""
 
     def take_messages(self) -> list[bytes]:
-        """Without their lengths."""
+        """Returns the messages since the last call, without their lengths."""
         return [*iter(self._frames.next_frame, None)]
 
 
@@ -78,7 +79,7 @@ class InMemory:
         finish(self.steps())
 
     def steps(self) -> Steps[None]:
-        """As `run`, with a step wherever a replica could end its turn."""
+        """Does what `run` does, with a step wherever a replica could end its turn."""
         member = self.member
         while (due_ms := member.next_deadline()) is not None and due_ms <= self.time_ms:
             for batch in member.take_turn(member.end.offset, self.time_ms):
@@ -89,9 +90,9 @@ class InMemory:
             yield
 
     def take_entries(self) -> list[Entry]:
-        """The records since the last call."""
-        batches, self._batches = self._batches, []
-        records = [record for batch in batches for record in batch.records()]
+        """Returns the records since the last call."""
+        records = [record for batch in self._batches for record in batch.records()]
+        self._batches = []
         return [finish(read_entry(record.data)) for record in records if isinstance(record, OpaqueRecord)]
 
     def next_deadline(self) -> int | None:
@@ -106,12 +107,12 @@ class InMemory:
         done(True)
 
     def request_turn(self) -> None:
-        """The caller calls `run`."""
+        """Does nothing: the caller calls `run`."""
 
     turn_later = await_commit = request_turn
 
     def note(self, text: str) -> None:
-        """It has no log."""
+        """Drops the text, because a member in memory has no log."""
 
     def _warn(self, event: str, **_details: object) -> None:
         self.warnings.append(event)

@@ -1,24 +1,27 @@
-"""The writes that wait at the leader, bounded in work (pure).
+"""The writes that wait at the leader, bounded in work and in bytes (pure).
 
-While the queue is long, the leader holds a Forward and does not answer it. Each member has one Forward of writes under
-way, and all held ones are taken together. So members take turns, and each decides which of its clients goes next.
+While the queue is long, the leader *holds* a Forward: it neither queues nor answers it. Each member has only one
+Forward of writes under way, so it then sends no more. When the queue has room again, a *round* takes all held Forwards
+together. So the members take turns, and each member decides which of its clients goes next.
 """
 
 from collections import deque
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from quorate.ensemble.connection import MESSAGE_OVERHEAD
 from quorate.ensemble.forward import Forward, NotTaken, OnResult, Taken, Writes, work_of
-from quorate.ensemble.limits import ServerLimits
+from quorate.ensemble.limits import MESSAGE_OVERHEAD, ServerLimits
 
 HOLD_MS: Final = 500
-"""Then a Forward is refused, before its request times out. Its member sends it again, and loses no turn."""
+"""After this time a held Forward is refused, before its request times out. Its member sends it again."""
 _MAX_HELD: Final = 64
 
 
 class Queued(NamedTuple):
+    """One write."""
+
     writes: Writes
+    """It came among these, which name its connection."""
     number: int
     frame: bytes
     work: int
@@ -30,33 +33,40 @@ class _Held(NamedTuple):
     until_ms: int
 
 
-def _first_session(forward: Forward) -> int:
+def _sender_key(forward: Forward) -> int:
+    """A Forward does not name its member. But a member that was refused sends the same session first again."""
     return forward.writes[0].session if forward.writes else 0
 
 
 class Intake:
-    def __init__(self, limits: ServerLimits, accept: Callable[[Writes, int], bool]) -> None:
-        """`accept` is asked once for each number of a write, in order. False: the write is dropped."""
+    def __init__(self, limits: ServerLimits, claim_number: Callable[[Writes, int], bool]) -> None:
+        """`claim_number` is called once for each write, in order. If it returns False, the write is dropped."""
         self.queue: Final[deque[Queued]] = deque()
-        self.work = self.size_bytes = 0
-        self._limits, self._accept = limits, accept
+        self.work = 0
+        """The queued writes cost as much as so many short ones."""
+        self.size_bytes = 0
+        self._limits = limits
+        self._claim_number = claim_number
         self._held: deque[_Held] = deque()
-        self._turns = 0
-        """How often the queue has had room for Forwards."""
-        self._refused: dict[int, int] = {}
-        """`_turns` at the end of a hold, by the Forward's first session. Its member sends that session first again."""
+        self._rounds = 0
+        """The queue has had room for Forwards so many times."""
+        self._refused_in_round: dict[int, int] = {}
+        """It has the value of `_rounds` at which a hold ran out, by `_sender_key`."""
 
     @property
     def due_ms(self) -> int | None:
-        """When `poll` has work."""
+        """Returns the time at which `poll` has work."""
         return self._held[0].until_ms if self._held else None
 
     def offer(self, forward: Forward, respond: OnResult, now_ms: int) -> None:
-        has_missed_turn = self._refused.pop(_first_session(forward), self._turns) < self._turns
+        """Queues, holds or refuses the writes of a member."""
+        refused_in_round = self._refused_in_round.pop(_sender_key(forward), None)
+        has_missed_round = refused_in_round is not None and refused_in_round < self._rounds
         if self._has_room() and not self._held:
-            self._turns += 1
+            self._rounds += 1
             self._take(forward, respond)
-        elif has_missed_turn and self.size_bytes <= self._limits.uncommitted_bytes:
+        elif has_missed_round and self.size_bytes <= self._limits.uncommitted_bytes:
+            # A round has passed between the refusal and this retry. Such a member could otherwise miss every round.
             self._take(forward, respond)
         elif len(self._held) < _MAX_HELD:
             self._held.append(_Held(forward, respond, now_ms + HOLD_MS))
@@ -67,7 +77,8 @@ class Intake:
         """Queues its writes, however long the queue is."""
         for writes in forward.writes:
             for number, frame in enumerate(writes.frames, writes.first_number):
-                if self._accept(writes, number):
+                is_claimed = self._claim_number(writes, number)
+                if is_claimed:
                     work = work_of(frame)
                     self.queue.append(Queued(writes, number, frame, work))
                     self.work += work
@@ -80,24 +91,35 @@ class Intake:
         return queued
 
     def poll(self, now_ms: int) -> None:
+        """Begins a round if there is room, and refuses the Forwards whose hold has run out."""
         if self._held and self._has_room():
-            held, self._held, self._turns = self._held, deque(), self._turns + 1
-            for forward, respond, _ in held:
-                self._take(forward, respond)
+            self._take_all_held()
         while self._held and self._held[0].until_ms <= now_ms:
-            forward, respond, _ = self._held.popleft()
-            self._refused[_first_session(forward)] = self._turns
-            if len(self._refused) > _MAX_HELD:
-                del self._refused[next(iter(self._refused))]
-            respond(NotTaken.REFUSED)
+            self._refuse(self._held.popleft())
 
     def close(self) -> None:
+        """Refuses all held Forwards, because the leadership has ended."""
         while self._held:
             self._held.popleft().respond(NotTaken.REFUSED)
 
     def _has_room(self) -> bool:
         return self.work < self._limits.forward_requests and self.size_bytes <= self._limits.uncommitted_bytes
 
+    def _take_all_held(self) -> None:
+        # The leader's own member may offer its next Forward within `respond`. That one waits for the next round.
+        this_round = self._held
+        self._held = deque()
+        self._rounds += 1
+        for held in this_round:
+            self._take(held.forward, held.respond)
+
     def _take(self, forward: Forward, respond: OnResult) -> None:
         self.add(forward)
         respond(Taken())
+
+    def _refuse(self, held: _Held) -> None:
+        self._refused_in_round[_sender_key(held.forward)] = self._rounds
+        if len(self._refused_in_round) > _MAX_HELD:
+            oldest = next(iter(self._refused_in_round))
+            del self._refused_in_round[oldest]
+        held.respond(NotTaken.REFUSED)

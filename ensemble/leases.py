@@ -1,88 +1,150 @@
 """Leases: a member sends to a client only while the client's session cannot expire unnoticed (pure).
 
-Most clients send at least every third of their timeout T, and give up after 2T/3 without a message. A member that is
-cut off must therefore fall silent in time. It reports when it has heard from each client (touches). The leader extends
-the sessions from those times, and answers once a majority has confirmed its leadership. Every later leader begins with
-a whole timeout.
+**The danger.** The leader expires a session whose client has been silent for its timeout T, and its locks go to others.
+The client believes in its session as long as its member answers. A member that is cut off from the leader could go on
+answering pings, and then two clients would hold one lock. So that member must fall silent in time.
 
-    client heard      lease ends            client gives up   leader may expire
-        │── T/3 + grace/2 ──│──────── 2T/3 ────────│── grace/2 ──│
+**The rule.** A member reports to the leader when it has heard from each client. Such a report is a *touch*. The leader
+extends the session to T plus a *grace* after that time. It confirms the touch once a majority has confirmed its
+leadership, and every later leader begins with a whole timeout. The member then has a *lease*, and may send to the
+client until it ends. Most clients send at least every T/3, and give up after 2T/3 without a message:
 
-A touch waits for grace/4 at most, so the lease of such a client never lapses. One that is quiet for longer has another
-pace, or is dead. It still gets its events, as long as the leader has confirmed all that it has sent. Events extend no
-session. So the member closes every connection grace/2 before the leader may expire its session.
+    client heard        lease ends             client gives up     leader may expire
+        │── T/3 + grace/2 ──│──────── 2T/3 ────────│──── grace/2 ────│
 
-Touches pass writes: a lease does not wait until records are applied. A read does. It sees all that was committed one
-lease before it arrived. A member that stays behind for 2T/3 closes the connection, and the client tries another.
+A touch waits for at most grace/4, so that many travel together. The lease of such a client therefore never lapses.
 
-A full connection is not read. Its client counts as heard while its messages wait for the member. If they wait because
-the client takes no responses, it counts as heard only when it takes some, or sends more.
+**Quiet clients.** A client that stays quiet for longer than a lease has another pace, or is dead. It still gets its
+watch events, as long as the leader has confirmed all that it has sent. Such a client relies on the member to notice
+trouble. So the member closes every connection T + grace/2 after the last confirmed sign of life, which is grace/2
+before the leader may expire the session. Sending to a client never extends its session.
 
-A pause of the client, a message that takes longer than grace/2, or a link that fails first towards the member and later
-towards the client, still defeats this. A lock needs its fencing token.
+**Reads.** Touches overtake writes, so a lease does not wait until records are applied. A read does: the leader's
+confirmation names the last committed zxid, and a read sees all that was committed one lease before it arrived.
+
+**Full connections.** The socket of a full connection is not read, so its pings cannot be heard. Its client counts as
+heard while its messages wait for the member. If they wait because the client takes no responses, it counts as heard
+only when it takes some, or sends more.
+
+**Limits.** Three things defeat all this: a pause of the client, a message that takes longer than grace/2, and a link
+that fails first towards the member and later towards the client. So a lock also needs its fencing token.
+
+`connection/lease.py` has the times of one connection, and only this module writes them.
+`expiry.py` is the leader's side.
 """
 
 from collections import deque
 from collections.abc import Callable
 from functools import partial
 from itertools import islice
-from typing import Final
+from typing import Final, NamedTuple
 
 from quorate.ensemble.connection import Connection
 from quorate.ensemble.forward import MAX_ITEMS, RETRY_MS, Forward, Result, Send, Taken, Touch
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.zookeeper.sessions import ExpiryQueue
 
+LINGER_MS: Final = 5000
+"""A client whose session has ended, or has never begun, may take its last responses for so long."""
 _MAX_GRACE_MS: Final = 2000
 _MIN_PATIENCE_MS: Final = 1000
 
-_Heard = list[tuple[Connection, int]]
-"""Each with its `heard_ms`."""
+# ---- durations, from a session's timeout -------------------------------------------------------------
 
 
 def grace_ms(timeout_ms: int) -> int:
-    """The leader expires a session this much after its timeout. ZooKeeper takes up to a tick."""
+    """Returns how long after its timeout the leader expires a session. ZooKeeper takes up to a tick."""
     return min(timeout_ms // 8, _MAX_GRACE_MS)
 
 
-def lease_ms(timeout_ms: int) -> int:
+def lease_duration_ms(timeout_ms: int) -> int:
     return timeout_ms // 3 + grace_ms(timeout_ms) // 2
 
 
+def _touch_delay_ms(timeout_ms: int) -> int:
+    """Returns how long a touch may wait for those of other connections."""
+    return grace_ms(timeout_ms) // 4
+
+
+def _patience_ms(timeout_ms: int) -> int:
+    """Returns how long a client may wait for the leader, so that it still has time to try another member."""
+    return max(timeout_ms // 3, _MIN_PATIENCE_MS)
+
+
+# ---- what a lease allows -----------------------------------------------------------------------------
+
+
 def may_send(connection: Connection, now_ms: int) -> bool:
-    """Every byte for the client needs this, also one that has waited in a queue."""
-    if now_ms < connection.lease_ms:
+    """Tells whether the client may be sent anything now.
+
+    Safety rule: every byte needs this, also one that has waited in a queue. A late response would restart the client's
+    wait of 2T/3, and the client would still trust its lock after the leader has given it away.
+    """
+    if now_ms < connection.lease.ends_ms:
         return True
-    is_quiet = connection.confirmed_ms == connection.heard_ms and not connection.is_closed
-    return is_quiet and now_ms < _silence_ends_ms(connection) and not connection.link.unread_bytes
+    return _is_quiet(connection) and now_ms < _silence_ends_ms(connection)
 
 
-def may_read(connection: Connection) -> bool:
-    """Whether the tree is recent enough for its next request."""
-    return connection.asked_ms <= connection.current_ms + lease_ms(connection.timeout_ms)
+def _is_quiet(connection: Connection) -> bool:
+    """Tells whether the leader has confirmed everything that the client of an open connection has sent."""
+    if connection.is_closed:
+        return False
+    if connection.lease.confirmed_ms != connection.lease.heard_ms:
+        return False
+    # After a pause of the member, the client's pings lie in the socket. That client is not quiet.
+    return connection.link.unread_bytes == 0
 
 
-def is_request_confirmed(connection: Connection) -> bool:
-    """Whether the leader has extended the session from the arrival of its next request."""
-    return connection.asked_ms <= connection.confirmed_ms
+def may_read(connection: Connection, arrived_by_ms: int) -> bool:
+    """Tells whether the tree is recent enough for a request that had arrived by that time."""
+    return arrived_by_ms <= connection.lease.caught_up_ms + lease_duration_ms(connection.timeout_ms)
+
+
+def is_confirmed(connection: Connection, arrived_by_ms: int) -> bool:
+    """Tells whether the leader has extended the session from the arrival of a request."""
+    return arrived_by_ms <= connection.lease.confirmed_ms
 
 
 def _silence_ends_ms(connection: Connection) -> int:
-    return connection.confirmed_ms + connection.timeout_ms + grace_ms(connection.timeout_ms) // 2
+    """Returns the last moment at which the session is certainly alive, with half the grace to spare."""
+    return connection.lease.confirmed_ms + connection.timeout_ms + grace_ms(connection.timeout_ms) // 2
 
 
-def _closes_ms(connection: Connection) -> int:
-    """A client that waits for the leader is turned away while it has time to try another member."""
-    patience_ms = max(connection.timeout_ms // 3, _MIN_PATIENCE_MS)
-    ends = [_silence_ends_ms(connection)] if connection.session else []
-    if connection.waits_ms is not None:
-        ends.append(max(connection.waits_ms + patience_ms, connection.lease_ms))
-    if connection.behind_ms is not None:
-        ends.append(connection.behind_ms + 2 * patience_ms)
-    return min(ends)
+def closes_ms(connection: Connection) -> int:
+    """Returns the time at which the connection is closed, unless the leader confirms a sign of life before."""
+    lease = connection.lease
+    patience_ms = _patience_ms(connection.timeout_ms)
+    deadlines = []
+    if connection.session:
+        deadlines.append(_silence_ends_ms(connection))
+    if lease.awaits_leader_since_ms is not None:
+        # While the lease lasts, the client is served without the leader.
+        deadlines.append(max(lease.awaits_leader_since_ms + patience_ms, lease.ends_ms))
+    if lease.awaits_records_since_ms is not None:
+        # This member stays behind the log. Another one may serve the client's reads.
+        deadlines.append(lease.awaits_records_since_ms + 2 * patience_ms)
+    return min(deadlines)
+
+
+# ---- renewing leases ---------------------------------------------------------------------------------
+
+
+class _SignOfLife(NamedTuple):
+    connection: Connection
+    heard_ms: int
+    """The client may have been heard again since, so this can be earlier than its lease's `heard_ms`."""
+
+
+class _AwaitedRecords(NamedTuple):
+    """Once the record with this zxid is applied, the tree has caught up with these signs of life."""
+
+    zxid: int
+    signs: list[_SignOfLife]
 
 
 class Leases:
+    """Reports the signs of life of a member's clients, renews their leases, and closes connections in time."""
+
     def __init__(
         self,
         send: Send,
@@ -90,52 +152,78 @@ class Leases:
         on_renewed: Callable[[Connection], None],
         now_ms: Callable[[], int],
     ) -> None:
-        self._send, self._close, self._on_renewed, self._now_ms = send, close, on_renewed, now_ms
+        """`on_renewed` is called for a connection that may send or read more than before."""
+        self._send = send
+        self._close = close
+        self._on_renewed = on_renewed
+        self._now_ms = now_ms
         self._leader: LeaderAndEpoch | None = None
-        self._heard: dict[Connection, None] = {}
-        self._touch_ms: int | None = None
-        self._in_flight: _Heard | None = None
-        self._behind: deque[tuple[int, _Heard]] = deque()
-        """Each waits until this zxid is applied. A connection is in one at most."""
-        self._applied_zxid = self._committed_zxid = 0
+        self._unreported: dict[Connection, None] = {}
+        """This ordered set has the connections that were heard after their last touch was sent."""
+        self._touch_due_ms: int | None = None
+        """The next touches are sent at this time, or as soon as the leader has answered the last ones."""
+        self._in_flight: list[_SignOfLife] | None = None
+        """The leader has not answered these touches yet. Only one Forward of touches is under way."""
+        self._committed_zxid = 0
+        """The leader's last confirmation has named this zxid."""
+        self._applied_zxid = 0
+        self._awaited_records: deque[_AwaitedRecords] = deque()
+        """The oldest comes first. A connection is in at most one of them."""
         self._timers: Final = ExpiryQueue()
+        """Each open connection has a timer under its ticket, which rings no later than `closes_ms`."""
         self._by_ticket: Final[dict[int, Connection]] = {}
 
-    # ---- connections ---------------------------------------------------------------------------------
+    # ---- the life of a connection --------------------------------------------------------------------
 
     def add(self, connection: Connection) -> None:
-        """Its handshake has arrived."""
+        """Takes a connection whose handshake has arrived. The handshake is its first sign of life."""
         self._by_ticket[connection.ticket] = connection
-        connection.heard_ms = connection.opened_ms
-        self.limit_wait(connection, connection.opened_ms)
+        connection.lease.heard_ms = connection.opened_ms
+        self.await_leader(connection, connection.opened_ms)
 
     def begin(self, connection: Connection, now_ms: int) -> None:
-        """The record of its handshake confirms the handshake. The client's timeout begins with the response."""
+        """Gives the first lease. The applied record of the handshake confirms it, as the answer to a touch would."""
         self._confirm(connection, connection.opened_ms, now_ms)
-        connection.current_ms = connection.opened_ms
-        if now_ms - connection.opened_ms > grace_ms(connection.timeout_ms) // 4:
+        connection.lease.caught_up_ms = connection.opened_ms
+        # The client counts its timeout from the response. If that is late, the session must be extended from now.
+        if now_ms - connection.opened_ms > _touch_delay_ms(connection.timeout_ms):
             self.on_heard(connection, now_ms)
 
     def on_heard(self, connection: Connection, now_ms: int) -> None:
-        connection.heard_ms = now_ms
-        if connection not in self._heard and not connection.is_gone:
-            self._heard[connection] = None
-            self.limit_wait(connection, now_ms)
-            wait_ms = grace_ms(connection.timeout_ms) // 4
-            self._touch_by(now_ms + wait_ms if now_ms + 2 * wait_ms <= connection.lease_ms else now_ms)
+        """Notes a sign of life, and plans its touch."""
+        connection.lease.heard_ms = now_ms
+        if connection in self._unreported or connection.is_gone:
+            return
+        self._unreported[connection] = None
+        self.await_leader(connection, now_ms)
+        delay_ms = _touch_delay_ms(connection.timeout_ms)
+        # After its delay, the touch needs as much time again for the answer.
+        can_wait = now_ms + 2 * delay_ms <= connection.lease.ends_ms
+        due_ms = now_ms + delay_ms if can_wait else now_ms
+        if self._touch_due_ms is None or due_ms < self._touch_due_ms:
+            self._touch_due_ms = due_ms
 
     def on_full(self, connection: Connection, now_ms: int) -> None:
-        connection.unread_bytes = 0
+        """Begins to watch the socket of a connection that is no longer read."""
+        connection.lease.unread_bytes = 0
         self._set_timer(connection, now_ms)
 
-    def limit_wait(self, connection: Connection, now_ms: int) -> None:
-        """The connection is closed unless the leader answers in time. An earlier wait goes on."""
-        if connection.waits_ms is None:
-            connection.waits_ms = now_ms
+    def await_leader(self, connection: Connection, now_ms: int) -> None:
+        """Has the connection closed unless the leader answers in time. A wait that has begun earlier goes on."""
+        if connection.lease.awaits_leader_since_ms is None:
+            connection.lease.awaits_leader_since_ms = now_ms
             self._set_timer(connection, now_ms)
 
+    def revoke(self, connection: Connection) -> None:
+        """Ends the lease of a connection whose session has expired or moved. What waits in its socket is dropped."""
+        connection.lease.ends_ms = 0
+
+    def linger(self, connection: Connection) -> None:
+        """Lets the last responses leave to a client that has closed its session, and so holds no lock any more."""
+        connection.lease.ends_ms = self._now_ms() + LINGER_MS
+
     def forget(self, connection: Connection) -> None:
-        """Its last message is still reported: the client counts on a whole timeout from then."""
+        """Drops a closed connection. Its last message is still reported: the client counts on a timeout from then."""
         self._by_ticket.pop(connection.ticket, None)
         self._timers.remove(connection.ticket)
 
@@ -143,103 +231,173 @@ class Leases:
 
     @property
     def due_ms(self) -> int | None:
-        """When `poll` has work."""
-        touch_ms, timer_ms = self._touch_ms, self._timers.next_ms()
-        if touch_ms is None or self._leader is None or self._in_flight is not None:
+        """Returns the time at which `poll` has work."""
+        timer_ms = self._timers.next_ms()
+        if self._touch_due_ms is None or self._leader is None or self._in_flight is not None:
             return timer_ms
-        return touch_ms if timer_ms is None else min(touch_ms, timer_ms)
+        if timer_ms is None:
+            return self._touch_due_ms
+        return min(self._touch_due_ms, timer_ms)
+
+    def timer_ms(self, connection: Connection) -> int:
+        """Returns the time at which `poll` looks at this open connection next."""
+        return self._timers.ends_ms(connection.ticket)
 
     def poll(self, now_ms: int) -> None:
+        """Closes the connections whose time is over, and sends the touches that are due."""
         while (ticket := self._timers.pop_ended(now_ms)) is not None:
             connection = self._by_ticket[ticket]
-            if _closes_ms(connection) <= now_ms:
+            if closes_ms(connection) <= now_ms:
                 self._close(connection)
-            else:
-                self._listen(connection, now_ms)
-                self._set_timer(connection, now_ms)
-        is_due = self._touch_ms is not None and self._touch_ms <= now_ms
+                continue
+            if connection.is_full and connection.session:
+                self._watch_socket(connection, now_ms)
+            self._set_timer(connection, now_ms)
+        is_due = self._touch_due_ms is not None and self._touch_due_ms <= now_ms
         if is_due and self._leader is not None and self._in_flight is None:
             self._send_touches(self._leader, now_ms)
 
     def _set_timer(self, connection: Connection, now_ms: int) -> None:
-        at_ms = _closes_ms(connection)
+        rings_ms = closes_ms(connection)
         if connection.is_full:
-            at_ms = min(at_ms, now_ms + grace_ms(connection.timeout_ms) // 4 + 1)
-        self._timers.set(connection.ticket, at_ms)
+            # The extra millisecond keeps a very short timeout from ringing again in the same `poll`.
+            next_watch_ms = now_ms + _touch_delay_ms(connection.timeout_ms) + 1
+            rings_ms = min(rings_ms, next_watch_ms)
+        self._timers.set(connection.ticket, rings_ms)
 
-    def _listen(self, connection: Connection, now_ms: int) -> None:
-        if connection.is_full and connection.session:
-            before, connection.unread_bytes = connection.unread_bytes, connection.link.unread_bytes
-            if connection.unread_bytes > (before if connection.link.is_behind else 0):
-                self.on_heard(connection, now_ms)
+    def _watch_socket(self, connection: Connection, now_ms: int) -> None:
+        """Looks for a sign of life in the socket of a full connection."""
+        unread_before = connection.lease.unread_bytes
+        unread_now = connection.link.unread_bytes
+        connection.lease.unread_bytes = unread_now
+        # A client that takes no responses may be dead, and its old bytes would keep its session for ever.
+        # Otherwise the member is the slow one, and any waiting byte may be a ping.
+        known_bytes = unread_before if connection.link.is_congested else 0
+        if unread_now > known_bytes:
+            self.on_heard(connection, now_ms)
 
     # ---- touches -------------------------------------------------------------------------------------
 
     def on_leader_change(self, leader: LeaderAndEpoch | None) -> None:
         self._leader = leader
         if self._in_flight is not None:
-            self._repeat(self._in_flight, self._now_ms())
-
-    def _touch_by(self, at_ms: int) -> None:
-        if self._touch_ms is None or at_ms < self._touch_ms:
-            self._touch_ms = at_ms
+            self._report_again(self._in_flight, self._now_ms())
 
     def _send_touches(self, leader: LeaderAndEpoch, now_ms: int) -> None:
-        heard = [(one, one.heard_ms) for one in islice(self._heard, MAX_ITEMS)]
-        for one, _ in heard:
-            del self._heard[one]
-        self._touch_ms = now_ms if self._heard else None
-        # The leader refuses by session, so the touch of a replaced connection would void that of its successor.
-        newest = dict(sorted([(one.session, one.attachment) for one, _ in heard]))
-        heard = self._in_flight = [(one, at) for one, at in heard if one.attachment == newest[one.session]]
-        touches = [Touch(one.session, one.attachment, now_ms - heard_ms) for one, heard_ms in heard]
-        self._send(leader, Forward(leader.epoch, touches=touches), partial(self._on_result, heard))
+        connections = list(islice(self._unreported, MAX_ITEMS))
+        for connection in connections:
+            del self._unreported[connection]
+        self._touch_due_ms = now_ms if self._unreported else None
+        signs = [_SignOfLife(connection, connection.lease.heard_ms) for connection in _newest(connections)]
+        self._in_flight = signs
+        # A touch has an age instead of a time, because the leader has another clock.
+        touches = [
+            Touch(connection.session, connection.attachment, age_ms=now_ms - heard_ms)
+            for connection, heard_ms in signs
+        ]
+        self._send(leader, Forward(leader.epoch, touches=touches), partial(self._on_result, signs))
 
-    def _repeat(self, heard: _Heard, at_ms: int) -> None:
-        self._in_flight, self._touch_ms = None, at_ms
-        self._heard.update((one, None) for one, _ in heard)
+    def _report_again(self, signs: list[_SignOfLife], due_ms: int) -> None:
+        self._in_flight = None
+        self._touch_due_ms = due_ms
+        for sign in signs:
+            self._unreported[sign.connection] = None
 
-    def _on_result(self, heard: _Heard, result: Result) -> None:
-        if heard is not self._in_flight:
-            return  # they went to a former leader
+    def _on_result(self, signs: list[_SignOfLife], result: Result) -> None:
+        if signs is not self._in_flight:
+            return  # They went to a former leader, and have been reported again.
         now_ms = self._now_ms()
         if not isinstance(result, Taken):
-            self._repeat(heard, now_ms + RETRY_MS)
+            self._report_again(signs, now_ms + RETRY_MS)
             return
-        self._in_flight, self._committed_zxid, refused = None, result.zxid, set(result.refused)
-        confirmed = [(one, at) for one, at in heard if one.session not in refused and not one.is_closed]
-        for connection, heard_ms in confirmed:
+        self._in_flight = None
+        self._committed_zxid = result.zxid
+        refused_sessions = set(result.refused)
+        renewed = []
+        for connection, heard_ms in signs:
+            if connection.is_closed or connection.session in refused_sessions:
+                continue
             self._confirm(connection, heard_ms, now_ms)
-            if connection.is_full and connection.lease_ms <= now_ms:
-                self.on_heard(connection, now_ms)  # the answer came too late, and its responses still wait
-        self._await_records([one for one, _ in confirmed if one.behind_ms is None], now_ms)
-        for connection, _ in confirmed:
+            self._vouch_if_unable_to_answer(connection, now_ms)
+            renewed.append(connection)
+        # The others keep the older zxid that they wait for. With a new one each time, they might never catch up.
+        not_waiting = [
+            connection for connection in renewed if connection.lease.awaits_records_since_ms is None
+        ]
+        self._await_records(not_waiting, now_ms)
+        for connection in renewed:
             self._on_renewed(connection)
 
     def _confirm(self, connection: Connection, heard_ms: int, now_ms: int) -> None:
-        connection.confirmed_ms, connection.lease_ms = heard_ms, heard_ms + lease_ms(connection.timeout_ms)
-        if not connection.is_gone:  # its last writes have a limited time
-            connection.waits_ms = now_ms if connection in self._heard else None
+        """Renews the lease from a sign of life that the leader has confirmed.
+
+        Safety rule: the lease counts from when the client was heard, as the session does at the leader. If it counted
+        from the leader's answer, a slow answer would let it outlast the session.
+        """
+        lease = connection.lease
+        lease.confirmed_ms = heard_ms
+        lease.ends_ms = heard_ms + lease_duration_ms(connection.timeout_ms)
+        if connection.is_gone:
+            pass  # Its wait goes on, which limits the time for its last writes.
+        elif connection in self._unreported:
+            lease.awaits_leader_since_ms = now_ms
+        else:
+            lease.awaits_leader_since_ms = None
         self._set_timer(connection, now_ms)
 
-    # ---- applied records -----------------------------------------------------------------------------
+    def _vouch_if_unable_to_answer(self, connection: Connection, now_ms: int) -> None:
+        """Counts a client as heard if the slow leader has left it no way to show that it lives.
+
+        The client of a full connection shows that by taking responses, and those need a lease. If the lease is over
+        when its confirmation arrives, a live client would lose its session. Vouching for a dead client only delays its
+        expiry, which is safe, and it ends as soon as one confirmation comes in time.
+        """
+        if connection.is_full and connection.lease.ends_ms <= now_ms:
+            self.on_heard(connection, now_ms)
+
+    # ---- catching up with committed records ----------------------------------------------------------
 
     def on_applied(self, zxid: int) -> None:
+        """Lets the reads go on that have waited for the records up to this zxid."""
         self._applied_zxid = zxid
-        while self._behind and self._behind[0][0] <= zxid:
-            reached = [(one, at) for one, at in self._behind.popleft()[1] if not one.is_closed]
-            for connection, heard_ms in reached:
-                connection.current_ms, connection.behind_ms = heard_ms, None
+        while self._awaited_records and self._awaited_records[0].zxid <= zxid:
+            confirmed_again = []
+            for connection, heard_ms in self._awaited_records.popleft().signs:
+                if connection.is_closed:
+                    continue
+                connection.lease.caught_up_ms = heard_ms
+                connection.lease.awaits_records_since_ms = None
                 self._on_renewed(connection)
-            self._await_records([one for one, at in reached if one.confirmed_ms > at], self._now_ms())
+                if connection.lease.confirmed_ms > heard_ms:
+                    confirmed_again.append(connection)
+            self._await_records(confirmed_again, self._now_ms())
 
     def _await_records(self, connections: list[Connection], now_ms: int) -> None:
-        """Those that were committed when their last touches were confirmed."""
+        """Lets these connections catch up with their confirmed signs of life: now, or when the records are applied."""
         if self._committed_zxid <= self._applied_zxid:
             for connection in connections:
-                connection.current_ms = connection.confirmed_ms
-        elif connections:
-            self._behind.append((self._committed_zxid, [(one, one.confirmed_ms) for one in connections]))
-            for connection in connections:
-                connection.behind_ms = now_ms
-                self._set_timer(connection, now_ms)
+                connection.lease.caught_up_ms = connection.lease.confirmed_ms
+            return
+        if not connections:
+            return
+        signs = [_SignOfLife(connection, connection.lease.confirmed_ms) for connection in connections]
+        self._awaited_records.append(_AwaitedRecords(self._committed_zxid, signs))
+        for connection in connections:
+            connection.lease.awaits_records_since_ms = now_ms
+            self._set_timer(connection, now_ms)
+
+
+def _newest(connections: list[Connection]) -> list[Connection]:
+    """Leaves out each connection whose session has a later one among these.
+
+    The leader refuses the touch of a replaced connection by naming its session. That would void its successor's too.
+    """
+    last_attachments: dict[int, int] = {}
+    for connection in connections:
+        known = last_attachments.get(connection.session, 0)
+        last_attachments[connection.session] = max(known, connection.attachment)
+    return [
+        connection
+        for connection in connections
+        if connection.attachment == last_attachments[connection.session]
+    ]

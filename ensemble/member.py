@@ -3,7 +3,10 @@
 Every member applies the committed records to its tree, and answers its own clients from them. Reads are served from
 that tree; after a `sync` they are linearizable. The active leader also has a `Leader`, which makes the records.
 
-A transaction is applied in steps (`prepare`), so a replica must call that for every batch: `REPLICA_LIMITS`.
+Three parties call a member: the sockets of its clients, its peers, and its replica. The replica calls it in *turns*. A
+call of the other two serves what it can at once, and asks for a turn if work is left (`_settle`).
+
+A transaction is applied in steps (`prepare`), so a replica must call that for every batch. `REPLICA_LIMITS` sees to it.
 """
 
 import random
@@ -12,10 +15,11 @@ from functools import partial
 from typing import Final, NamedTuple, Protocol
 
 from quorate.ensemble.connection import Connection
-from quorate.ensemble.connections import LINGER_MS, Connections, Traffic, Warn
-from quorate.ensemble.forward import Forward, NotTaken, OnResult, Result, Send, Taken, in_format_1
+from quorate.ensemble.connection.traffic import Traffic
+from quorate.ensemble.connections import Connections, Warn
+from quorate.ensemble.forward import Forward, NotTaken, OnResult, Result, Send, Taken, Touch, in_format_1
 from quorate.ensemble.leader import Leader, LeaderHost
-from quorate.ensemble.leases import may_send
+from quorate.ensemble.leases import LINGER_MS, may_send
 from quorate.ensemble.records import FORMAT, LARGE_FORMAT, Entry, read_entry
 from quorate.ensemble.settings import MemberSettings
 from quorate.ensemble.snapshot import SnapshotEncoder, load_state
@@ -33,11 +37,11 @@ from quorate.metadata.zookeeper.messages import Connect
 from quorate.metadata.zookeeper.state import ServerState
 
 REPLICA_LIMITS: Final = ReplicaLimits(records_at_once=0, last_free_bytes=32 * 1024 * 1024)
-"""Equal disks fill together, and only a working ensemble can delete."""
+"""A member uses its disk almost to the end: equal disks fill together, and only a working ensemble can delete."""
 
 _RECORDS_PER_STEP: Final = 32
 _REQUESTS_PER_SHARED_STEP: Final = 4
-"""A step serves up to 32 requests, so the share of clients is eight full turns."""
+"""The clients' share has one step for so many of `turn_requests`. A step serves up to 32, so that is eight turns."""
 _ELECTION_MS: Final = 1000
 """A new client waits this long for an election. After that it is turned away at once, and tries another member."""
 _LEADER_TOO_OLD: Final = (
@@ -61,55 +65,70 @@ class Host(LeaderHost, Protocol):
 
 
 class Sizes(NamedTuple):
-    """In bytes; -1 before the first one."""
+    """The sizes of a series of batches, in bytes. As in ZooKeeper's reports, each is -1 before the first batch."""
 
     last: int = -1
     lowest: int = -1
     highest: int = -1
 
     def after(self, size: int) -> "Sizes":
-        return Sizes(size, size if self.lowest < 0 else min(self.lowest, size), max(self.highest, size))
+        lowest = size if self.lowest < 0 else min(self.lowest, size)
+        return Sizes(last=size, lowest=lowest, highest=max(self.highest, size))
 
 
 class Member(StateMachine):
-    """`run_on` must be called before anything else. `rng` draws passwords."""
+    """`run_on` must be called before anything else."""
 
     def __init__(self, settings: MemberSettings, *, send: Send, warn: Warn, rng: random.Random) -> None:
+        """`send` takes a Forward to another member. `rng` draws the ids and passwords of sessions."""
         self.settings: Final = settings
         self.traffic: Final = Traffic()
         self.leader: Leader | None = None
-        """While this member is the active leader."""
+        """It is set while this member is the active leader."""
         self.proposal_sizes = Sizes()
-        """Of the batches of its last leadership."""
+        """They describe the batches of its last leadership."""
         self.formats: Final[dict[NodeId, int]] = {}
-        """The newest format that each peer reads, by its last answer."""
+        """It has the newest format that each peer reads, by that peer's last answer."""
         self.end = LOG_START
-        """Of the last batch that is applied."""
-        self._send_to_peer, self._warn, self._rng = send, warn, rng
+        """The log is applied up to here."""
+        self._send_to_peer = send
+        self._warn = warn
+        self._rng = rng
         self._append_time_ms = 0
+        """The last applied batch was appended at this time."""
         self._known_leader: LeaderAndEpoch | None = None
-        self._leaderless_ms = 0
+        self._leader_lost_ms = 0
         self._begun: RecordBatch | None = None
-        """The batch that `prepare` applies or has applied."""
+        """`prepare` is applying this batch, or has applied it. It is None between batches."""
         self._is_loading = False
         self._allows_clients = True
-        self._wakes_ms: int | None = None
-        """The deadline that the replica knows."""
-        self._in_turn = self._has_proposals = self._has_backlog = False
+        self._announced_deadline_ms: int | None = None
+        """The replica knows that it must take a turn by this time."""
+        self._is_busy = False
+        """The member is serving clients. A call that arrives meanwhile leaves its work to that one."""
+        self._has_proposals = False
+        """The leader has been given handshakes or writes since the last turn."""
+        self._has_backlog = False
+        """Clients have asked for more than one call could serve."""
 
     def run_on(self, host: Host) -> None:
         self._host = host
-        self._started_ms = self._active_ms = host.now_ms()
+        self._started_ms = host.now_ms()
+        self._leads_since_ms = self._started_ms
         self.replace_state(ServerState())
 
     def replace_state(self, state: ServerState[Connection]) -> None:
         self.state = state
-        steps = max(1, self.settings.limits.turn_requests // _REQUESTS_PER_SHARED_STEP)
+        share = Share(
+            steps=max(1, self.settings.limits.turn_requests // _REQUESTS_PER_SHARED_STEP),
+            committed=lambda: self._host.high_watermark or 0,
+            applied=lambda: self.end.offset,
+        )
         self.connections = Connections(
             state,
             self.settings,
             self.traffic,
-            Share(steps, lambda: self._host.high_watermark or 0, lambda: self.end.offset),
+            share,
             send=self._send,
             now_ms=self._host.now_ms,
             warn=self._warn,
@@ -119,10 +138,10 @@ class Member(StateMachine):
 
     @property
     def is_serving(self) -> bool:
-        """Whether it accepts a new connection."""
-        if self._is_loading or not (self.state.is_founded and self._allows_clients):
+        """Tells whether it accepts a new connection."""
+        if self._is_loading or not self.state.is_founded or not self._allows_clients:
             return False
-        return self._known_leader is not None or self._host.now_ms() - self._leaderless_ms < _ELECTION_MS
+        return self.has_leader or self._host.now_ms() - self._leader_lost_ms < _ELECTION_MS
 
     @property
     def has_leader(self) -> bool:
@@ -134,15 +153,16 @@ class Member(StateMachine):
 
     @property
     def leader_uptime_ms(self) -> int:
-        return 0 if self.leader is None else self._host.now_ms() - self._active_ms
+        return 0 if self.leader is None else self._host.now_ms() - self._leads_since_ms
 
     def wall_ms_at(self, at_ms: int) -> int:
+        """Converts a time of the member's monotonic clock to one of the wall clock."""
         return self._host.wall_ms() - self._host.now_ms() + at_ms
 
-    # ---- clients -------------------------------------------------------------------------------------
+    # ---- calls of the clients' sockets ---------------------------------------------------------------
 
     def allow_clients(self, is_allowed: bool) -> None:
-        """False: it closes all connections and accepts none. It goes on as a replica."""
+        """If clients are not allowed, it closes all connections and accepts none, but goes on as a replica."""
         self._allows_clients = is_allowed
         if not is_allowed:
             self._close_all()
@@ -157,69 +177,81 @@ class Member(StateMachine):
         self._settle()
 
     def receive(self, connection: Connection, frames: Iterable[bytes]) -> None:
-        """Takes later messages, without their lengths; none after a part of one. The connection may become full."""
+        """Takes later messages, without their lengths. The connection may become full.
+
+        A part of a message is a sign of life too, so `frames` may be empty.
+        """
         if not connection.is_closed:
             self.connections.receive(connection, frames)
             self._settle()
 
     def on_writable(self, connection: Connection) -> None:
-        """Its client has taken output that had to wait."""
+        """Goes on with a client that has taken output which had to wait."""
         if not connection.is_closed:
             self.connections.on_writable(connection)
             self._settle()
 
     def may_send(self, connection: Connection) -> bool:
-        """Whether output that has waited in its link may leave now."""
+        """Tells whether output that has waited in the link may leave now. Without a session, no lock is at stake."""
         return not connection.session or may_send(connection, self._host.now_ms())
 
     def linger_ms(self, connection: Connection) -> int:
-        """How long the link of a closed connection may still send."""
-        left_ms = connection.lease_ms - self._host.now_ms() if connection.session else LINGER_MS
-        return max(0, min(left_ms, LINGER_MS))
+        """Returns how long the link of a closed connection may still send."""
+        if not connection.session:
+            return LINGER_MS
+        lease_left_ms = connection.lease.ends_ms - self._host.now_ms()
+        return max(0, min(lease_left_ms, LINGER_MS))
 
     def on_gone(self, connection: Connection) -> None:
-        """Its socket is closed."""
+        """Takes note that the connection's socket is closed."""
         if not connection.is_closed:
             self.connections.on_gone(connection)
             self._settle()
 
     def _settle(self) -> None:
         """Ends each call from outside a turn. The replica may take a turn before this returns."""
-        if self._in_turn:
+        if self._is_busy:
             return
-        self._in_turn = True
+        self._is_busy = True
         try:
             self._serve()
-        finally:  # the caller survives an error of its socket
-            self._in_turn = False
+        finally:  # The caller survives an error of its socket, and so must the member.
+            self._is_busy = False
         if self._has_proposals:
             self._has_proposals = False
             self._host.request_turn()
-        else:
-            due_ms = self._due_ms()
-            if due_ms is not None and (self._wakes_ms is None or due_ms < self._wakes_ms):
-                self._wakes_ms = due_ms
-                self._host.turn_later()
+            return
+        due_ms = self._due_ms()
+        if due_ms is None:
+            return
+        if self._announced_deadline_ms is None or due_ms < self._announced_deadline_ms:
+            self._announced_deadline_ms = due_ms
+            self._host.turn_later()
 
     def _serve(self) -> None:
-        """With a backlog, only turns serve requests. Otherwise each ping would wait for a slice of work."""
+        # With a backlog, only turns serve requests. Otherwise each ping would first wait for a slice of that backlog.
         if not self._has_backlog:
-            self._has_backlog = self.connections.work()
+            is_time_over = self.connections.serving.work()
+            self._has_backlog = is_time_over and self.connections.has_work
         self.connections.flush()
         self.connections.forwarder.send_if_due()
 
     # ---- between members -----------------------------------------------------------------------------
 
     def _send(self, leader: LeaderAndEpoch, forward: Forward, on_result: OnResult) -> None:
+        """Brings a Forward to the leader, which may be this member."""
         if leader.leader_id == self._host.id:
             self._take(forward, on_result)
             return
+        readable = forward
         if leader.leader_id is not None and self.formats.get(leader.leader_id, FORMAT) < LARGE_FORMAT:
-            whole, forward = forward, in_format_1(forward)
-            if forward is not whole:
-                self._warn(_LEADER_TOO_OLD, leader=leader.leader_id)
-        self._send_to_peer(leader, forward, partial(self._on_result, on_result))
-        if not self._host.voters.last.voters.get(self._host.id):
+            readable = in_format_1(forward)
+        if readable is not forward:
+            self._warn(_LEADER_TOO_OLD, leader=leader.leader_id)
+        self._send_to_peer(leader, readable, partial(self._on_result, on_result))
+        is_voter = self._host.id in self._host.voters.last.voters
+        if not is_voter:
+            # The leader paces the Fetches of observers, and this one's clients now wait for a commit.
             self._host.await_commit()
 
     def _on_result(self, on_result: OnResult, result: Result) -> None:
@@ -232,53 +264,69 @@ class Member(StateMachine):
         self._settle()
 
     def _take(self, forward: Forward, respond: OnResult) -> None:
-        leader = self.leader
-        if leader is None or leader.epoch != forward.epoch:
+        if self.leader is None or self.leader.epoch != forward.epoch:
             respond(NotTaken.REFUSED)
         elif forward.touches:
-            refused = leader.touch(forward.touches)
-            self._confirm(
-                lambda leads: respond(Taken(leader.committed_zxid(), refused) if leads else NotTaken.REFUSED)
-            )
+            self._take_touches(self.leader, forward.touches, respond)
         else:
             self._has_proposals = True
-            leader.take(forward, respond)
+            self.leader.take(forward, respond)
+
+    def _take_touches(self, leader: Leader, touches: Sequence[Touch], respond: OnResult) -> None:
+        refused = leader.touch(touches)
+
+        def on_confirmed(still_leads: bool) -> None:
+            respond(Taken(leader.committed_zxid(), refused) if still_leads else NotTaken.REFUSED)
+
+        self._confirm(on_confirmed)
 
     def _confirm(self, done: Callable[[bool], None]) -> None:
-        """A deposed leader must not renew a lease: its successor may be about to expire the session."""
+        """Asks a majority whether this member still leads.
+
+        Safety rule: no lease is renewed without that. A deposed leader does not know that it is one, and its successor
+        may be about to expire the session.
+        """
         self._host.confirm_read(done, needs_state=False)
 
-    # ---- the replica ---------------------------------------------------------------------------------
+    # ---- calls of the replica ------------------------------------------------------------------------
 
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
-        if self.leader is not None and (leader.epoch, leader.leader_id) != (self.leader.epoch, self._host.id):
-            self.leader.intake.close()
-            self.leader = None
+        if self.leader is not None:
+            still_leads = leader.epoch == self.leader.epoch and leader.leader_id == self._host.id
+            if not still_leads:
+                self.leader.intake.close()
+                self.leader = None
         if self._known_leader is not None:
-            self._leaderless_ms = self._host.now_ms()
+            self._leader_lost_ms = self._host.now_ms()
         self._known_leader = None if leader.leader_id is None else leader
         self.connections.on_leader_change(self._known_leader)
 
     def on_active(self, epoch: Epoch, next_offset: Offset) -> None:
-        self._active_ms, self.proposal_sizes = self._host.now_ms(), Sizes()
+        self._leads_since_ms = self._host.now_ms()
+        self.proposal_sizes = Sizes()
         self.leader = Leader(self.state, epoch, self.settings, self._host, self._rng, self.formats)
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
-        was_in_turn, self._in_turn = self._in_turn, True
+        was_busy = self._is_busy
+        self._is_busy = True
         self.connections.leases.poll(now_ms)
         self._has_backlog = False
         self._serve()
-        self._in_turn, self._has_proposals = was_in_turn, False
-        batches = () if self.leader is None else self.leader.take_turn(log_end, now_ms)
+        self._is_busy = was_busy
+        self._has_proposals = False
+        if self.leader is None:
+            return ()
+        batches = self.leader.take_turn(log_end, now_ms)
         for batch in batches:
             self.proposal_sizes = self.proposal_sizes.after(len(batch.data))
         return batches
 
     def next_deadline(self) -> int | None:
-        self._wakes_ms = self._due_ms()
-        return self._wakes_ms
+        self._announced_deadline_ms = self._due_ms()
+        return self._announced_deadline_ms
 
     def _due_ms(self) -> int | None:
+        """Returns the earliest time at which a turn has work."""
         connections = self.connections
         if self._has_backlog or connections.has_work:
             return 0
@@ -291,12 +339,16 @@ class Member(StateMachine):
     def prepare(self, batch: RecordBatch) -> Steps[None]:
         """Applies the batch, which is committed. Each record is visible as soon as it is applied."""
         self._begun = batch
+        if batch.is_control:
+            return
         try:
-            for done, record in enumerate(() if batch.is_control else batch.records(), 1):
+            for done, record in enumerate(batch.records(), 1):
                 if not isinstance(record, OpaqueRecord):
                     raise MalformedRecord(f"{type(record).__name__} is not a record of an ensemble")
-                own = None if self.leader is None else self.leader.overlay.entry_of(record.data)
-                yield from self._apply(own or (yield from read_entry(record.data)))
+                entry = None if self.leader is None else self.leader.overlay.entry_of(record.data)
+                if entry is None:
+                    entry = yield from read_entry(record.data)
+                yield from self._apply(entry)
                 if done % _RECORDS_PER_STEP == 0:
                     yield
         except (MalformedRecord, RemoteProtocolError, KeyError) as error:
@@ -307,52 +359,62 @@ class Member(StateMachine):
             ) from error
 
     def _apply(self, entry: Entry) -> Steps[None]:
-        connections, state, transaction = self.connections, self.state, entry.transaction
-        connections.is_applying, is_long = True, False
-        yield from connections.finish_job()
-        steps = state.apply(transaction, connections.notify)
+        """Applies one record, queues its watch events, and then answers its client.
+
+        Safety rule: no request is served meanwhile. A read between two steps would see half of a multi.
+        """
+        serving = self.connections.serving
+        transaction = entry.transaction
+        yield from serving.pause()
+        steps = self.state.apply(transaction, self.connections.notify)
+        was_long = False
         while True:
             try:
                 next(steps)
             except StopIteration as end:
                 results = end.value
                 break
-            is_long = True
-            connections.forget_some_watches()
+            was_long = True
+            serving.remove_some_watches()
             yield
-        if entry.number and (session := state.sessions.get(transaction.session)) is not None:
-            session.number = entry.number
-        yield from connections.on_applied(entry, results)
+        session = self.state.sessions.get(transaction.session)
+        if entry.number and session is not None:
+            session.number = entry.number  # The next leader learns from it which write comes next.
+        yield from self.connections.on_applied(entry, results)
         if self.leader is not None:
             yield from self.leader.overlay.remove_applied(transaction.zxid)
-        if is_long:
-            yield from connections.serve_round()
-        connections.is_applying = False
+        if was_long:
+            yield from serving.serve_round()
+        serving.resume()
 
     def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
         for batch in batches:
             if batch is not self._begun:
                 finish(self.prepare(batch))
-        self._begun, self.end, self._append_time_ms = None, batches[-1].end, batches[-1].append_time_ms
+        self._begun = None
+        self.end = batches[-1].end
+        self._append_time_ms = batches[-1].append_time_ms
         self.connections.leases.on_applied(self.state.last_zxid)
         self.connections.flush()
 
     def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> Iterator[None]:
-        """Its clients would miss the events and the answers of the skipped records, so all connections are closed."""
+        """Replaces the tree. It closes all connections, whose clients would miss the skipped events and answers."""
         self._is_loading = True
         self._close_all()
         state = yield from load_state(batches)
         self.replace_state(state)
-        self._is_loading, self._begun, self.end = False, None, snapshot_id
+        self._is_loading = False
+        self._begun = None
+        self.end = snapshot_id
 
     def _close_all(self) -> None:
         for connection in self.connections.all():
             self.connections.close(connection)
 
     def snapshot_source(self) -> SnapshotSource | None:
+        """Returns None while the tree is not that of one offset."""
         if self._begun is not None or self._is_loading or not self.end.offset:
             return None
         encoder = SnapshotEncoder(self.state)
-        return SnapshotSource(
-            self.end, self._append_time_ms or self._host.wall_ms(), encoder.records(), encoder.close
-        )
+        append_time_ms = self._append_time_ms or self._host.wall_ms()
+        return SnapshotSource(self.end, append_time_ms, encoder.records(), encoder.close)

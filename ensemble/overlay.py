@@ -1,22 +1,27 @@
-"""The znodes that a leader's uncommitted records will change (pure).
+"""The znodes as a leader's uncommitted records will leave them (pure).
 
-The tree holds only what is committed. The leader validates on the overlay first, and on the tree where the overlay has
-no entry. That view does not change while a record is applied, because its entries leave only afterwards.
+The tree holds only what is committed. The leader validates a write on the overlay, and on the tree where the overlay
+has no entry. That view does not change while a record is applied, because its entries leave the overlay only
+afterwards.
 """
 
 from collections import deque
 from typing import Final, NamedTuple
 
-from quorate.ensemble.connection import MESSAGE_OVERHEAD
+from quorate.ensemble.limits import MESSAGE_OVERHEAD
 from quorate.ensemble.records import Entry
 from quorate.metadata.steps import Steps, is_step_end
 from quorate.metadata.zookeeper.pending_write import PendingNode
+from quorate.metadata.zookeeper.znodes import ErrorCode
 
 
 class _Proposal(NamedTuple):
+    """A record that is not applied yet."""
+
     entry: Entry
     data: bytes
     nodes: dict[str, PendingNode]
+    """The record leaves these znodes so."""
     size_bytes: int
     changes: int
 
@@ -24,35 +29,47 @@ class _Proposal(NamedTuple):
 class Overlay:
     def __init__(self) -> None:
         self.nodes: Final[dict[str, PendingNode]] = {}
-        self.size_bytes = self.changes = 0
-        """Of the records that are not applied yet."""
+        """Each path has the state that the newest of the records gives it."""
+        self.size_bytes = 0
+        """The records that are not applied yet take about so much memory."""
+        self.changes = 0
+        """Applying them takes so many changes of the tree. Each record counts at least once."""
         self._proposals: deque[_Proposal] = deque()
 
     def add(self, entry: Entry, data: bytes, nodes: dict[str, PendingNode]) -> None:
-        """`data`: the entry's bytes."""
+        """Takes the newest record. `data` is its encoded form."""
         size_bytes = len(data) + MESSAGE_OVERHEAD * (1 + len(nodes))
-        changes = max(1, len(entry.transaction.changes), len(nodes))  # the end of a session is one change
+        # The end of a session is one change in the record, but removes all of its ephemeral znodes.
+        changes = max(1, len(entry.transaction.changes), len(nodes))
         self.nodes.update(nodes)
         self.size_bytes += size_bytes
         self.changes += changes
         self._proposals.append(_Proposal(entry, data, nodes, size_bytes, changes))
 
     def entry_of(self, data: bytes) -> Entry | None:
-        """The oldest record, if it has these bytes. So the leader does not decode what it has encoded."""
-        return self._proposals[0].entry if self._proposals and self._proposals[0].data == data else None
+        """Returns the oldest record if it has these bytes. So the leader does not decode what it has encoded."""
+        if self._proposals and self._proposals[0].data == data:
+            return self._proposals[0].entry
+        return None
 
     def syncs(self) -> int:
-        """The requests that wait for their commit, and neither change anything nor were refused."""
-        entries = [one.entry for one in self._proposals]
-        return sum(bool(one.number) and not (one.error or one.transaction.changes) for one in entries)
+        """Returns the number of `sync` requests that wait for their commit."""
+        return sum(_is_sync(proposal.entry) for proposal in self._proposals)
 
     def remove_applied(self, zxid: int) -> Steps[None]:
+        """Drops the records up to this zxid, which the tree has now."""
         while self._proposals and self._proposals[0].entry.transaction.zxid <= zxid:
             proposal = self._proposals.popleft()
             self.size_bytes -= proposal.size_bytes
             self.changes -= proposal.changes
             for done, (path, node) in enumerate(proposal.nodes.items(), 1):
-                if self.nodes.get(path) is node:  # otherwise a later record changes it again
+                # If a later record changes the znode again, later writes must still see that state.
+                if self.nodes.get(path) is node:
                     del self.nodes[path]
                 if is_step_end(done):
                     yield
+
+
+def _is_sync(entry: Entry) -> bool:
+    """A sync is a client's request that succeeds, and changes nothing."""
+    return entry.number != 0 and entry.error is ErrorCode.OK and not entry.transaction.changes

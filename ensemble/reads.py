@@ -1,18 +1,16 @@
-"""The requests that a member answers from its own state: reads, watches and logins (pure).
+"""The requests that a member answers from its own state: reads and watches, and through `logins.py` logins (pure).
 
-Each has the tree to itself from its first step to its last.
+A request has the tree to itself from its first step to its last: `serving.py` sees to that.
 """
 
-import hmac
 import random
-from typing import Final, Protocol
+from typing import Final
 
 from quorate.ensemble.connection import Connection
-from quorate.ensemble.digest_md5 import DigestLogin, LoginFailed
+from quorate.ensemble.logins import Logins, Output
 from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.steps import STEP_ZNODES, Steps, is_step_end
 from quorate.metadata.zookeeper import lease_probe, messages
-from quorate.metadata.zookeeper.acls import SUPER, Identity, digest_identity
 from quorate.metadata.zookeeper.messages import (
     LOGINS,
     Auth,
@@ -32,48 +30,30 @@ from quorate.metadata.zookeeper.watches import WatchKind, watch_bytes
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
 
 _LARGE_RESPONSE: Final = "a request was rejected, because its response would exceed the limit in bytes"
-_MANY_IDENTITIES: Final = "a connection was closed, because it has too many or too long identities"
 _MANY_WATCHES: Final = "a watch was rejected, because the watches of its connection exceed the limit in bytes"
 _ALL_WATCHES: Final = (
     "the connection with the most watches was closed, because all watches exceed the limit in bytes"
 )
-_LOGIN_FAILED: Final = "a connection was closed after a failed login"
 _NOT_LOGGED_IN: Final = "a connection was closed, because its client has not authenticated"
 _UNKNOWN_TYPE: Final = "a connection was closed after a request of an unknown type"
-_NO_SASL: Final = "a client tried to log in by SASL, but this member has no users for it"
 _JAVA_SPACES: Final = "".join(map(chr, range(33)))
+"""Java's `String.trim` removes these characters."""
 _NO_ZXID: Final = -1
-_NONCE_BYTES: Final = 24
-
-
-class Output(Protocol):
-    """The part of a member that sends."""
-
-    def send(self, connection: Connection, data: bytes, *pieces: bytes) -> None:
-        """One message."""
-        ...
-
-    def close(self, connection: Connection, last: bytes | None = None) -> None: ...
-
-    def warn(self, event: str, connection: Connection, **details: object) -> None: ...
 
 
 class Reads:
     def __init__(
         self, state: ServerState[Connection], settings: MemberSettings, output: Output, rng: random.Random
     ) -> None:
-        self._state, self._settings, self._limits = state, settings, settings.limits
-        self._output, self._rng = output, rng
-
-    def admits(self, connection: Connection) -> bool:
-        """False: it may only log in. Any other request ends the connection, a ping too."""
-        required = self._settings.required_schemes
-        return not required or _has_scheme(connection, required)
+        self.logins: Final = Logins(settings, output, rng)
+        self._state = state
+        self._limits = settings.limits
+        self._output = output
 
     def answer(self, connection: Connection, request: Request | InvalidRequest) -> Steps[None]:
-        """Takes every request that is not forwarded to the leader."""
+        """Answers a request that is not forwarded to the leader. One whose client is gone is dropped."""
         is_login = isinstance(request, Request) and request.kind in LOGINS
-        if not (is_login or self.admits(connection)):
+        if not is_login and not self.logins.admits(connection):
             self._output.warn(_NOT_LOGGED_IN, connection)
             refusal = messages.write_error(request.xid, 0, ErrorCode.SESSION_CLOSED_REQUIRE_SASL)
             self._output.close(connection, refusal)
@@ -84,15 +64,18 @@ class Reads:
             self._output.send(
                 connection, messages.write_error(request.xid, self._state.last_zxid, request.code)
             )
-        elif is_login or not connection.is_gone:
+        elif (
+            is_login or not connection.is_gone
+        ):  # The last writes of a client that is gone may need its login.
             yield from self._answer(connection, request)
 
     def _answer(self, connection: Connection, request: Request) -> Steps[None]:
-        state, output = self._state, self._output
+        state = self._state
+        output = self._output
         try:
             pieces = yield from self._response(connection, request)
-        except ZooKeeperError as e:
-            pieces = [messages.write_error(request.xid, state.last_zxid, e.code)]
+        except ZooKeeperError as error:
+            pieces = [messages.write_error(request.xid, state.last_zxid, error.code)]
         except ResponseTooLarge:
             output.warn(_LARGE_RESPONSE, connection, limit=self._limits.response_bytes)
             # After UNIMPLEMENTED, clients read one znode at a time, as with servers before 3.6.
@@ -101,50 +84,60 @@ class Reads:
         if pieces:
             output.send(connection, *pieces)
         while state.watches.total_bytes > self._limits.watch_bytes:
-            largest = max(state.watches.bytes_by_watcher, key=state.watches.bytes_by_watcher.__getitem__)
-            output.warn(_ALL_WATCHES, largest, limit=self._limits.watch_bytes)
-            output.close(largest)
-            yield from state.watches.forget_in_steps(largest)
+            yield from self._close_largest_watcher()
+
+    def _close_largest_watcher(self) -> Steps[None]:
+        watches = self._state.watches
+        largest = max(watches.bytes_by_watcher, key=watches.bytes_by_watcher.__getitem__)
+        self._output.warn(_ALL_WATCHES, largest, limit=self._limits.watch_bytes)
+        self._output.close(largest)
+        yield from watches.forget_in_steps(largest)
 
     def _response(self, connection: Connection, request: Request) -> Steps[list[bytes]]:
-        """Empty: the connection was closed."""
-        state, xid, kind, limit = self._state, request.xid, request.kind, self._limits.response_bytes
+        """Returns the pieces of the response, or none if it has closed the connection."""
+        state = self._state
+        xid = request.xid
+        kind = request.kind
         zxid = state.last_zxid
+        limit = self._limits.response_bytes
         match request.body:
             case Read() if is_lease_probe(request):
                 return [messages.write_stat(xid, zxid, lease_probe.confirmation(connection.session))]
             case Read():
                 return (yield from self._read(connection, kind, xid, request.body))
             case MultiRead(reads):
-                results = ((kind, self._node_or_error(connection, path)) for kind, path in reads)
+                results = ((read_kind, self._node_or_error(connection, path)) for read_kind, path in reads)
                 return (yield from messages.write_multi_read(xid, zxid, results, limit))
             case Watches():
                 return [self._change_watches(connection, kind, xid, request.body)]
             case SetWatches():
                 return (yield from self._set_watches(connection, xid, request.body))
             case Auth():
-                return self._authenticate(connection, xid, request.body)
+                return self.logins.add_auth(connection, xid, request.body)
             case bytes(token):
-                return self._log_in(connection, xid, token)
+                return self.logins.continue_sasl(connection, xid, token)
             case str(path) if kind is Kind.GET_ACL:
                 return [messages.write_acl(xid, zxid, *state.acl(path, connection.identities))]
             case str(prefix) if kind is Kind.GET_EPHEMERALS:
                 paths = yield from self._ephemerals(connection, prefix)
                 return (yield from messages.write_paths(xid, zxid, paths, limit))
-            case str(path):
+            case str(path):  # The request is getAllChildrenNumber.
                 state.readable(path, connection.identities)
-                return [messages.write_number(xid, zxid, (yield from self._descendants(path)))]
+                count = yield from self._count_descendants(path)
+                return [messages.write_number(xid, zxid, count)]
             case _ if kind is Kind.WHO_AM_I:
                 return [messages.write_identities(xid, zxid, connection.identities)]
-            case _:  # a ping with an xid of its own
+            case _:  # The request is a ping that had to wait in the queue, or has an xid of its own.
                 return [messages.write_ok(messages.PING_XID, zxid)]
 
     # ---- znodes --------------------------------------------------------------------------------------
 
     def _read(self, connection: Connection, kind: Kind, xid: int, read: Read) -> Steps[list[bytes]]:
-        state, identities = self._state, connection.identities
-        if read.watch and self._exceeds_watch_limit(connection, watch_bytes(read.path)):
-            raise ZooKeeperError(ErrorCode.QUOTA_EXCEEDED, read.path)
+        """Answers getData, exists or getChildren, and sets its watch."""
+        state = self._state
+        identities = connection.identities
+        if read.watch:
+            self._require_room_for_watch(connection, read.path)
         watcher = connection if read.watch else None
         if kind is Kind.GET_DATA:
             return [messages.write_data(xid, state.last_zxid, state.get(read.path, watcher, identities))]
@@ -157,15 +150,15 @@ class Reads:
         pieces = yield from messages.write_children(
             xid, state.last_zxid, kind, parent, self._limits.response_bytes
         )
-        if read.watch and not connection.is_closed:
+        if read.watch and not connection.is_closed:  # It can be closed between two steps of a long list.
             state.watches.add(WatchKind.CHILDREN, read.path, connection)
         return pieces
 
     def _node_or_error(self, connection: Connection, path: str) -> Node | ErrorCode:
         try:
             return self._state.readable(path, connection.identities)
-        except ZooKeeperError as e:
-            return e.code
+        except ZooKeeperError as error:
+            return error.code
 
     def _ephemerals(self, connection: Connection, prefix: str) -> Steps[list[str]]:
         paths = []
@@ -178,17 +171,22 @@ class Reads:
                 yield
         return paths
 
-    def _descendants(self, top: str) -> Steps[int]:
+    def _count_descendants(self, top: str) -> Steps[int]:
         nodes = self._state.tree.nodes
-        if top in (ROOT, ""):  # ZooKeeper counts / as a child of the empty path
-            return len(nodes) - len(top)
-        count, parents = 0, [top]
+        if top == "":
+            return len(nodes)  # ZooKeeper counts / as a child of the empty path.
+        if top == ROOT:
+            return len(nodes) - 1
+        count = 0
+        parents = [top]
         while parents:
             parent = parents.pop()
             for name in nodes[parent].children or ():
                 parents.append(child_of(parent, name))
-                if is_step_end(count := count + 1):
+                count += 1
+                if is_step_end(count):
                     yield
+            # A million leaves add nothing to the count while they are visited, and need steps too.
             if parents and is_step_end(len(parents)):
                 yield
         return count
@@ -196,21 +194,27 @@ class Reads:
     # ---- watches -------------------------------------------------------------------------------------
 
     def _change_watches(self, connection: Connection, kind: Kind, xid: int, asked: Watches) -> bytes:
-        watches, zxid, path = self._state.watches, self._state.last_zxid, asked.path
+        """Answers addWatch, checkWatches or removeWatches."""
+        watches = self._state.watches
+        zxid = self._state.last_zxid
+        path = asked.path
         if kind is Kind.ADD_WATCH:
-            if self._exceeds_watch_limit(connection, watch_bytes(path)):
-                raise ZooKeeperError(ErrorCode.QUOTA_EXCEEDED, path)
+            self._require_room_for_watch(connection, path)
             watches.add(asked.kinds[0], path, connection)
-            return messages.write_number(xid, zxid, 0)  # without this body, Java's client disconnects
-        found = [one for one in asked.kinds if watches.has(one, path, connection)]
+            return messages.write_number(xid, zxid, 0)  # Without this body, Java's client disconnects.
+        found = [watch_kind for watch_kind in asked.kinds if watches.has(watch_kind, path, connection)]
         if not found:
             raise ZooKeeperError(ErrorCode.NO_WATCHER, path)
-        for one in found if kind is Kind.REMOVE_WATCHES else ():
-            watches.remove(one, path, connection)
+        if kind is Kind.REMOVE_WATCHES:
+            for watch_kind in found:
+                watches.remove(watch_kind, path, connection)
         return messages.write_ok(xid, zxid)
 
     def _set_watches(self, connection: Connection, xid: int, request: SetWatches) -> Steps[list[bytes]]:
-        """Above the limit it closes the connection: clients ignore an error here, and would wait for ever."""
+        """Sets the watches of a client that has reconnected, and sends the events that it has missed.
+
+        Above the limit it closes the connection, because clients ignore an error here, and would wait for ever.
+        """
         state = self._state
         lists = (request.data, request.exist, request.child, request.persistent, request.recursive)
         for start in range(0, max(map(len, lists)), STEP_ZNODES):
@@ -218,89 +222,36 @@ class Reads:
                 yield
             if connection.is_closed:
                 return []
-            data, exist, child, persistent, recursive = (
-                paths[start : start + STEP_ZNODES] for paths in lists
+            part = slice(start, start + STEP_ZNODES)
+            missed = state.set_watches(
+                request.zxid, request.data[part], request.exist[part], request.child[part], connection
             )
-            for event in state.set_watches(request.zxid, data, exist, child, connection):
-                # Whatever the ACL says: the client has named the path, and may log in only afterwards.
+            for event in missed:
+                # No ACL is checked: the client has named the path, and may log in only afterwards.
                 self._output.send(connection, messages.write_event(event))
-            for kind, paths in ((WatchKind.PERSISTENT, persistent), (WatchKind.RECURSIVE, recursive)):
-                for path in paths:  # as in ZooKeeper, they replay nothing
-                    state.watches.add(kind, path, connection)
-            if self._exceeds_watch_limit(connection, 0):
+            # As in ZooKeeper, the persistent kinds get no missed events.
+            for path in request.persistent[part]:
+                state.watches.add(WatchKind.PERSISTENT, path, connection)
+            for path in request.recursive[part]:
+                state.watches.add(WatchKind.RECURSIVE, path, connection)
+            if self._watch_bytes_left(connection) < 0:
+                self._output.warn(_MANY_WATCHES, connection, limit=self._limits.client_watch_bytes)
                 self._output.close(connection)
                 return []
         return [messages.write_ok(xid, state.last_zxid)]
 
-    def _exceeds_watch_limit(self, connection: Connection, more_bytes: int) -> bool:
-        limit = self._limits.client_watch_bytes
-        if self._state.watches.bytes_by_watcher.get(connection, 0) + more_bytes <= limit:
-            return False
-        self._output.warn(_MANY_WATCHES, connection, limit=limit)
-        return True
+    def _require_room_for_watch(self, connection: Connection, path: str) -> None:
+        """Raises: ZooKeeperError: a watch on this path would exceed the limit of the connection."""
+        if watch_bytes(path) > self._watch_bytes_left(connection):
+            self._output.warn(_MANY_WATCHES, connection, limit=self._limits.client_watch_bytes)
+            raise ZooKeeperError(ErrorCode.QUOTA_EXCEEDED, path)
 
-    # ---- logins --------------------------------------------------------------------------------------
-
-    def _authenticate(self, connection: Connection, xid: int, auth: Auth) -> list[bytes]:
-        """`digest` succeeds within the limits: ACLs name the hash of the password. `ip` and `x509` are known."""
-        if auth.scheme == "digest":
-            secret = auth.credential
-            is_valid = secret is not None and self._add_identity(connection, digest_identity(secret))
-        else:
-            is_valid = auth.scheme == "ip" or (auth.scheme == "x509" and _has_scheme(connection, {"x509"}))
-        if is_valid:
-            return [messages.write_ok(xid, 0)]
-        self._output.close(connection, messages.write_error(xid, 0, ErrorCode.AUTH_FAILED))
-        return []
-
-    def _log_in(self, connection: Connection, xid: int, token: bytes) -> list[bytes]:
-        if not self._settings.sasl_users:  # as in ZooKeeper, the client decides whether it goes on without
-            self._output.warn(_NO_SASL, connection)
-            return [messages.write_token(xid, 0, None)]
-        login, connection.login = connection.login, None
-        try:
-            if _has_scheme(connection, {"sasl"}):
-                raise LoginFailed("it has logged in already")
-            if login is None:
-                connection.login = DigestLogin(self._rng.randbytes(_NONCE_BYTES).hex().encode())
-                return [messages.write_token(xid, 0, connection.login.challenge())]
-            user, proof = login.verify(token, self._settings.sasl_users)
-            if self._add_identity(connection, Identity("sasl", user)):
-                return [messages.write_token(xid, 0, proof)]
-        except LoginFailed as error:
-            self._output.warn(_LOGIN_FAILED, connection, why=str(error))
-        is_required = "sasl" in self._settings.required_schemes
-        code = ErrorCode.SESSION_CLOSED_REQUIRE_SASL if is_required else ErrorCode.AUTH_FAILED
-        self._output.close(connection, messages.write_refused_login(xid, code))
-        return []
-
-    def _add_identity(self, connection: Connection, identity: Identity) -> bool:
-        if identity in connection.identities:
-            return True
-        count = sum(one.scheme in ("digest", "sasl") for one in connection.identities)
-        if count >= self._limits.identities or len(identity.id.encode()) > self._limits.identity_bytes:
-            self._output.warn(_MANY_IDENTITIES, connection, limit=self._limits.identities)
-            return False
-        connection.identities = with_super((*connection.identities, identity), self._settings)
-        return True
-
-
-def _has_scheme(connection: Connection, schemes: frozenset[str] | set[str]) -> bool:
-    return any(one.scheme in schemes for one in connection.identities)
+    def _watch_bytes_left(self, connection: Connection) -> int:
+        return self._limits.client_watch_bytes - self._state.watches.bytes_by_watcher.get(connection, 0)
 
 
 def is_lease_probe(request: Request | InvalidRequest) -> bool:
+    """Tells whether a client asks that the leader confirm its session; see `lease_probe`."""
     if not isinstance(request, Request) or request.kind is not Kind.EXISTS:
         return False
     return isinstance(request.body, Read) and request.body.path == lease_probe.PATH and not request.body.watch
-
-
-def with_super(identities: tuple[Identity, ...], settings: MemberSettings) -> tuple[Identity, ...]:
-    """Adds `SUPER` if the settings give it to one of them."""
-
-    def is_super(one: Identity) -> bool:
-        if one.scheme == "digest" and settings.super_digest is not None:
-            return hmac.compare_digest(one.id.encode(), settings.super_digest.encode())
-        return (one.scheme, one.id) in settings.super_users
-
-    return (*identities, SUPER) if SUPER not in identities and any(map(is_super, identities)) else identities

@@ -9,8 +9,8 @@ from typing import Final
 
 import trio
 
-from quorate.ensemble.connection import MESSAGE_OVERHEAD, Connection
-from quorate.ensemble.limits import ServerLimits
+from quorate.ensemble.connection import Connection
+from quorate.ensemble.limits import MESSAGE_OVERHEAD, ServerLimits
 from quorate.ensemble.member import Member
 from quorate.metadata import system
 from quorate.metadata.network.direct_socket import DirectSocket
@@ -19,22 +19,22 @@ from quorate.metadata.zookeeper.acls import Identity
 
 _LINGER_POLL_S: Final = 0.02
 _RESET: Final = struct.pack("ii", 1, 0)
-"""SO_LINGER with a time of 0."""
+"""With SO_LINGER and a time of 0, closing a socket resets its connection."""
 _UNCOUNTED_BYTES: Final = 1024
 """So little input is not worth the time to count it."""
 _REQUEST_OVERHEAD: Final = 48
-"""The memory of a request that is not decoded yet, besides its data."""
+"""A request that is not decoded yet takes about so many bytes of memory besides its data."""
 _SEND_BYTES: Final = 256 * 1024
 """Queued messages are joined up to this size."""
 _WAITING_BYTES: Final = 32 * 1024
-"""One write waits with so many. trio's TCP_NOTSENT_LOWAT keeps about as few waiting in the kernel."""
+"""A write that waits for the socket has so many bytes at most. With trio's TCP_NOTSENT_LOWAT, so has the kernel."""
 
 
 class BufferBudget:
     """The bytes in the buffers of all connections."""
 
     def __init__(self, limits: ServerLimits, on_closed: Callable[["ClientSocket"], None]) -> None:
-        """`on_closed`: called with each connection that is closed for the limit."""
+        """`on_closed` is called with each connection that is closed for the limit."""
         self.total_bytes = 0
         self.limits: Final = limits
         self._on_closed = on_closed
@@ -42,7 +42,7 @@ class BufferBudget:
 
     @property
     def queue_bytes(self) -> int:
-        """What may be queued for one client before its requests wait.
+        """Returns how much may be queued for one client before its requests wait.
 
         Once a quarter of the budget is used, each client gets one response at a time, so that many clients that do read
         do not reach the limit.
@@ -53,11 +53,12 @@ class BufferBudget:
     def has_spare_bytes(self) -> bool:
         return 8 * self.total_bytes < self.limits.buffer_bytes
 
-    def update(self, connection: "ClientSocket", size: int) -> None:
-        """Records what a connection holds; above the limit, aborts those that hold the most."""
-        self.total_bytes += size - self._bytes.pop(connection, 0)
-        if size:
-            self._bytes[connection] = size
+    def update(self, socket: "ClientSocket", size_bytes: int) -> None:
+        """Records what a socket holds. Above the limit it aborts the largest, which calls this again."""
+        counted_before = self._bytes.pop(socket, 0)
+        self.total_bytes += size_bytes - counted_before
+        if size_bytes:
+            self._bytes[socket] = size_bytes
         if self.total_bytes > self.limits.buffer_bytes:
             largest = max(self._bytes, key=self._bytes.__getitem__)
             self._on_closed(largest)
@@ -65,9 +66,10 @@ class BufferBudget:
 
 
 class _ClosedLink:
-    """Ends the cycle of a connection and its socket: a frozen cycle would not be freed (`old_objects`)."""
+    """It replaces a closed socket, and so ends the cycle with its connection, which `old_objects` would never free."""
 
-    is_behind = may_read_ahead = False
+    is_congested = False
+    may_read_ahead = False
     unread_bytes = 0
 
     def send(self, data: bytes) -> None: ...
@@ -94,20 +96,27 @@ class ClientSocket:
         self.reading: Final = trio.CancelScope()
         self._lingering: Final = trio.CancelScope()
         self.is_closing = False
-        self._budget, self._start_writer = budget, start_writer
+        self._budget = budget
+        self._start_writer = start_writer
         self._tcp: Final = stream
         self._unsent: deque[bytes | memoryview] = deque()
-        self._unsent_bytes = self._counted_bytes = 0
+        """The socket has not accepted these messages yet. A writer runs exactly while there are any."""
+        self._unsent_bytes = 0
+        """It counts their bytes, and an overhead for each."""
+        self._counted_bytes = 0
+        """The budget was last told this size."""
         self._is_aborted = False
         self._progress = trio.lowlevel.ParkingLot()
+        """The reader, the writer and `aclose` wait here for any change, and then check their own condition."""
         self.use(stream)
 
     def use(self, stream: trio.abc.Stream) -> None:
-        """Replaces the stream, by TLS over it."""
-        self.stream, self.direct = stream, DirectSocket(stream)
+        """Reads and writes through this stream from now on. It is the TCP stream, or TLS over it."""
+        self.stream = stream
+        self.direct = DirectSocket(stream)
 
     @property
-    def is_behind(self) -> bool:
+    def is_congested(self) -> bool:
         return self._unsent_bytes > 0 and self._unsent_bytes > self._budget.queue_bytes
 
     @property
@@ -123,7 +132,8 @@ class ClientSocket:
         if self._is_aborted:
             return
         if not self._unsent:
-            data = data[self.direct.write(data) :]
+            written = self.direct.write(data)
+            data = data[written:]
             if data:
                 self._start_writer(self)
         if data:
@@ -141,14 +151,17 @@ class ClientSocket:
 
     def abort(self) -> None:
         """Closes the connection without sending what is queued."""
-        self._is_aborted = self.is_closing = True
+        self._is_aborted = True
+        self.is_closing = True
         self.reading.cancel()
         self._lingering.cancel()
         self._progress.unpark_all()
         self._budget.update(self, 0)
 
     def count_buffers(self) -> None:
-        request_bytes = self.connection.request_bytes + _REQUEST_OVERHEAD * self.connection.requests
+        """Tells the budget what this connection holds now."""
+        requests = self.connection.requests
+        request_bytes = requests.size_bytes + _REQUEST_OVERHEAD * requests.count
         size = self._unsent_bytes + self.frames.size + request_bytes
         if (size > _UNCOUNTED_BYTES or self._counted_bytes) and not self._is_aborted:
             self._counted_bytes = size
@@ -167,34 +180,41 @@ class ClientSocket:
                     is_done = not self._unsent
                     member.on_writable(self.connection)
                     if is_done:
-                        break  # if that call has sent more, `send` has started the next writer
+                        break  # If that call has sent more, `send` has started the next writer.
                 else:
                     await self._progress.park()
-        except (trio.BrokenResourceError, trio.ClosedResourceError):  # also after `aclose`
+        except (trio.BrokenResourceError, trio.ClosedResourceError):  # The second comes after `aclose`.
             self.abort()
         finally:
             self._progress.unpark_all()
 
     async def _send_some(self) -> None:
-        """What the socket accepts now, and a little more: the lease is not checked while that waits."""
-        parts = [self._unsent.popleft()]
-        size = len(parts[0])
-        while self._unsent and size + len(self._unsent[0]) <= _SEND_BYTES:
-            parts.append(self._unsent.popleft())
-            size += len(parts[-1])
-        data = memoryview(parts[0] if len(parts) == 1 else b"".join(parts))
-        self._unsent.appendleft(data)  # `send` must not write meanwhile
-        self._unsent_bytes -= MESSAGE_OVERHEAD * (len(parts) - 1)
-        done = self.direct.write(data[:_SEND_BYTES])
-        waiting = data[done : done + _WAITING_BYTES]
+        """Writes what the socket accepts now, and waits with only a little more, because no lease is checked then."""
+        # The data stays in the queue until it is written, so `send` does not write meanwhile.
+        data = self._join_first_messages()
+        written = self.direct.write(data[:_SEND_BYTES])
+        waiting = data[written : written + _WAITING_BYTES]
         await self.stream.send_all(waiting)
-        done += len(waiting)
-        self._unsent.popleft()
-        self._unsent_bytes -= done + MESSAGE_OVERHEAD
-        if done < size:
-            self._unsent.appendleft(data[done:])
-            self._unsent_bytes += MESSAGE_OVERHEAD
+        written += len(waiting)
+        self._unsent_bytes -= written
+        if written < len(data):
+            self._unsent[0] = data[written:]
+        else:
+            self._unsent.popleft()
+            self._unsent_bytes -= MESSAGE_OVERHEAD
         self.count_buffers()
+
+    def _join_first_messages(self) -> memoryview:
+        """Replaces the first unsent messages by one, and returns it."""
+        messages = [self._unsent.popleft()]
+        size_bytes = len(messages[0])
+        while self._unsent and size_bytes + len(self._unsent[0]) <= _SEND_BYTES:
+            messages.append(self._unsent.popleft())
+            size_bytes += len(messages[-1])
+        joined = memoryview(messages[0] if len(messages) == 1 else b"".join(messages))
+        self._unsent.appendleft(joined)
+        self._unsent_bytes -= MESSAGE_OVERHEAD * (len(messages) - 1)
+        return joined
 
     async def aclose(self, linger_ms: int) -> None:
         """Waits so long for the last responses to leave, and frees buffers and socket.
@@ -202,7 +222,8 @@ class ClientSocket:
         A reset drops what is left, also in the kernel. It would otherwise go on to tell a client that it is connected.
         """
         try:
-            self.is_closing, self._lingering.deadline = True, trio.current_time() + linger_ms / 1000
+            self.is_closing = True
+            self._lingering.deadline = trio.current_time() + linger_ms / 1000
             with self._lingering:
                 while self._unsent:
                     await self._progress.park()

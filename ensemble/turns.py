@@ -5,63 +5,91 @@ from typing import Final
 
 from quorate.ensemble.connection import Connection
 
+_Queue = dict[Connection, None]
+"""A dictionary keeps the order of its keys, and can remove any of them at once."""
+
 
 class Turns:
-    """Connections that wait. Between two turns of heavy ones, each light one that was waiting has its turn.
+    """The connections that wait for a turn. One is *heavy* if its turn is expected to be long, and *light* otherwise.
 
-    So a light client waits for one heavy request, however many clients send such requests.
+    Before each turn of a heavy connection, every light one that is waiting has its turn. So a light client waits for
+    one heavy request at most, however many clients send such requests.
     """
 
     def __init__(self) -> None:
-        self._light: Final[dict[Connection, None]] = {}
-        self._heavy: Final[dict[Connection, None]] = {}
-        self._light_turns: int | None = None
-        """Those that are left before the next heavy one. None: not counted yet."""
+        self._light: Final[_Queue] = {}
+        self._heavy: Final[_Queue] = {}
+        self._light_turns_left: int | None = None
+        """So many light turns come before the next heavy one. It is None until they have been counted."""
 
     def __len__(self) -> int:
         return len(self._light) + len(self._heavy)
 
     def add(self, connection: Connection, *, is_heavy: bool) -> None:
-        """One that waits already keeps its place."""
-        if connection not in self._light and connection not in self._heavy:
-            (self._heavy if is_heavy else self._light)[connection] = None
+        """Queues a connection. One that waits already keeps its place."""
+        if connection in self._light or connection in self._heavy:
+            return
+        queue = self._heavy if is_heavy else self._light
+        queue[connection] = None
 
     def discard(self, connection: Connection) -> None:
         self._light.pop(connection, None)
         self._heavy.pop(connection, None)
 
     def pop(self) -> Connection | None:
-        queue = self._light
-        if self._heavy:
-            turns = len(queue) if self._light_turns is None else self._light_turns
-            queue, self._light_turns = (queue, turns - 1) if queue and turns else (self._heavy, None)
-        connection = next(iter(queue), None)
-        if connection is not None:
-            del queue[connection]
-        return connection
+        """Removes and returns the connection whose turn it is."""
+        if not self._heavy:
+            return _pop_first(self._light)
+        if self._light_turns_left is None:
+            # Light connections that come later are not counted, or the heavy ones could wait for ever.
+            self._light_turns_left = len(self._light)
+        if self._light_turns_left == 0 or not self._light:
+            self._light_turns_left = None
+            return _pop_first(self._heavy)
+        self._light_turns_left -= 1
+        return _pop_first(self._light)
+
+
+def _pop_first(queue: _Queue) -> Connection | None:
+    connection = next(iter(queue), None)
+    if connection is not None:
+        del queue[connection]
+    return connection
 
 
 class Share:
-    """After clients have had their steps, the member applies all that is committed before it serves them again.
+    """The clients' share of a member's time, counted in steps of work.
 
-    Whatever they ask, it is therefore behind by no more than is committed during these steps and one long request.
+    Once clients have used their share, the member applies all that is committed before it serves them again. Whatever
+    they ask, it therefore lags by no more than is committed during one share and one long request.
     """
 
     def __init__(self, steps: int, committed: Callable[[], int], applied: Callable[[], int]) -> None:
-        """Both functions give offsets."""
+        """A share has so many steps. Both functions return offsets of the log."""
         self.steps = 0
-        """That clients have had so far."""
-        self._allowed, self._committed, self._applied = steps, committed, applied
-        self._ends_at = steps
-        self._awaited: int | None = None
+        """Clients have had so many steps since the start."""
+        self._steps_per_share = steps
+        self._committed = committed
+        self._applied = applied
+        self._last_step = steps
+        """The present share is used when `steps` reaches this number."""
+        self._awaited_offset: int | None = None
+        """The next share begins when the log is applied up to this offset. It is None while a share lasts."""
 
     def is_used(self) -> bool:
-        """Whether clients must wait."""
-        if self.steps < self._ends_at:
-            return False
-        if self._awaited is None:
-            self._awaited = self._committed()
-        if self._applied() < self._awaited:
-            return True
-        self._ends_at, self._awaited = self.steps + self._allowed, None
-        return False
+        """Tells whether clients must wait for committed records."""
+        return self._awaited_offset is not None and self._applied() < self._awaited_offset
+
+    def on_turn_begun(self) -> None:
+        """Begins the next share if the last one has ended. The caller has checked `is_used`."""
+        if self._awaited_offset is not None:
+            self._awaited_offset = None
+            self._last_step = self.steps + self._steps_per_share
+
+    def on_step(self) -> None:
+        self.steps += 1
+
+    def on_turn_ended(self) -> None:
+        """Ends the share if its steps are used. It never ends within a turn, since a request has the tree to itself."""
+        if self.steps >= self._last_step:
+            self._awaited_offset = self._committed()

@@ -13,7 +13,7 @@ from typing import Any, Final
 import attrs
 
 from quorate.ensemble.in_memory import InMemory, MemoryLink
-from quorate.ensemble.leader import SESSION_ID_BITS
+from quorate.ensemble.live_sessions import SESSION_ID_BITS
 from quorate.ensemble.settings import MemberSettings
 from quorate.lab.protocols.process import DeadlineReached, Effects, Event, Received
 from quorate.metadata.ids import NodeId

@@ -260,11 +260,11 @@ def test_touch_goes_to_the_next_leader_and_the_answer_of_the_former_is_ignored()
     rig.leases.on_leader_change(None)
     rig.leases.poll(2600)
     rig.answer(2700)
-    assert (rig.one.lease_ms, len(rig.sent)) == (START + LEASE, 1)
+    assert (rig.one.lease.ends_ms, len(rig.sent)) == (START + LEASE, 1)
 
     rig.leases.on_leader_change(LeaderAndEpoch(4, 2))
     rig.answer(2800)
-    assert (rig.one.lease_ms, rig.touches()[1:]) == (2000 + LEASE, [(2700, [700])])
+    assert (rig.one.lease.ends_ms, rig.touches()[1:]) == (2000 + LEASE, [(2700, [700])])
 
 
 def test_session_that_the_leader_refuses_gets_no_lease() -> None:
@@ -274,7 +274,7 @@ def test_session_that_the_leader_refuses_gets_no_lease() -> None:
     rig.hear(2000, other)
     rig.answer(2400, Taken(0, [rig.one.session]))
 
-    assert (rig.one.lease_ms, other.lease_ms, rig.renewed) == (START + LEASE, 2000 + LEASE, [other])
+    assert (rig.one.lease.ends_ms, other.lease.ends_ms, rig.renewed) == (START + LEASE, 2000 + LEASE, [other])
 
 
 @pytest.mark.parametrize("closes_ms", [2000, 2400], ids=["before the touch", "after the touch"])
@@ -356,7 +356,7 @@ def test_client_that_has_gone_is_not_touched_and_its_writes_have_a_limited_time(
     rig.hear(2000)
     rig.until(2400)
     rig.one.is_gone = True
-    rig.leases.limit_wait(rig.one, 2400)
+    rig.leases.await_leader(rig.one, 2400)
     rig.answer(2500)
     rig.hear(3000)
 
@@ -368,10 +368,7 @@ def test_client_that_has_gone_is_not_touched_and_its_writes_have_a_limited_time(
 
 def reads_until(connection, asked_ms: int) -> bool:
     """Whether that is the last time of arrival for which the tree is recent enough."""
-    answers = []
-    for connection.asked_ms in (asked_ms, asked_ms + 1):
-        answers.append(may_read(connection))
-    return answers == [True, False]
+    return may_read(connection, asked_ms) and not may_read(connection, asked_ms + 1)
 
 
 def test_lease_begins_before_the_committed_records_are_applied_and_reads_wait_for_them() -> None:
@@ -379,7 +376,7 @@ def test_lease_begins_before_the_committed_records_are_applied_and_reads_wait_fo
     rig.hear(2000)
     rig.answer(2400, Taken(9))
     rig.leases.on_applied(8)
-    assert (rig.one.lease_ms, reads_until(rig.one, START + LEASE)) == (2000 + LEASE, True)
+    assert (rig.one.lease.ends_ms, reads_until(rig.one, START + LEASE)) == (2000 + LEASE, True)
 
     rig.leases.on_applied(9)
     assert (reads_until(rig.one, 2000 + LEASE), rig.renewed) == (True, [rig.one] * 2)
@@ -414,10 +411,10 @@ def test_member_that_catches_up_slowly_waits_for_the_latest_touch_next() -> None
         rig.answer(2000 * number + 400, Taken(number))
     rig.leases.on_applied(2)
     assert reads_until(rig.one, 2000 + LEASE)
-    assert (rig.one.behind_ms, len(rig.leases._behind)) == (6400, 1)
+    assert (rig.one.lease.awaits_records_since_ms, len(rig.leases._awaited_records)) == (6400, 1)
 
     rig.leases.on_applied(3)
-    assert (reads_until(rig.one, 6000 + LEASE), rig.one.behind_ms) == (True, None)
+    assert (reads_until(rig.one, 6000 + LEASE), rig.one.lease.awaits_records_since_ms) == (True, None)
 
 
 def test_reached_touch_is_not_awaited_again() -> None:
@@ -429,7 +426,11 @@ def test_reached_touch_is_not_awaited_again() -> None:
     rig.answer(2900, Taken(2))
     rig.leases.on_applied(1)
 
-    assert (rig.one.behind_ms, other.behind_ms, len(rig.leases._behind)) == (None, 2900, 1)
+    assert (
+        rig.one.lease.awaits_records_since_ms,
+        other.lease.awaits_records_since_ms,
+        len(rig.leases._awaited_records),
+    ) == (None, 2900, 1)
 
 
 # ---- full connections
@@ -441,7 +442,7 @@ def heard_while(rig: Rig, unread: list[int]) -> list[int]:
     for number, rig.one.link.unread_bytes in enumerate(unread, 1):
         at_ms = START + number * (TOUCH_WAIT + 1)
         rig.until(at_ms)
-        looks += [number] * (rig.one.heard_ms == at_ms)
+        looks += [number] * (rig.one.lease.heard_ms == at_ms)
     return looks
 
 
@@ -454,7 +455,7 @@ def test_full_connection_is_heard_while_its_messages_wait_for_the_member() -> No
 
 def test_full_connection_that_takes_no_responses_is_heard_only_when_it_sends_more() -> None:
     rig = Rig()
-    rig.one.link.is_behind, rig.one.unread_bytes = True, 500
+    rig.one.link.is_congested, rig.one.lease.unread_bytes = True, 500
     rig.fill()
 
     assert heard_while(rig, [1, 1, 13, 13]) == [1, 3]
@@ -462,7 +463,7 @@ def test_full_connection_that_takes_no_responses_is_heard_only_when_it_sends_mor
 
 def test_full_connection_of_a_dead_client_is_closed_in_time() -> None:
     rig = Rig()
-    rig.one.link.is_behind = True
+    rig.one.link.is_congested = True
     rig.fill()
 
     assert (rig.closes_ms(), rig.sent) == (START + SILENCE, [])
@@ -511,4 +512,4 @@ def test_a_resumed_session_is_confirmed_although_its_former_connection_is_refuse
     ((_, touches, answer),) = rig.sent
     answer(Taken(0, [one.session for one in touches if one.attachment != resumed.attachment]))
 
-    assert (former.confirmed_ms, resumed.confirmed_ms) == (START, START + 1)
+    assert (former.lease.confirmed_ms, resumed.lease.confirmed_ms) == (START, START + 1)

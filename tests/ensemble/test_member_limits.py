@@ -186,7 +186,7 @@ def test_turn_serves_and_forwards_only_so_many_requests() -> None:
     rig.host.run()
 
     rig.client.send(*map(create, PATHS[:20]))
-    assert rig.client.connection.sent_number == 1 + 5
+    assert rig.client.connection.delivery.sent_number == 1 + 5
     rig.host.run()
     assert len(rig.state.tree.children("/d")) == 20
 
@@ -399,35 +399,35 @@ def test_session_above_the_limit_is_refused_and_others_may_resume() -> None:
 @pytest.mark.parametrize("limits", [{"client_requests": 3}, {"client_request_bytes": 40}])
 def test_connection_with_too_many_unanswered_requests_is_full_until_they_are_answered(limits) -> None:
     rig = Rig(**limits)
-    rig.client.link.is_behind = True
+    rig.client.link.is_congested = True
     rig.client.ask(*[kazoo.Exists("/d", None)] * 2)
     assert not rig.client.connection.is_full
     rig.client.ask(kazoo.Exists("/d", None))
     assert rig.client.connection.is_full
 
-    rig.client.link.is_behind = False
+    rig.client.link.is_congested = False
     rig.member.on_writable(rig.client.connection)
     assert (len(rig.client.ask()), rig.client.connection.is_full) == (3, False)
 
 
 @pytest.mark.parametrize(
-    ("is_spare", "is_behind", "limit"), [(True, False, 9), (False, False, 3), (True, True, 3)]
+    ("is_spare", "is_congested", "limit"), [(True, False, 9), (False, False, 3), (True, True, 3)]
 )
 def test_member_reads_ahead_while_it_has_memory_and_the_client_takes_responses(
-    is_spare: bool, is_behind: bool, limit: int
+    is_spare: bool, is_congested: bool, limit: int
 ) -> None:
     """Unread requests count as signs of life, so under load they would keep a dead client's lock."""
     rig = Rig(client_requests=3, read_ahead_requests=9)
     client, connection = rig.client, rig.client.connection
-    client.link.may_read_ahead, client.link.is_behind = is_spare, is_behind
+    client.link.may_read_ahead, client.link.is_congested = is_spare, is_congested
 
     client.send(*[create(f"/a{number}") for number in range(limit - 1)])
     assert not connection.is_full
     client.send(create("/b"))
     assert connection.is_full
-    assert len(connection.forwarded) <= 3
+    assert len(connection.requests.forwarded) <= 3
 
-    client.link.is_behind = False
+    client.link.is_congested = False
     rig.member.on_writable(connection)
     assert len(client.ask()) == limit
 
@@ -435,10 +435,10 @@ def test_member_reads_ahead_while_it_has_memory_and_the_client_takes_responses(
 def test_full_connection_goes_on_when_its_client_reads_after_its_lease_has_lapsed() -> None:
     """Its pings are not read, so they cannot renew the lease."""
     rig = Rig(client_requests=3)
-    rig.client.link.is_behind = True
+    rig.client.link.is_congested = True
     rig.client.ask(*[kazoo.Exists("/d", None)] * 3)
     rig.wait(TIMEOUT_MS // 2)
-    rig.client.link.is_behind = False
+    rig.client.link.is_congested = False
     rig.member.on_writable(rig.client.connection)
     rig.wait(1)
 
@@ -448,9 +448,9 @@ def test_full_connection_goes_on_when_its_client_reads_after_its_lease_has_lapse
 @pytest.mark.parametrize("message", [PING, create("/a")], ids=["pings", "writes"])
 def test_pings_and_writes_of_a_client_that_does_not_read_wait_like_its_reads(message) -> None:
     rig = Rig(client_requests=3)
-    rig.client.link.is_behind = True
+    rig.client.link.is_congested = True
     assert (rig.client.ask(*[message] * 3), rig.client.connection.is_full) == ([], True)
 
-    rig.client.link.is_behind = False
+    rig.client.link.is_congested = False
     rig.member.on_writable(rig.client.connection)
     assert len(rig.client.ask()) == 3

@@ -256,7 +256,7 @@ def test_light_client_waits_for_one_long_read_however_many_clients_send_them() -
     light, *readers = [rig.connect() for _ in range(11)]
     for reader in readers:
         reader.send(*[count_descendants("/d")] * 5)
-    changes_until(rig, lambda: all(one.connection.sent > 1 for one in readers))
+    changes_until(rig, lambda: all(one.connection.traffic.sent > 1 for one in readers))
     before = rig.member.traffic.sent
     light.send(kazoo.Exists("/", None))
     changes_until(rig, light.replies)
@@ -270,18 +270,26 @@ def test_light_client_waits_for_one_long_read_however_many_clients_send_them() -
 def test_clients_wait_after_their_share_until_what_was_committed_then_is_applied() -> None:
     offsets = {"committed": 5, "applied": 0}
     share = Share(3, lambda: offsets["committed"], lambda: offsets["applied"])
-    share.steps = 2
+
+    def take_turn(steps):
+        share.on_turn_begun()
+        for _ in range(steps):
+            share.on_step()
+        share.on_turn_ended()
+
+    take_turn(2)
     assert not share.is_used()
 
-    share.steps = 7
+    take_turn(5)
     assert share.is_used()
-    offsets.update(committed=50, applied=4)
+    offsets.update(committed=9, applied=4)
     assert share.is_used()
-    offsets.update(applied=5)
+    offsets["applied"] = 5
     assert not share.is_used()
-    share.steps = 9
+
+    take_turn(2)
     assert not share.is_used()
-    share.steps = 10
+    take_turn(1)
     assert share.is_used()
 
 
@@ -347,7 +355,7 @@ async def _stuck(rig):
     client = await with_large_znode(rig)
     await client.pipeline(large_reads(50))
     (connection,) = rig.member.connections.all()
-    await until(lambda: connection.sent == 53 and not connection.outbox)
+    await until(lambda: connection.traffic.sent == 53 and not connection.outbox.pieces)
     await turns()
     return client, connection
 
@@ -364,14 +372,15 @@ async def test_queued_responses_wait_while_the_lease_has_lapsed(tmp_path) -> Non
     async with serving(tmp_path) as rig, trio.open_nursery() as nursery:
         client, connection = await _stuck(rig)
         rig.member.connections.leases.forget(connection)  # its last touch must not renew the lease
-        connection.lease_ms, connection.heard_ms = 0, connection.heard_ms + 1
+        connection.lease.ends_ms = 0
+        connection.lease.heard_ms += 1
         before = rig.ports.buffers.total_bytes
         nursery.start_soon(_drained_bytes, client)
         await until(lambda: len(connection.link._progress) == 1)
         await turns()
         assert rig.ports.buffers.total_bytes >= before - 33 * KIB > 0
 
-        connection.lease_ms = 2**62
+        connection.lease.ends_ms = 2**62
         connection.link.resume()
         await until(lambda: rig.ports.buffers.total_bytes == 0)
         nursery.cancel_scope.cancel()
@@ -401,7 +410,7 @@ async def test_link_tells_what_a_full_connection_has_not_read(tmp_path) -> None:
         client = await with_large_znode(rig)
         await client.pipeline(large_reads(100))
         (connection,) = rig.member.connections.all()
-        await until(lambda: connection.is_full and connection.link.is_behind)
+        await until(lambda: connection.is_full and connection.link.is_congested)
         await client.pipeline([PING] * 2)
 
         await until(lambda: connection.link.unread_bytes == 24)

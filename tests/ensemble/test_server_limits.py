@@ -170,7 +170,7 @@ async def test_stalled_flush_stops_all_writes_at_the_limits(tmp_path) -> None:
 
             assert leader.overlay.size_bytes < 512 * KIB + LARGE + KIB
             assert leader.intake.size_bytes < 512 * KIB + 2 * LARGE + KIB
-            assert {one.requests for one in rig.member.connections.all()} == {1}
+            assert {one.requests.count for one in rig.member.connections.all()} == {1}
             disk.running.set()
         for client in clients:
             assert [(await client.response())[0] for _ in range(3)] == [0, 1, 2]
@@ -184,7 +184,7 @@ async def test_client_that_sends_without_end_and_never_reads_is_no_longer_read(t
 
         async def send_without_end() -> None:
             await client.pipeline(large_reads(100))  # their responses fill the kernel's buffers
-            await until(lambda: connection.link.is_behind)
+            await until(lambda: connection.link.is_congested)
             while True:
                 await client.pipeline([message] * 1000)
 
@@ -192,7 +192,7 @@ async def test_client_that_sends_without_end_and_never_reads_is_no_longer_read(t
         await until(lambda: connection.is_full)
         await turns()
 
-        assert connection.requests < 1000 + 64 * KIB // len(message)
+        assert connection.requests.count < 1000 + 64 * KIB // len(message)
         assert rig.ports.buffers.total_bytes < 1024 * KIB
         assert await other.request(1, create("/a")) == 0
         nursery.cancel_scope.cancel()

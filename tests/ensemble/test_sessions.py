@@ -47,7 +47,7 @@ def test_session_does_not_expire_while_its_requests_keep_its_connection_full() -
     """The member does not read its pings meanwhile."""
     rig = MemoryRig(client_requests=2)
     silent, client = rig.connect(), rig.client
-    client.link.is_behind = True
+    client.link.is_congested = True
     client.send(*[kazoo.Exists("/", None)] * 2)
     for _ in range(8):
         rig.wait(TIMEOUT_MS // 4)

@@ -11,6 +11,7 @@ from quorate.ensemble.connections import Connections
 from quorate.ensemble.leader import Leader
 from quorate.ensemble.reads import Reads
 from quorate.ensemble.records import write_entry
+from quorate.ensemble.serving import Serving
 from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, MAX_STORED_BATCH_BYTES
@@ -179,7 +180,7 @@ def test_ping_is_answered_although_an_event_waits() -> None:
 BUGS = {
     test_close_names_the_session_and_not_its_ephemerals: (
         Leader._close_session,
-        "(SessionClosed(session_id),)",
+        "[SessionClosed(session_id)]",
         "[*map(PendingWrite(self._state.tree, 0, ()).remove, self._state.tree.owned[session_id])]",
     ),
     test_size_of_a_record_is_checked_after_expanding_acls: (
@@ -198,13 +199,13 @@ BUGS = {
         "node.exists = False",
     ),
     test_read_waits_only_in_its_own_queue: (
-        Connections._must_wait,
-        "if connection.forwarded:",
-        "if any(one.forwarded for one in self.all()):",
+        Serving._must_hold_read,
+        "if connection.requests.forwarded:",
+        "if any(other.requests.forwarded for other in self._owner.all()):",
     ),
     test_read_is_answered_before_its_watch_fires: (
-        Connections.finish_job,
-        "while self._job is not None:",
+        Serving._finish_turn,
+        "while self._turn is not None:",
         "while False:",
     ),
     test_event_overtakes_no_earlier_answer: (
@@ -234,8 +235,8 @@ BUGS = {
     ),
     test_ping_is_answered_although_an_event_waits: (
         Connections.receive,
-        "else:",
-        "elif not connection.outbox:",
+        "self.send(connection, messages",
+        "connection.outbox.pieces or self.send(connection, messages",
     ),
 }
 

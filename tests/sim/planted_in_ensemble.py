@@ -4,13 +4,15 @@ from unittest.mock import patch
 
 import attrs
 
-from quorate.ensemble import connections, leases, snapshot
+from quorate.ensemble import connections, invariants, leases, live_sessions, serving, snapshot
 from quorate.ensemble.connections import Connections
 from quorate.ensemble.forwarder import Forwarder
 from quorate.ensemble.leader import Leader
+from quorate.ensemble.live_sessions import LiveSession, LiveSessions
 from quorate.ensemble.member import Member
 from quorate.ensemble.overlay import Overlay
 from quorate.ensemble.reads import Reads
+from quorate.ensemble.serving import Serving
 from quorate.lab.sim import options
 from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.messages import Kind
@@ -71,7 +73,11 @@ def sliced_ensembles(seed):
 def member_answers_without_lease():
     with (
         patch.object(connections, "may_send", lambda connection, now_ms: True),
-        patch.object(leases, "_closes_ms", lambda connection: 10**12),
+        patch.object(serving, "may_send", lambda connection, now_ms: True),
+        patch.object(leases, "closes_ms", lambda connection: 10**12),
+        patch.object(
+            invariants, "closes_ms", lambda connection: 10**12
+        ),  # so that the harm to a client is found
     ):
         yield
 
@@ -93,7 +99,7 @@ def new_leader_gives_no_timeout():
     def begin(self, state, *arguments):
         honest(self, state, *arguments)
         for session in state.sessions:
-            self._expiry._queue.set(session, self._now_ms)
+            self._sessions.expiry._queue.set(session, self._now_ms)
 
     with patch.object(Leader, "__init__", begin):
         yield
@@ -105,14 +111,14 @@ def new_leader_gives_no_timeout():
     worlds=cut_off_members,
 )
 def expired_session_replaced():
-    honest = Leader._attach
+    honest = Leader._answer_handshake
 
     def attach(self, handshake):
         return honest(
-            self, handshake if handshake.session in self._sessions else handshake._replace(session=0)
+            self, handshake if handshake.session in self._sessions._by_id else handshake._replace(session=0)
         )
 
-    with patch.object(Leader, "_attach", attach):
+    with patch.object(Leader, "_answer_handshake", attach):
         yield
 
 
@@ -140,7 +146,7 @@ def member_says_expired():
     worlds=busy_ensembles,
 )
 def close_misses_new_ephemerals():
-    with patch.object(Leader, "_add_ephemeral", lambda self, session, path: None):
+    with patch.object(LiveSession, "new_ephemerals", lambda self: []):
         yield
 
 
@@ -150,7 +156,7 @@ def close_misses_new_ephemerals():
     worlds=delayed_clients,
 )
 def former_attachment_writes():
-    with patch.object(Leader, "_attached", lambda self, session, attachment: self._sessions.get(session)):
+    with patch.object(LiveSessions, "attached", lambda self, session, attachment: self._by_id.get(session)):
         yield
 
 
@@ -165,9 +171,7 @@ def writes_have_gaps():
 
     with (
         patch.object(Forwarder, "on_leader_change", on_leader_change),
-        patch.object(
-            Leader, "_is_next", staticmethod(lambda session, number: number > session.queued_number)
-        ),
+        patch.object(live_sessions, "_is_next", lambda session, number: number > session.queued_number),
     ):
         yield
 
@@ -178,15 +182,13 @@ def writes_have_gaps():
     worlds=options.draw_ensemble,
 )
 def resent_write_repeated():
-    with patch.object(
-        Leader, "_is_next", staticmethod(lambda session, number: number <= session.queued_number + 1)
-    ):
+    with patch.object(live_sessions, "_is_next", lambda session, number: number <= session.queued_number + 1):
         yield
 
 
 @planted("a read overtakes the earlier writes of its own connection", within=5, worlds=options.draw_ensemble)
 def read_overtakes_write():
-    with patch.object(Connections, "_must_wait", lambda self, connection, request: False):
+    with patch.object(Serving, "_must_hold_read", lambda self, connection, decoded: False):
         yield
 
 
@@ -196,7 +198,7 @@ def read_inside_transaction():
 
     def apply(self, entry):
         for _ in honest(self, entry):
-            self.connections.is_applying = False
+            self.connections.serving.resume()
             yield
 
     with patch.object(Member, "_apply", apply), patch("quorate.metadata.zookeeper.state.STEP_ITEMS", 1):
@@ -214,7 +216,7 @@ def sync_answered_locally():
 
     without = messages.THROUGH_LOG - {Kind.SYNC}
     with (
-        patch.object(connections, "THROUGH_LOG", without),
+        patch.object(serving, "THROUGH_LOG", without),
         patch("quorate.lab.sim.ensemble.clients.THROUGH_LOG", without),
         patch.object(Reads, "answer", answer),
     ):

@@ -4,11 +4,12 @@ from unittest.mock import patch
 
 import attrs
 
-from quorate.ensemble import connections, forwarder, leases
+from quorate.ensemble import connections, forwarder, leases, serving
 from quorate.ensemble.connections import Connections
 from quorate.ensemble.intake import Intake
 from quorate.ensemble.leader import Leader
 from quorate.ensemble.leases import Leases
+from quorate.ensemble.live_sessions import LiveSessions
 from quorate.ensemble.member import Member
 from quorate.ensemble.turns import Share, Turns
 from quorate.lab.sim import options
@@ -38,12 +39,12 @@ def handshake_behind_writes():
     honest = Leader._next_job
 
     def next_job(self):
-        self._passed_writes = 10**9
+        self._handshakes_since_write = 10**9
         return honest(self)
 
     with (
         patch.object(Intake, "_has_room", lambda self: True),
-        patch.object(Leader, "_extend", lambda self, handshake, now_ms: None),
+        patch.object(LiveSessions, "on_handshake_arrived", lambda self, handshake, now_ms: None),
         patch.object(Leader, "_next_job", next_job),
     ):
         yield
@@ -56,8 +57,8 @@ def handshake_behind_writes():
 )
 def back_pressure_counted_as_silence():
     with (
-        patch.object(Connections, "on_writable", Connections.wake),
-        patch.object(Leases, "_listen", lambda self, connection, now_ms: None),
+        patch.object(Connections, "on_writable", lambda self, connection: self.serving.wake(connection)),
+        patch.object(Leases, "_watch_socket", lambda self, connection, now_ms: None),
     ):
         yield
 
@@ -68,7 +69,7 @@ def back_pressure_counted_as_silence():
 def queued_bytes_ignore_the_lease():
     with (
         patch.object(Member, "may_send", lambda self, connection: True),
-        patch.object(Member, "linger_ms", lambda self, connection: connections.LINGER_MS),
+        patch.object(Member, "linger_ms", lambda self, connection: leases.LINGER_MS),
     ):
         yield
 
@@ -81,7 +82,10 @@ def reads_starve_applying():
 
 @planted("an event waits for the next ping of its client", within=120, worlds=overload_without_faults)
 def event_waits_for_a_ping():
-    with patch.object(connections, "may_send", lambda connection, now_ms: now_ms < connection.lease_ms):
+    def may_send(connection, now_ms):
+        return now_ms < connection.lease.ends_ms
+
+    with patch.object(connections, "may_send", may_send), patch.object(serving, "may_send", may_send):
         yield
 
 
@@ -91,7 +95,9 @@ def event_extends_a_session():
 
     def flush(self):
         for connection in self._unflushed:
-            if connection.session and self._now_ms() >= connection.heard_ms + leases.lease_ms(4000):
+            if connection.session and self._now_ms() >= connection.lease.heard_ms + leases.lease_duration_ms(
+                4000
+            ):
                 self.leases.on_heard(connection, self._now_ms())
         honest(self)
 

@@ -75,7 +75,9 @@ def test_the_lease_of_an_idle_client_never_lapses():
 
     for _ in range(1000):
         world.run_until(world.schedule.now_ms + 25)
-        assert all(one.pipe.connection.lease_ms > world.schedule.now_ms for one in world.ensemble.clients)
+        assert all(
+            one.pipe.connection.lease.ends_ms > world.schedule.now_ms for one in world.ensemble.clients
+        )
 
 
 def test_a_paused_leader_expires_no_session_that_it_could_not_hear_from():

@@ -4,6 +4,7 @@ import random
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final
 
+from quorate.ensemble import invariants
 from quorate.ensemble.forward import Forward, NotTaken, OnResult, read_forward, write_forward
 from quorate.ensemble.member import Member
 from quorate.ensemble.records import Entry
@@ -88,6 +89,7 @@ class SimMember(Member):
         batches = super().take_turn(log_end, now_ms)
         if self.leader is not None:
             self._spend(self.leader.overlay.changes - before)
+        invariants.check_state(self.connections)
         return batches
 
     def _serve(self) -> None:
@@ -96,7 +98,7 @@ class SimMember(Member):
 
     def _spend(self, changes: int) -> None:
         """Also pays for the steps that clients have had since the last call."""
-        steps = self.connections.share.steps
+        steps = self.connections.serving.share.steps
         work, self._paid_steps = changes + _STEP_WORK * max(0, steps - self._paid_steps), steps
         self._node.spend(work * self._node.options.work_ms)
 

@@ -112,7 +112,7 @@ class Pipe:
     # ---- to the client -------------------------------------------------------------------------------
 
     @property
-    def is_behind(self) -> bool:
+    def is_congested(self) -> bool:
         return self._is_congested or len(self._unsent) > self._queue_limit
 
     def send(self, data: bytes) -> None:

@@ -35,8 +35,9 @@ class Timeliness:
 
     def awaits_leader(self, connection: Connection) -> bool:
         """Whether its last message came so late in the timeout that the leader could not confirm it in time."""
-        ends_ms = connection.confirmed_ms + connection.timeout_ms + grace_ms(connection.timeout_ms) // 2
-        is_late = connection.confirmed_ms < connection.heard_ms > ends_ms - CONFIRMATION_MS
+        lease = connection.lease
+        ends_ms = lease.confirmed_ms + connection.timeout_ms + grace_ms(connection.timeout_ms) // 2
+        is_late = lease.confirmed_ms < lease.heard_ms > ends_ms - CONFIRMATION_MS
         return is_late and self._schedule.now_ms >= ends_ms
 
     def on_disconnect(self, client: str, *, was_connected: bool) -> None:

@@ -1,0 +1,37 @@
+"""The counters that the four letter words report (pure). No decision depends on them."""
+
+import attrs
+
+
+@attrs.define
+class Traffic:
+    """What one connection has exchanged, or all connections since the process started."""
+
+    received: int = 0
+    sent: int = 0
+
+    last_header: bytes = b""
+    """It has the xid and the type of the last request that was answered. Only a single connection keeps it."""
+    last_zxid: int = 0
+    """The tree had this zxid at that answer."""
+    last_answer_ms: int = 0
+
+    writes: int = 0
+    last_write_ms: int = 0
+    """The last write took so long, from its forwarding to its response."""
+    lowest_write_ms: int = 0
+    highest_write_ms: int = 0
+    all_writes_ms: int = 0
+
+    def add_answer(self, header: bytes, zxid: int, now_ms: int) -> None:
+        self.last_header = header
+        self.last_zxid = zxid
+        self.last_answer_ms = now_ms
+
+    def add_write(self, duration_ms: int) -> None:
+        if self.writes == 0 or duration_ms < self.lowest_write_ms:
+            self.lowest_write_ms = duration_ms
+        self.highest_write_ms = max(self.highest_write_ms, duration_ms)
+        self.last_write_ms = duration_ms
+        self.all_writes_ms += duration_ms
+        self.writes += 1

@@ -1,0 +1,133 @@
+"""The invariants of a member's connections (pure). The simulator checks them after each turn of a member.
+
+They say how the parts of a `Connection` relate. `lab/sim/ensemble/laws.py` has the laws of a whole ensemble, such as
+"no session expires while its client believes in it". Each invariant here is a step in the argument for one of those.
+"""
+
+from typing import Final
+
+from quorate.ensemble.connection import Connection
+from quorate.ensemble.connections import Connections
+from quorate.ensemble.leases import Leases, closes_ms, lease_duration_ms
+from quorate.metadata.errors import check
+
+
+def check_state(connections: Connections) -> None:
+    """Checks every open connection.
+
+    Raises:
+        InvariantViolated: an invariant is violated.
+    """
+    for connection in connections.all():
+        for law in LAWS_OF_A_CONNECTION:
+            law(connection)
+        timer_rings_in_time(connection, connections.leases)
+
+
+# ---- the connection ----------------------------------------------------------------------------------
+
+
+def is_open(connection: Connection) -> None:
+    check(not connection.is_closed, "a closed connection is still listed")
+
+
+def has_a_handshake_or_a_session(connection: Connection) -> None:
+    check(
+        (connection.handshake is None) == (connection.session != 0),
+        "a connection has both a handshake and a session, or neither",
+    )
+
+
+# ---- its lease ---------------------------------------------------------------------------------------
+
+
+def signs_of_life_pass_their_stages_in_order(connection: Connection) -> None:
+    lease = connection.lease
+    check(
+        lease.caught_up_ms <= lease.confirmed_ms <= lease.heard_ms,
+        "a sign of life is confirmed before it was heard, or caught up with before it was confirmed",
+    )
+
+
+def lease_counts_from_the_confirmed_sign_of_life(connection: Connection) -> None:
+    """The leader counts the session from the same moment, so the lease ends long before the session can."""
+    lease = connection.lease
+    ends_ms = lease.confirmed_ms + lease_duration_ms(connection.timeout_ms) if connection.session else 0
+    check(lease.ends_ms == ends_ms, "a lease does not count from the confirmed sign of life")
+
+
+def wait_for_the_leader_is_limited(connection: Connection) -> None:
+    """Otherwise the client of a member that is cut off would have no time left to try another one."""
+    lease = connection.lease
+    needs_leader = lease.confirmed_ms < lease.heard_ms or connection.is_gone
+    check(
+        not needs_leader or lease.awaits_leader_since_ms is not None,
+        "a connection waits for the leader without a limit",
+    )
+
+
+def wait_for_records_is_limited(connection: Connection) -> None:
+    """Otherwise a member that stays behind would hold the client's reads for ever."""
+    lease = connection.lease
+    check(
+        lease.caught_up_ms == lease.confirmed_ms or lease.awaits_records_since_ms is not None,
+        "a connection waits for committed records without a limit",
+    )
+
+
+def timer_rings_in_time(connection: Connection, leases: Leases) -> None:
+    check(
+        leases.timer_ms(connection) <= closes_ms(connection),
+        "the timer of a connection rings after it must be closed",
+    )
+
+
+# ---- its queues --------------------------------------------------------------------------------------
+
+
+def forwarded_writes_have_consecutive_numbers(connection: Connection) -> None:
+    """The forwarder finds a write by its number, and the leader accepts no gap."""
+    queue = connection.requests
+    first_number = queue.last_number - len(queue.forwarded) + 1
+    check(
+        [write.number for write in queue.forwarded] == list(range(first_number, queue.last_number + 1)),
+        "the numbers of forwarded writes are not consecutive",
+    )
+
+
+def only_numbered_writes_are_sent(connection: Connection) -> None:
+    """Otherwise the next write would pass for sent, and never reach the leader."""
+    check(
+        connection.delivery.sent_number <= connection.requests.last_number,
+        "a write counts as sent before it has its number",
+    )
+
+
+def request_bytes_are_counted(connection: Connection) -> None:
+    """The limits on a client's memory rest on this count."""
+    queue = connection.requests
+    size_bytes = sum(map(len, queue.waiting)) + sum([len(write.frame) for write in queue.forwarded])
+    if queue.next is not None:
+        size_bytes += len(queue.next.frame)
+    check(queue.size_bytes == size_bytes, "the bytes of unanswered requests are miscounted")
+
+
+def full_connection_has_requests(connection: Connection) -> None:
+    """Only the answer to a request makes the member read the socket again."""
+    check(
+        not connection.is_full or connection.requests.count > 0, "a connection without requests is not read"
+    )
+
+
+LAWS_OF_A_CONNECTION: Final = (
+    is_open,
+    has_a_handshake_or_a_session,
+    signs_of_life_pass_their_stages_in_order,
+    lease_counts_from_the_confirmed_sign_of_life,
+    wait_for_the_leader_is_limited,
+    wait_for_records_is_limited,
+    forwarded_writes_have_consecutive_numbers,
+    only_numbered_writes_are_sent,
+    request_bytes_are_counted,
+    full_connection_has_requests,
+)

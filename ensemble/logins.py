@@ -1,0 +1,124 @@
+"""Who a client is: its logins by `addauth` and by SASL, and whether it may use the tree without one (pure).
+
+A login holds for one connection. It is not replicated: each write carries its connection's identities to the leader.
+"""
+
+import hmac
+import random
+from collections.abc import Collection
+from typing import Final, Protocol
+
+from quorate.ensemble.connection import Connection
+from quorate.ensemble.digest_md5 import DigestLogin, LoginFailed
+from quorate.ensemble.settings import MemberSettings
+from quorate.metadata.zookeeper import messages
+from quorate.metadata.zookeeper.acls import SUPER, Identity, digest_identity
+from quorate.metadata.zookeeper.messages import Auth
+from quorate.metadata.zookeeper.znodes import ErrorCode
+
+_MANY_IDENTITIES: Final = "a connection was closed, because it has too many or too long identities"
+_LOGIN_FAILED: Final = "a connection was closed after a failed login"
+_NO_SASL: Final = "a client tried to log in by SASL, but this member has no users for it"
+_NONCE_BYTES: Final = 24
+
+
+class Output(Protocol):
+    """The part of `Connections` that reaches a client, and the member's log."""
+
+    def send(self, connection: Connection, *pieces: bytes) -> None:
+        """Queues one message."""
+        ...
+
+    def close(self, connection: Connection, last: bytes | None = None) -> None: ...
+
+    def warn(self, event: str, connection: Connection, **details: object) -> None: ...
+
+
+class Logins:
+    """A method for a request returns the pieces of its response, or none if it has closed the connection."""
+
+    def __init__(self, settings: MemberSettings, output: Output, rng: random.Random) -> None:
+        self._settings = settings
+        self._limits = settings.limits
+        self._output = output
+        self._rng = rng
+
+    def admits(self, connection: Connection) -> bool:
+        """Tells whether the client may do more than log in. If not, any other request ends it, even a ping."""
+        required = self._settings.required_schemes
+        return not required or _has_scheme(connection, required)
+
+    def add_auth(self, connection: Connection, xid: int, auth: Auth) -> list[bytes]:
+        """Answers `addauth`. Any password is valid for `digest`: a wrong one gives an identity that no ACL names."""
+        if auth.scheme == "digest" and auth.credential is not None:
+            is_valid = self._add_identity(connection, digest_identity(auth.credential))
+        elif auth.scheme == "x509":
+            is_valid = _has_scheme(connection, ["x509"])
+        else:
+            is_valid = auth.scheme == "ip"  # Every connection has that identity already.
+        if is_valid:
+            return [messages.write_ok(xid, 0)]
+        self._output.close(connection, messages.write_error(xid, 0, ErrorCode.AUTH_FAILED))
+        return []
+
+    def continue_sasl(self, connection: Connection, xid: int, token: bytes) -> list[bytes]:
+        """Answers a client's first SASL message with a challenge, and its second one with the result."""
+        if not self._settings.sasl_users:
+            # As with ZooKeeper, the client decides whether it goes on without a login.
+            self._output.warn(_NO_SASL, connection)
+            return [messages.write_token(xid, 0, None)]
+        try:
+            reply = self._next_token(connection, token)
+        except LoginFailed as error:
+            self._output.warn(_LOGIN_FAILED, connection, why=str(error))
+            reply = None
+        if reply is not None:
+            return [messages.write_token(xid, 0, reply)]
+        is_required = "sasl" in self._settings.required_schemes
+        code = ErrorCode.SESSION_CLOSED_REQUIRE_SASL if is_required else ErrorCode.AUTH_FAILED
+        self._output.close(connection, messages.write_refused_login(xid, code))
+        return []
+
+    def _next_token(self, connection: Connection, token: bytes) -> bytes | None:
+        """Returns the challenge, or the server's proof. Returns None if the connection may have no further identity.
+
+        Raises:
+            LoginFailed: the token is wrong.
+        """
+        login = connection.login
+        connection.login = None  # A challenge is good for one attempt.
+        if _has_scheme(connection, ["sasl"]):
+            raise LoginFailed("it has logged in already")
+        if login is None:
+            connection.login = DigestLogin(self._rng.randbytes(_NONCE_BYTES).hex().encode())
+            return connection.login.challenge()
+        user, proof = login.verify(token, self._settings.sasl_users)
+        is_added = self._add_identity(connection, Identity("sasl", user))
+        return proof if is_added else None
+
+    def _add_identity(self, connection: Connection, identity: Identity) -> bool:
+        """Adds the identity and returns True, unless that exceeds a limit."""
+        if identity in connection.identities:
+            return True
+        logins = sum(known.scheme in ("digest", "sasl") for known in connection.identities)
+        if logins >= self._limits.identities or len(identity.id.encode()) > self._limits.identity_bytes:
+            self._output.warn(_MANY_IDENTITIES, connection, limit=self._limits.identities)
+            return False
+        connection.identities = (*connection.identities, identity)
+        self.grant_super(connection)
+        return True
+
+    def grant_super(self, connection: Connection) -> None:
+        """Adds `SUPER`, which passes every ACL, if the settings give it to one of the connection's identities."""
+        if SUPER not in connection.identities and any(map(self._is_super_user, connection.identities)):
+            connection.identities = (*connection.identities, SUPER)
+
+    def _is_super_user(self, identity: Identity) -> bool:
+        super_digest = self._settings.super_digest
+        if identity.scheme == "digest" and super_digest is not None:
+            return hmac.compare_digest(identity.id.encode(), super_digest.encode())
+        return (identity.scheme, identity.id) in self._settings.super_users
+
+
+def _has_scheme(connection: Connection, schemes: Collection[str]) -> bool:
+    return any(identity.scheme in schemes for identity in connection.identities)
