@@ -55,6 +55,10 @@ class LastingFault:
 
     def run(self, fault: str) -> None:
         world = self._world
+        # Healing does not end a flush that has stalled already. With it, a majority could have faults.
+        stall_ends_ms = max(node.replica.stall_ends_ms for node in world.nodes if node.up)
+        if stall_ends_ms > world.schedule.now_ms:
+            world.run_until(stall_ends_ms)
         leader = self._await_service("before the lasting fault")
         world.marks[f"lasting fault: {fault}"] += 1
         world.trace.fault(leader.name, f"lasting fault: {fault}")

@@ -141,6 +141,8 @@ class SimReplica(Replica):
         """The running flush, and the log end offset at its start."""
         self.flush_on_disk = False
         """Whether that flush has completed. The core may not know yet."""
+        self.stall_ends_ms = 0
+        """The last flush that has stalled completes at this time of the world."""
 
     @property
     def is_suspended(self) -> bool:
@@ -321,6 +323,7 @@ class SimReplica(Replica):
         delay = self._rng.randint(*process.flush_ms)
         if self._happens(process.options.fsync_stalls):
             delay = self._rng.randint(*STALL_MS)
+            self.stall_ends_ms = process.schedule.now_ms + delay
             process.marks["fsync stalls"] += 1
             process.trace.fault(process.name, f"its disk stalls for {delay} ms")
         elif wait_inline and not delay and process.options.flushes_inline:
