@@ -13,8 +13,9 @@ from quorate.controller.handlers.decisions import Decisions, Electorate
 from quorate.controller.handlers.partition_change import Target
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.image.layout import NEW_ISR, NEW_LEADER, NEW_RECOVERY, FlatChange
 from quorate.metadata.image.partition import PartitionRegistration
-from quorate.metadata.image.runs import Flat, in_runs
+from quorate.metadata.image.runs import in_runs
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.protocol.brokers import (
     AlterPartitionRequest,
@@ -37,10 +38,11 @@ class _Alteration:
     context: Context
     sender: int
     decisions: Decisions
-    changes: list[Flat] = attrs.Factory(list)
+    changes: list[FlatChange] = attrs.Factory(list)
     seen: dict[int, set[int]] = attrs.Factory(dict)
+    """The partitions that the request has named so far, by topic id."""
     admitted: set[tuple[int, int]] = attrs.Factory(set)
-    """(broker id, broker epoch) of the members that passed their check."""
+    """The broker id and the broker epoch of each member that has passed its check."""
 
 
 def alter_partition(
@@ -91,36 +93,39 @@ def _alter(
 ) -> AlterPartitionResponsePartitionData:
     if topic is None:
         reject(ErrorCode.unknown_topic_id, "No such topic id.")
-    index, decisions = wanted.partition_index, alteration.decisions
-    if (partition := topic.partition(index)) is None:
+    index = wanted.partition_index
+    partition = topic.partition(index)
+    if partition is None:
         reject(ErrorCode.unknown_topic_or_partition, f"No such partition {topic.name}-{index}.")
-    isr, recovery = tuple([one.broker_id for one in wanted.new_isr_with_epochs]), wanted.leader_recovery_state
+    isr = tuple([member.broker_id for member in wanted.new_isr_with_epochs])
+    recovery = wanted.leader_recovery_state
     _check_epochs(alteration.sender, partition, wanted)
     _check_isr(partition, isr, recovery)
     _check_members(alteration, wanted)
     if recovery == partition.leader_recovery_state:
-        change = decisions.decide(topic.rows[index], isr)
+        change = alteration.decisions.decide(topic.rows[index], isr)
     else:
-        change = decisions.decide_alone(
-            topic.key, index, partition, Target(isr=isr, leader_recovery_state=recovery)
-        )
-    isr, leader, recovery = partition.isr, None, partition.leader_recovery_state
+        target = Target(isr=isr, leader_recovery_state=recovery)
+        change = alteration.decisions.decide_alone(topic.key, index, partition, target)
+
+    new_isr = new_leader = new_recovery = None
     if change is not None:
         alteration.changes.append(change)
-        isr, leader = isr if change[4] is None else change[4], change[5]
-        recovery = recovery if change[9] is None else change[9]
+        new_isr = change[NEW_ISR]
+        new_leader = change[NEW_LEADER]
+        new_recovery = change[NEW_RECOVERY]
     # A change that removes a follower repeats the leader, in order to raise the leader epoch.
-    if leader is not None and leader != partition.leader:
+    if new_leader is not None and new_leader != partition.leader:
         # The change ended a reassignment that removes the sender as leader. It IS written; after this code the sender
         # waits for the metadata.
         reject(ErrorCode.new_leader_elected, "The change made another replica the leader.")
     return AlterPartitionResponsePartitionData(
         partition_index=index,
         leader_id=partition.leader,
-        leader_epoch=partition.leader_epoch + (leader is not None),
-        isr=isr,
-        leader_recovery_state=recovery,
-        partition_epoch=partition.partition_epoch + (change is not None),
+        leader_epoch=partition.leader_epoch if new_leader is None else partition.leader_epoch + 1,
+        isr=partition.isr if new_isr is None else new_isr,
+        leader_recovery_state=partition.leader_recovery_state if new_recovery is None else new_recovery,
+        partition_epoch=partition.partition_epoch if change is None else partition.partition_epoch + 1,
     )
 
 
@@ -153,7 +158,8 @@ def _check_isr(partition: PartitionRegistration, members: tuple[int, ...], state
 
 def _check_members(alteration: _Alteration, wanted: AlterPartitionRequestPartitionData) -> None:
     for member in wanted.new_isr_with_epochs:
-        if (key := (member.broker_id, member.broker_epoch)) in alteration.admitted:
+        key = (member.broker_id, member.broker_epoch)
+        if key in alteration.admitted:
             continue
         broker = alteration.context.broker(member.broker_id)
         if broker is None or broker.fenced or broker.in_controlled_shutdown:

@@ -13,7 +13,8 @@ from quorate.controller.handlers.isr import default_directory
 from quorate.controller.handlers.placement import Candidate, Placer
 from quorate.controller.handlers.result import reject
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.image.runs import PARTITION, Flat, Run, in_version
+from quorate.metadata.image.layout import FULL_VERSION, PARTITION, FlatPartition
+from quorate.metadata.image.runs import Run, in_version
 from quorate.metadata.records import RECOVERED, PartitionRecord
 
 
@@ -70,7 +71,7 @@ class NewPartitions:
         self._context = context
 
     def place(self, count: int, replication_factor: int) -> list[tuple[int, ...]]:
-        """Replicas for new partitions, chosen by the controller.
+        """Chooses the replicas of new partitions.
 
         Raises:
             RequestRejected: INVALID_REPLICATION_FACTOR.
@@ -80,15 +81,30 @@ class NewPartitions:
     def records(
         self, topic_id: UUID, first_partition: int, assignments: Iterable[tuple[int, ...]]
     ) -> Sequence[PartitionRecord | Run]:
-        """The active replicas form the ISR, and the first of them is the leader."""
-        key, active, directory = topic_id.bytes, self._active, self._directories.__getitem__
-        flats: list[Flat] = []
+        """Returns the records of new partitions. The active replicas form the ISR, and the first of them leads."""
+        key = topic_id.bytes
+        active = self._active
+        directory_of = self._directories.__getitem__
+        flats: list[FlatPartition] = []
         for index, replicas in enumerate(assignments, first_partition):
             isr = replicas if active.issuperset(replicas) else tuple(filter(active.__contains__, replicas))
-            places = tuple(map(directory, replicas))
-            flats.append(
-                (PARTITION, 2, index, key, replicas, isr, (), (), isr[0], RECOVERED, 0, 0, places, (), ())
-            )
+            flats.append((
+                PARTITION,
+                FULL_VERSION,
+                index,
+                key,
+                replicas,
+                isr,
+                (),  # removing
+                (),  # adding
+                isr[0],  # leader
+                RECOVERED,
+                0,  # leader epoch
+                0,  # partition epoch
+                tuple(map(directory_of, replicas)),
+                (),  # eligible
+                (),  # last known
+            ))  # fmt: skip
         return in_version(flats, self._context.version_of(PartitionRecord))
 
     @cached_property
@@ -97,7 +113,8 @@ class NewPartitions:
 
     @cached_property
     def _directories(self) -> dict[int, bytes]:
-        return {one.id: default_directory(one).bytes for one in self._context.image.cluster.brokers.values()}
+        brokers = self._context.image.cluster.brokers.values()
+        return {broker.id: default_directory(broker).bytes for broker in brokers}
 
     @cached_property
     def _placer(self) -> Placer:

@@ -9,16 +9,14 @@ from typing import Final
 
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Decisions, Electorate, Rule
-from quorate.controller.handlers.partition_change import UNCHANGED_TARGET, Election, Target
+from quorate.controller.handlers.partition_change import UNCHANGED_TARGET, Election, PartitionView, Target
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.controller.handlers.scans import Slice, partitions_with
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.partition import (
-    PartitionRegistration,
-)
+from quorate.metadata.image.layout import FlatChange
 from quorate.metadata.image.patterns import Trait
-from quorate.metadata.image.runs import Flat, in_runs
+from quorate.metadata.image.runs import in_runs
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.protocol.topics import (
     ElectLeadersRequest,
@@ -55,7 +53,9 @@ def elect_leaders(context: Context, request: ElectLeadersRequest) -> ControllerR
     for topic, partitions in requested:
         outcomes = decisions.elect(topic, partitions)
         if request.topic_partitions is None:
-            outcomes = [o for o in outcomes if o.error_code is not ErrorCode.election_not_needed]
+            outcomes = [
+                outcome for outcome in outcomes if outcome.error_code is not ErrorCode.election_not_needed
+            ]
         if outcomes or request.topic_partitions is not None:
             results.append(ReplicaElectionResult(topic=topic, partition_result=tuple(outcomes)))
     response = ElectLeadersResponse(replica_election_results=tuple(results))
@@ -75,7 +75,7 @@ def _every_partition(context: Context) -> Iterator[tuple[str, Iterable[int]]]:
 
 
 def _named(request: ElectLeadersRequest) -> Iterator[tuple[str, Iterable[int]]]:
-    """Each partition once: a second election would not see the records of the first."""
+    """Yields each partition once, because a second election would not see the records of the first."""
     partitions: dict[str, dict[int, None]] = {}
     for wanted in request.topic_partitions or ():
         partitions.setdefault(wanted.topic, {}).update(dict.fromkeys(wanted.partitions))
@@ -90,12 +90,15 @@ class _Requested(Decisions):
         # Kafka would elect another leader if the preferred one may not lead and the current one may not stay.
         rule = _if_preferred_can_lead(electorate) if election is Election.PREFERRED else _if_leaderless
         super().__init__(electorate, rule, election=election)
-        self.changes: list[Flat] = []
+        self.changes: list[FlatChange] = []
 
     def elect(self, name: str, partitions: Iterable[int]) -> list[PartitionResult]:
-        topic, results = self._context.image.topics.by_name(name), []
+        """Adds the changes of these partitions to `changes`, and returns a result for each partition."""
+        topic = self._context.image.topics.by_name(name)
+        results = []
         for index in partitions:
-            if topic is not None and (change := self.decide(topic.row(index))):
+            change = None if topic is None else self.decide(topic.row(index))
+            if change is not None:
                 self.changes.append(change)
                 self._context.check_record_limit((), len(self.changes), "this election")
                 results.append(PartitionResult(partition_id=index))
@@ -107,9 +110,11 @@ class _Requested(Decisions):
     def _why_not(self, topic: TopicImage | None, name: str, index: int) -> tuple[ErrorCode, str]:
         if topic is None:
             return ErrorCode.unknown_topic_or_partition, f"No such topic as {name}"
-        if (partition := topic.partition(index)) is None:
+        partition = topic.partition(index)
+        if partition is None:
             return ErrorCode.unknown_topic_or_partition, f"No such partition as {name}-{index}"
-        leader, preferred = partition.leader, partition.preferred_replica
+        leader = partition.leader
+        preferred = partition.preferred_replica
         if leader != NO_LEADER and (self._election is Election.UNCLEAN or leader == preferred):
             return ErrorCode.election_not_needed, "Leader election not needed for topic partition."
         if self._election is Election.PREFERRED:
@@ -124,16 +129,17 @@ class _Requested(Decisions):
 
 
 def _if_preferred_can_lead(electorate: Electorate) -> Rule:
-    def target(partition: PartitionRegistration) -> Target | None:
+    def target(partition: PartitionView) -> Target | None:
         preferred = partition.preferred_replica
-        is_complete = preferred in (partition.isr or partition.eligible_leader_replicas)
-        can_lead = partition.leader != preferred and is_complete and electorate.admits(preferred, partition)
-        return UNCHANGED_TARGET if can_lead else None
+        complete = partition.isr if partition.isr else partition.eligible_leader_replicas
+        if partition.leader == preferred or preferred not in complete:
+            return None
+        return UNCHANGED_TARGET if electorate.admits(preferred, partition) else None
 
     return target
 
 
-def _if_leaderless(partition: PartitionRegistration) -> Target | None:
+def _if_leaderless(partition: PartitionView) -> Target | None:
     return UNCHANGED_TARGET if partition.leader == NO_LEADER else None
 
 
@@ -141,12 +147,12 @@ def _if_leaderless(partition: PartitionRegistration) -> Target | None:
 
 
 def find_not_preferred(image: MetadataImage, size: int) -> Iterator[Slice]:
-    """The partitions whose leader is not the preferred replica although that one is in the ISR, a slice at a time."""
+    """Finds the partitions whose preferred replica is in the ISR but does not lead, a slice at a time."""
     return partitions_with(Trait.PREFERRED_WAITS, image, size)
 
 
 def find_leaderless(image: MetadataImage, size: int) -> Iterator[Slice]:
-    """The leaderless partitions, a slice at a time."""
+    """Finds the leaderless partitions, a slice at a time."""
     return partitions_with(Trait.LEADERLESS, image, size)
 
 

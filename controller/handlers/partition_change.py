@@ -33,7 +33,7 @@ eligible.
 
 import enum
 from collections.abc import Callable, Collection, Iterable
-from typing import Final, TypeVar
+from typing import Final, Protocol, TypeVar
 from uuid import UUID
 
 import attrs
@@ -46,7 +46,7 @@ from quorate.metadata.values import value_class
 _T = TypeVar("_T")
 
 NEVER: Final = -1
-"""In place of the time until which a replica has served, if its directory has failed."""
+"""It stands for the time until which a replica has served, if the replica's directory has failed."""
 
 
 class Election(enum.Enum):
@@ -55,6 +55,25 @@ class Election(enum.Enum):
     ONLINE = "online"
     PREFERRED = "preferred"
     UNCLEAN = "unclean"
+
+
+class PartitionView(Protocol):
+    """The part of a `PartitionRegistration` that the rules of `decisions` read.
+
+    It has no epochs, because one decision serves partitions whose epochs differ.
+    """
+
+    @property
+    def replicas(self) -> tuple[int, ...]: ...
+    @property
+    def preferred_replica(self) -> int: ...
+    @property
+    def leader(self) -> int: ...
+    @property
+    def isr(self) -> tuple[int, ...]: ...
+    @property
+    def eligible_leader_replicas(self) -> tuple[int, ...]: ...
+    def directory(self, broker_id: int) -> UUID | None: ...
 
 
 @value_class(kw_only=True)
@@ -113,17 +132,14 @@ def change_partition(
         isr = (_last_member(partition, target, served_until, stopped_uncleanly),)
     goal = _completed(_goal(partition, target, isr))
     candidates = _eligible(partition, goal, min_isr, stopped_uncleanly)
-    if eligible := tuple([replica for replica in candidates if served_until(replica) != NEVER]):
+    eligible = tuple([replica for replica in candidates if served_until(replica) != NEVER])
+    if eligible:
         goal = attrs.evolve(goal, eligible=eligible)
     last_leader = partition.last_known_elr if min_isr is not None else ()
     elected = _elect(partition.leader, goal, may_lead, election, last_leader)
     leader: int | None = None if elected.leader == partition.leader else elected.leader
-    isr, eligible, recovery = goal.isr, goal.eligible, target.leader_recovery_state
-    if elected.unclean:
-        isr, eligible, recovery = (elected.leader,), (), RECOVERING
-    elif not isr and elected.leader != NO_LEADER:
-        isr = (elected.leader,)
-        eligible = () if min_isr is None or min_isr <= 1 else without(eligible, elected.leader)
+    isr, eligible = _after_election(goal, elected, min_isr)
+    recovery = RECOVERING if elected.unclean else target.leader_recovery_state
     if recovery == partition.leader_recovery_state and (leader is None or not elected.unclean):
         recovery = None
     if leader is None and not set(partition.replicas) <= set(goal.replicas):
@@ -150,8 +166,8 @@ def change_partition(
 
 
 def changes_anything(record: PartitionChangeRecord) -> bool:
-    """Whether the record has a change. Without one it would still raise the partition epoch, and an AlterPartition in
-    flight would fail."""
+    """Tells whether the record has a change. Without one it would still raise the partition epoch, and an
+    AlterPartition in flight would fail."""
     return not (
         record.isr is UNCHANGED
         and record.leader is UNCHANGED
@@ -175,7 +191,7 @@ def directories_for(
 ) -> tuple[UUID, ...]:
     """A replica that stays keeps its directory."""
     known = dict(zip(partition.replicas, partition.directories, strict=False))
-    return tuple([known[r] if r in known else directory_of(r) for r in replicas])
+    return tuple([known[replica] if replica in known else directory_of(replica) for replica in replicas])
 
 
 def with_directories(partition: PartitionRegistration, target: Target) -> PartitionRegistration:
@@ -185,8 +201,8 @@ def with_directories(partition: PartitionRegistration, target: Target) -> Partit
     )
 
 
-def awaits_any_member(partition: PartitionRegistration) -> bool:
-    """Whether it is leaderless with several replicas in sync, as after an offline migration."""
+def awaits_any_member(partition: PartitionView) -> bool:
+    """Tells whether a partition is leaderless with several replicas in sync, as after an offline migration."""
     return partition.leader == NO_LEADER and len(partition.isr) > 1
 
 
@@ -206,8 +222,10 @@ def _last_member(
     stopped_uncleanly: Collection[int],
 ) -> int:
     """The member that left last, of those that the target keeps as replicas. One that has lost data comes after all."""
-    staying = [one for one in partition.isr if one in (target.replicas or partition.replicas)]
-    return max(staying or partition.isr, key=lambda one: (one not in stopped_uncleanly, served_until(one)))
+    replicas = target.replicas if target.replicas else partition.replicas
+    staying = [member for member in partition.isr if member in replicas]
+    candidates = staying if staying else partition.isr
+    return max(candidates, key=lambda member: (member not in stopped_uncleanly, served_until(member)))
 
 
 def _goal(partition: PartitionRegistration, target: Target, isr: tuple[int, ...]) -> _Assignment:
@@ -294,6 +312,20 @@ def _elect(
             if may_lead(replica):
                 return _Elected(replica, unclean=True)
     return _Elected(NO_LEADER)
+
+
+def _after_election(
+    goal: _Assignment, elected: _Elected, min_isr: int | None
+) -> tuple[tuple[int, ...], tuple[int, ...]]:
+    """Returns the ISR and the eligible replicas under the elected leader."""
+    if elected.unclean:
+        return (elected.leader,), ()  # the log of this leader counts from now on, and no other replica has it
+    if goal.isr or elected.leader == NO_LEADER:
+        return goal.isr, goal.eligible
+    # An eligible replica was elected. If it may commit alone, the others will miss committed writes.
+    commits_alone = min_isr is None or min_isr <= 1
+    still_eligible = () if commits_alone else without(goal.eligible, elected.leader)
+    return (elected.leader,), still_eligible
 
 
 def _if_changed(new: _T, old: _T) -> _T | Unchanged:

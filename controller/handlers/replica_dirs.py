@@ -15,8 +15,9 @@ from quorate.controller.handlers.partition_change import Target, without
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.cluster import BrokerRegistration
+from quorate.metadata.image.layout import FlatChange
 from quorate.metadata.image.partition import PartitionRegistration
-from quorate.metadata.image.runs import Flat, in_runs
+from quorate.metadata.image.runs import in_runs
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.protocol.brokers import (
     AssignReplicasToDirsRequest,
@@ -63,7 +64,7 @@ class _Assignment:
     """The state of one request: the records so far."""
 
     def __init__(self, context: Context, broker: BrokerRegistration) -> None:
-        self.changes: list[Flat] = []
+        self.changes: list[FlatChange] = []
         self._context = context
         self._with_data = Decisions(Electorate(context))
         self._without_data = Decisions(Electorate(context), stopped_uncleanly=(broker.id,))
@@ -82,18 +83,16 @@ class _Assignment:
         topic = self._context.image.topics.by_id(requested.topic_id)
         partitions = tuple([
             AssignReplicasToDirsResponsePartitionData(
-                partition_index=one.partition_index,
-                error_code=(
-                    ErrorCode.unknown_topic_id
-                    if topic is None
-                    else self._assign(directory, topic, one.partition_index)
-                ),
+                partition_index=wanted.partition_index,
+                error_code=self._assign(directory, topic, wanted.partition_index),
             )
-            for one in requested.partitions
+            for wanted in requested.partitions
         ])  # fmt: skip
         return AssignReplicasToDirsResponseTopicData(topic_id=requested.topic_id, partitions=partitions)
 
-    def _assign(self, directory: UUID, topic: TopicImage, index: int) -> ErrorCode:
+    def _assign(self, directory: UUID, topic: TopicImage | None, index: int) -> ErrorCode:
+        if topic is None:
+            return ErrorCode.unknown_topic_id
         partition = topic.partition(index)
         if partition is None:
             return ErrorCode.unknown_topic_or_partition
@@ -103,25 +102,26 @@ class _Assignment:
             # The second one would not see the record of the first.
             return ErrorCode.invalid_request
         self._seen.add((topic.id, index))
-        places = (partition.directory(self._broker.id) or directory, directory)
-        keeps_data = all(map(self._broker.has_online_directory, places))
-        is_replaced = not self._broker.has_online_directory(places[0])
+        old_directory = partition.directories[partition.replicas.index(self._broker.id)]
+        is_replaced = not self._broker.has_online_directory(old_directory)
+        keeps_data = not is_replaced and self._broker.has_online_directory(directory)
         if is_replaced and recovery.depends_on_inspected_disk(
             self._context.image, partition, self._broker.id
         ):
             # The broker asks again. Meanwhile its empty replica cannot lead, which would empty the others too.
             return ErrorCode.not_leader_or_follower
         target = Target(
-            directories=_with(partition, self._broker.id, directory),
+            directories=_directories_with(partition, self._broker.id, directory),
             isr=None if keeps_data else without(partition.isr, self._broker.id),
         )
         decisions = self._with_data if keeps_data else self._without_data
-        if change := decisions.decide_alone(topic.key, index, partition, target):
+        change = decisions.decide_alone(topic.key, index, partition, target)
+        if change is not None:
             self.changes.append(change)
         return ErrorCode.none
 
 
-def _with(partition: PartitionRegistration, broker_id: int, directory: UUID) -> tuple[UUID, ...]:
+def _directories_with(partition: PartitionRegistration, broker_id: int, directory: UUID) -> tuple[UUID, ...]:
     return tuple([
         directory if replica == broker_id else known
         for replica, known in zip(partition.replicas, partition.directories, strict=True)

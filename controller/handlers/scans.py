@@ -4,17 +4,22 @@ A slice has row numbers. Other operations run between two slices, and a row may 
 whoever takes a slice checks each row again, on the newest image.
 """
 
+from array import array
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Final, TypeAlias
+from typing import Final, TypeAlias, TypeVar
 
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import Pattern, Trait
-from quorate.metadata.image.table import PAGE_ROWS
+from quorate.metadata.image.table import PAGE_ROWS, Table
 
 Slice: TypeAlias = Sequence[int]
 Newest: TypeAlias = Callable[[], MetadataImage]
-Wanted: TypeAlias = Callable[[int, Pattern, int], object]
-"""Takes a row, its pattern and the position of a broker in it."""
+"""It returns the newest image. A search asks for it again at each page, so that it keeps no old image alive."""
+Wanted: TypeAlias = Callable[[Pattern, int], bool]
+"""It takes the pattern of a row and the position of a broker in it, and tells whether the row is wanted."""
+_Replica: TypeAlias = tuple[int, Pattern, int]
+"""A row, its pattern, and the position of a broker in it."""
+_Found = TypeVar("_Found")
 
 WORK_PER_SLICE: Final = 20_000
 """A slice ends after this much searching, even if it is empty. The unit is one replica found: about 0.5 µs."""
@@ -24,42 +29,116 @@ _WIDE_PAGE_BYTES: Final = 2_048
 
 
 def replicas_on(newest: Newest, broker_id: int, wanted: Wanted, size: int) -> Iterator[Slice]:
-    """The wanted rows with a replica on the broker. Each page comes from the newest image, so that none is kept."""
+    """Finds the wanted rows with a replica on the broker, in slices of at most `size`."""
+    pages = (
+        ([row for row, pattern, position in replicas if wanted(pattern, position)], work)
+        for replicas, work in _search(newest, broker_id)
+    )
+    return _limited(pages, size)
 
-    def by_page() -> Iterator[tuple[list[int], int]]:
-        place = 0
-        while place < len(pages := newest().topics.table.pages):
-            first, found = place * PAGE_ROWS, pages[place].replicas_on(broker_id)
-            work = len(found) + len(pages[place].brokers) // _WIDE_PAGE_BYTES * _WORK_PER_PAGE
-            del pages
-            yield [first + slot for slot, pattern, at in found if wanted(first + slot, pattern, at)], work
-            place += 1
 
-    return _limited(by_page(), size)
+def first_replicas_on(image: MetadataImage, broker_id: int, size: int) -> tuple[Slice, Slice]:
+    """Returns the first slice of the rows with a replica on the broker, and those among them that it leads."""
+    replicas = next(_limited(_search(lambda: image, broker_id), size), [])
+    rows = [row for row, _, _ in replicas]
+    led = [row for row, pattern, position in replicas if position == pattern.leader]
+    return rows, led
+
+
+class InSyncSearch:
+    """Finds the partitions that a broker leads, and those that it follows in their ISRs.
+
+    `led` has to visit all replicas of the broker, so it notes the followed ones too, which saves `followed` a second
+    search. Nothing else depends on the order of the two: without complete notes, `followed` searches for itself.
+    """
+
+    def __init__(self, newest: Newest, broker_id: int, size: int) -> None:
+        self._newest = newest
+        self._broker_id = broker_id
+        self._size = size
+        self._followed_rows: Sequence[int] | None = None
+        """All followed rows, once `led` has searched the whole table."""
+
+    def led(self) -> Iterator[Slice]:
+        """Yields the rows that the broker leads."""
+        return _limited(self._led_by_page(), self._size)
+
+    def followed(self) -> Iterator[Slice]:
+        """Yields the rows that have the broker in their ISR, and another leader or none."""
+        if self._followed_rows is None:
+            yield from replicas_on(self._newest, self._broker_id, _follows_in_sync, self._size)
+        else:
+            yield from in_slices(self._followed_rows, self._size)
+
+    def _led_by_page(self) -> Iterator[tuple[list[int], int]]:
+        followed_rows = array("i")
+        for replicas, work in _search(self._newest, self._broker_id):
+            led_rows = []
+            for row, pattern, position in replicas:
+                if position == pattern.leader:
+                    led_rows.append(row)
+                elif _follows_in_sync(pattern, position):
+                    followed_rows.append(row)
+            yield led_rows, work
+        self._followed_rows = followed_rows
+
+
+def _follows_in_sync(pattern: Pattern, position: int) -> bool:
+    return position != pattern.leader and position in pattern.isr
 
 
 def partitions_with(trait: Trait, image: MetadataImage, size: int) -> Iterator[Slice]:
+    """Finds the partitions that have a trait in this image, in slices of at most `size`."""
     table = image.topics.table
-    pages = enumerate(table.pages if table.count(trait) else ())
-    found = ([place * PAGE_ROWS + slot for slot in page.slots_with(trait)] for place, page in pages)
-    return _limited(((rows, _WORK_PER_PAGE if rows else 0) for rows in found), size)
+    if table.count(trait) == 0:
+        return iter(())
+    return _limited(_with_trait_by_page(table, trait), size)
 
 
 def in_slices(rows: Sequence[int], size: int) -> Iterator[Slice]:
-    """It reads `rows` only from the first slice on."""
-    for at in range(0, len(rows), size):
-        yield rows[at : at + size]
+    """Cuts rows that are already known into slices."""
+    for begin in range(0, len(rows), size):
+        yield rows[begin : begin + size]
 
 
-def _limited(pages: Iterable[tuple[list[int], int]], size: int) -> Iterator[Slice]:
-    """`pages`: the rows found in each, and the work of finding them."""
-    rows: list[int] = []
+def _search(newest: Newest, broker_id: int) -> Iterator[tuple[list[_Replica], int]]:
+    """Yields the broker's replicas in each page, with the work of finding them."""
+    page_number = 0
+    while page_number < len(newest().topics.table.pages):
+        yield _search_page(newest().topics.table, page_number, broker_id)
+        page_number += 1
+
+
+def _search_page(table: Table, page_number: int, broker_id: int) -> tuple[list[_Replica], int]:
+    page = table.pages[page_number]
+    first_row = page_number * PAGE_ROWS
+    replicas = [
+        (first_row + slot, pattern, position) for slot, pattern, position in page.replicas_on(broker_id)
+    ]
+    further_pages = len(page.brokers) // _WIDE_PAGE_BYTES
+    return replicas, len(replicas) + further_pages * _WORK_PER_PAGE
+
+
+def _with_trait_by_page(table: Table, trait: Trait) -> Iterator[tuple[list[int], int]]:
+    for page_number, page in enumerate(table.pages):
+        rows = [page_number * PAGE_ROWS + slot for slot in page.slots_with(trait)]
+        work = _WORK_PER_PAGE if rows else 0  # a page with such a row is read a second time
+        yield rows, work
+
+
+def _limited(pages: Iterable[tuple[list[_Found], int]], size: int) -> Iterator[list[_Found]]:
+    """Takes what was found in each page, with the work of finding it, and cuts it into slices.
+
+    A slice ends when it has `size` entries, or after `WORK_PER_SLICE`. It reads no page before it needs it.
+    """
+    pending: list[_Found] = []
     work = 0
-    for found, more in pages:
-        rows += found
-        work += more + _WORK_PER_PAGE
-        while len(rows) >= size or work >= WORK_PER_SLICE:
-            yield rows[:size]
-            rows, work = rows[size:], 0
-    if rows:
-        yield rows
+    for found, page_work in pages:
+        pending += found
+        work += page_work + _WORK_PER_PAGE
+        while len(pending) >= size or work >= WORK_PER_SLICE:
+            yield pending[:size]
+            pending = pending[size:]
+            work = 0
+    if pending:
+        yield pending

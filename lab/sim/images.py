@@ -2,24 +2,22 @@
 
 Every image that a controller commits or a broker publishes must equal the reference at its offset. A broker
 must publish in order, without gaps or repeats. A watcher per broker applies only the deltas and must arrive
-at the same topics. What the table derives from its partitions must equal a rebuild.
+at the same topics. The table of each image must keep its own invariants (`image.invariants`).
 """
 
 import uuid
 from collections import Counter
-from collections.abc import Iterator
 from typing import Any
 
 import attrs
 
 from quorate.broker.loader import Publication
-from quorate.metadata.errors import check
+from quorate.metadata.errors import InvariantViolated, check
 from quorate.metadata.ids import FIRST_OFFSET, Offset
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
+from quorate.metadata.image.invariants import check_state
 from quorate.metadata.image.partition import PartitionRegistration
-from quorate.metadata.image.patterns import FREE, Trait
-from quorate.metadata.image.table import PAGE_ROWS
 from quorate.metadata.image.topics import TopicImage, TopicsImage
 from quorate.metadata.protocol import configs, topics
 from quorate.metadata.records import (
@@ -89,8 +87,8 @@ class ImageLaws:
         self.by_consequences_only = False
         self._at: dict[Offset, MetadataImage] = {FIRST_OFFSET: MetadataImage.EMPTY}
         self._watchers: dict[tuple[str, int], _Watcher] = {}
-        self._rebuilt: dict[str, TopicsImage] = {}
-        """The last topics of each node whose derived state was checked. It takes no part in comparing images."""
+        self._checked: dict[str, TopicsImage] = {}
+        """The last topics of each node whose table was checked. Equal images may have different tables."""
         self._marks = marks
 
     def on_extended(self, batch: RecordBatch) -> None:
@@ -118,9 +116,12 @@ class ImageLaws:
         """Checks the image of a node that has applied all records below `end`."""
         expected = self._at.get(end)  # None: no committed batch ends there
         check(image == expected, f"{who}: the image at offset {end} is not what the log says")
-        if self._rebuilt.get(who) is not image.topics:
-            self._rebuilt[who] = image.topics
-            check(equals_rebuild(image.topics), f"{who}: the table at offset {end} differs from a rebuild")
+        if self._checked.get(who) is not image.topics:
+            self._checked[who] = image.topics
+            try:
+                check_state(image.topics)
+            except InvariantViolated as violation:
+                check(False, f"{who}: the table at offset {end} breaks an invariant: {violation}")
 
     def on_published(self, who: str, incarnation: int, publication: Publication) -> None:
         """Checks an image that a broker publishes."""
@@ -156,48 +157,6 @@ class ImageLaws:
             shown = {str(topic.id): name for name, topic in _topics(watcher.image).items()}
             if shown != watcher.topics:
                 raise_mismatch(who, watcher, watcher.image)
-
-
-def equals_rebuild(image: TopicsImage) -> bool:
-    """Whether the table's counts, the owners of its rows and its full pages follow from the topics' partitions."""
-    pages, counts = image.table.pages, Counter[tuple[Trait, int]]()
-    for topic in image:
-        for _, partition in topic.partitions():
-            counts.update(_traits(partition))
-    owners = {topic.row(index): (topic.key, index) for topic in image for index in topic.indexes()}
-    stored = {
-        place * PAGE_ROWS + slot: (page.topic_ids[slot], page.indexes[slot])
-        for place, page in enumerate(pages)
-        for slot, pattern in enumerate(page.patterns)
-        if pattern is not FREE
-    }
-    rows = Counter(row // PAGE_ROWS for row in owners)
-    full = bytes(rows[place] == PAGE_ROWS for place in range(len(pages)))
-    return (counts, owners, full, len(owners)) == (
-        dict(image.table.counts),
-        stored,
-        image.table.full,
-        image.partition_count,
-    )
-
-
-def _traits(partition: PartitionRegistration) -> Iterator[tuple[Trait, int]]:
-    for broker in partition.replicas:
-        yield Trait.REPLICA, broker
-        if broker not in partition.isr:
-            yield Trait.OUT_OF_SYNC, broker
-        if broker in partition.eligible_leader_replicas:
-            yield Trait.ELIGIBLE, broker
-    if partition.leader < 0:
-        yield Trait.LEADERLESS, NO_LEADER
-    elif partition.leader != partition.preferred_replica:
-        yield Trait.NOT_PREFERRED, NO_LEADER
-        if partition.replicas and partition.preferred_replica in partition.isr:
-            yield Trait.PREFERRED_WAITS, NO_LEADER
-    if partition.eligible_leader_replicas or partition.last_known_elr:
-        yield Trait.HAS_ELR, NO_LEADER
-    if partition.is_reassigning:
-        yield Trait.REASSIGNING, NO_LEADER
 
 
 def _check_leader(which: str, partition: PartitionRegistration) -> None:

@@ -22,12 +22,12 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
 from itertools import accumulate, chain, pairwise
-from typing import Final
+from typing import Final, NamedTuple
 
+from quorate.metadata.image.layout import FULL_VERSION, INDEX, PARTITION, FlatPartition
 from quorate.metadata.image.packed import Block, Part
-from quorate.metadata.image.patterns import Numbers, Pattern, picker
-from quorate.metadata.image.runs import PARTITION, Flat
-from quorate.metadata.image.table import Page
+from quorate.metadata.image.patterns import Pattern, Picker, picker
+from quorate.metadata.image.table import BROKER_BYTES, NO_ROW, Page
 from quorate.metadata.image.topics import MAX_PARTITIONS_PER_TOPIC, TopicImage
 from quorate.metadata.records import RECOVERED, RECOVERING
 from quorate.metadata.records.codec import MalformedRecord
@@ -38,53 +38,93 @@ CHUNK_SLOTS: Final = 64
 
 _WIDE: Final = 255
 _HEAD: Final = struct.Struct(">6Bbiii")
-_WIDE_HEAD: Final = struct.Struct(">B6Hbiii")
+_WIDE_HEAD: Final = struct.Struct(">x6Hbiii")
 _CHUNK_HEAD: Final = struct.Struct(">IH")
 _TOPIC: Final = struct.Struct(">16sHH")
 
 
 def chunk_contents(topic: TopicImage) -> Iterator[bytes]:
-    """The chunks of a topic, without their numbers. A chunk without partitions is empty."""
+    """Yields the chunks of a topic, without their numbers. A chunk without partitions is empty."""
     packed = (_pack_row(page, slot) for page, begin, end in topic.spans() for slot in range(begin, end))
     for first in range(0, len(topic.rows), CHUNK_SLOTS):
-        rows = [b"" if row < 0 else next(packed) for row in topic.rows[first : first + CHUNK_SLOTS]]
+        rows = [b"" if row == NO_ROW else next(packed) for row in topic.rows[first : first + CHUNK_SLOTS]]
         while rows and not rows[-1]:
             rows.pop()
+        if not rows:
+            yield b""
+            continue
         offsets = accumulate(map(len, rows), initial=_CHUNK_HEAD.size + 4 * (len(rows) + 1))
-        yield b"".join([struct.pack(f">H{len(rows) + 1}I", len(rows), *offsets), *rows]) if rows else b""
+        yield b"".join([struct.pack(f">H{len(rows) + 1}I", len(rows), *offsets), *rows])
+
+
+class _RowForm(NamedTuple):
+    """What all rows with one pattern have in common."""
+
+    head: bytes
+    """The bytes before the leader."""
+    pack_numbers: Callable[..., bytes]
+    """It takes the leader, the two epochs, and the brokers of all lists."""
+    pick_brokers: Picker
 
 
 def _pack_row(page: Page, slot: int) -> bytes:
-    pattern, start, epochs = page.patterns[slot], page.starts[slot], page.epochs
-    members, (head, pack, listed) = pattern.read(page.brokers, 4 * start) + pattern.others, _layout(pattern)
-    numbers = pack(members[pattern.leader], epochs[2 * slot], epochs[2 * slot + 1], *listed(members))
+    pattern = page.patterns[slot]
+    start = page.starts[slot]
+    members = pattern.read_replicas(page.brokers, BROKER_BYTES * start) + pattern.others
+    head, pack_numbers, pick_brokers = _row_form(pattern)
+    leader_epoch = page.epochs[2 * slot]
+    partition_epoch = page.epochs[2 * slot + 1]
+    numbers = pack_numbers(members[pattern.leader], leader_epoch, partition_epoch, *pick_brokers(members))
     return head + numbers + b"".join(page.directories[start : start + pattern.size])
 
 
 @lru_cache(256)
-def _layout(pattern: Pattern) -> tuple[bytes, Callable[..., bytes], Callable[[Numbers], Numbers]]:
-    """A row's bytes before the leader, a packer of its numbers, and a picker of its brokers."""
-    lists = (range(pattern.size), *pattern.positions[4:])
+def _row_form(pattern: Pattern) -> _RowForm:
+    lists = (range(pattern.size), *pattern.positions.lists)
     counts = [*map(len, lists)]
-    head = bytes(counts) if max(counts) < _WIDE else struct.pack(">B6H", _WIDE, *counts)
-    return (
-        head + bytes([pattern.positions.recovery]),
-        struct.Struct(f">{3 + sum(counts)}i").pack,
-        picker((*chain(*lists),)),
+    packed_counts = bytes(counts) if max(counts) < _WIDE else struct.pack(">B6H", _WIDE, *counts)
+    return _RowForm(
+        head=packed_counts + bytes([pattern.positions.recovery]),
+        pack_numbers=struct.Struct(f">{3 + sum(counts)}i").pack,
+        pick_brokers=picker(tuple(chain(*lists))),
     )
 
 
-def _unpack_row(key: bytes, index: int, row: bytes) -> Flat:
+def _unpack_row(key: bytes, index: int, row: bytes) -> FlatPartition:
     head = _WIDE_HEAD if row[0] == _WIDE else _HEAD
-    *counts, recovery, leader, leader_epoch, epoch = head.unpack_from(row)[-10:]
-    a, b, c, d, e, f = accumulate(counts)
-    if len(row) != head.size + 4 * f + 16 * a or recovery not in (RECOVERED, RECOVERING):
+    *counts, recovery, leader, leader_epoch, partition_epoch = head.unpack_from(row)
+    replicas_end, isr_end, removing_end, adding_end, eligible_end, broker_count = accumulate(counts)
+    replica_count = replicas_end
+    expected_bytes = head.size + BROKER_BYTES * broker_count + 16 * replica_count
+    if len(row) != expected_bytes or recovery not in (RECOVERED, RECOVERING):
         raise MalformedRecord(f"partition {index} has an impossible row")
-    rest = struct.unpack_from(f">{f}i{'16s' * a}", row, head.size)
+    values = struct.unpack_from(f">{broker_count}i{'16s' * replica_count}", row, head.size)
     return (
-        PARTITION, 2, index, key, rest[:a], rest[a:b], rest[b:c], rest[c:d], leader, recovery, leader_epoch, epoch,
-        rest[f:], rest[d:e], rest[e:f],
-    )  # fmt: skip
+        PARTITION,
+        FULL_VERSION,
+        index,
+        key,
+        values[:replicas_end],
+        values[replicas_end:isr_end],
+        values[isr_end:removing_end],
+        values[removing_end:adding_end],
+        leader,
+        recovery,
+        leader_epoch,
+        partition_epoch,
+        values[broker_count:],  # directories
+        values[adding_end:eligible_end],
+        values[eligible_end:broker_count],  # last known
+    )
+
+
+class _AwaitedTopic(NamedTuple):
+    """A topic of a T block whose chunks have not all been read."""
+
+    name: str
+    key: bytes
+    chunks: deque[tuple[int, int]]
+    """The place within the topic, and the length, of each chunk that is still to come. Empty ones are left out."""
 
 
 class ChunkReader:
@@ -93,20 +133,21 @@ class ChunkReader:
     def __init__(self) -> None:
         self.is_complete = False
         self.chunk_number = 0
-        """Of the last chunk that `read` has yielded."""
-        self._topics: deque[tuple[str, bytes, deque[tuple[int, int]]]] = deque()
-        """Those that wait for chunks, with the place and the length of each."""
+        """The number of the last chunk that `read` has yielded."""
+        self._topics: deque[_AwaitedTopic] = deque()
         self._unread = bytearray()
+        """The bytes of C blocks that do not make a whole chunk yet."""
         self._last_name: str | None = None
 
     def read(self, block: bytes) -> Iterator[Block]:
-        """The chunks that this block completes.
+        """Yields the chunks that this block completes.
 
         Raises:
             MalformedRecord: release 0.2.0 would not have written it.
         """
         kind = block[:1]
-        if self.is_complete or kind not in ((b"C",) if self._topics else (b"T", b"I", b"N")):
+        allowed_kinds = (b"C",) if self._topics else (b"T", b"I", b"N")
+        if self.is_complete or kind not in allowed_kinds:
             raise MalformedRecord(f"a block of kind {kind!r} is unknown or out of order")
         self.is_complete = kind == b"N"
         try:
@@ -119,47 +160,55 @@ class ChunkReader:
             raise MalformedRecord(f"a block of kind {kind!r} cannot be read: {error}") from error
 
     def _read_topics(self, block: bytes) -> None:
-        at = 1
-        while at < len(block):
-            key, name_bytes, chunks = _TOPIC.unpack_from(block, at)
-            at += _TOPIC.size + name_bytes
-            name, lengths = block[at - name_bytes : at].decode(), struct.unpack_from(f">{chunks}I", block, at)
-            at += 4 * chunks
+        position = 1  # after the kind
+        while position < len(block):
+            key, name_bytes, chunk_count = _TOPIC.unpack_from(block, position)
+            position += _TOPIC.size
+            name = block[position : position + name_bytes].decode()
+            position += name_bytes
+            lengths = struct.unpack_from(f">{chunk_count}I", block, position)
+            position += 4 * chunk_count
             if name_bytes > MAX_STRING_BYTES or (self._last_name is not None and name <= self._last_name):
                 raise MalformedRecord(f"the topic name {name!r:.300} is too long, repeated or out of order")
-            if chunks * CHUNK_SLOTS > MAX_PARTITIONS_PER_TOPIC or lengths[-1:] == (0,):
+            if chunk_count * CHUNK_SLOTS > MAX_PARTITIONS_PER_TOPIC or lengths[-1:] == (0,):
                 raise MalformedRecord(f"topic {name!r:.300} has too many chunks, or an empty last one")
             self._last_name = name
-            self._topics.append((name, key, deque(one for one in enumerate(lengths) if one[1])))
+            chunks = deque((place, length) for place, length in enumerate(lengths) if length > 0)
+            self._topics.append(_AwaitedTopic(name, key, chunks))
 
     def _read_chunks(self) -> Iterator[Block]:
         while self._topics:
             name, key, chunks = self._topics[0]
-            if not chunks:
-                yield Block([Part(name, key, 0, 0)], Page())
+            if not chunks:  # the topic has no partitions
+                yield Block([Part(name, key, first=0, size=0)], Page())
             while chunks:
-                if chunks[0][1] > len(self._unread):
+                place, length = chunks[0]
+                if length > len(self._unread):
                     return
-                place, length = chunks.popleft()
+                chunks.popleft()
                 flats = self._read_chunk(key, place, bytes(self._unread[:length]))
                 del self._unread[:length]
-                has_gaps = flats[-1][2] - flats[0][2] >= len(flats)
-                sizes = [(flat[2], 1) for flat in flats] if has_gaps else [(flats[0][2], len(flats))]
-                yield Block([Part(name, key, *one) for one in sizes], Page.of({key: flats}))
+                yield Block(_parts_of(name, key, flats), Page.of({key: flats}))
             self._topics.popleft()
         if self._unread:
             raise MalformedRecord("it has bytes after the last chunk")
 
-    def _read_chunk(self, key: bytes, place: int, chunk: bytes) -> Sequence[Flat]:
+    def _read_chunk(self, key: bytes, place: int, chunk: bytes) -> Sequence[FlatPartition]:
         self.chunk_number, slots = _CHUNK_HEAD.unpack_from(chunk)
-        offsets = (
-            [*struct.unpack_from(f">{slots + 1}I", chunk, _CHUNK_HEAD.size)] if slots <= CHUNK_SLOTS else []
-        )
-        if not (
-            len(offsets) > 1
-            and offsets == sorted(offsets)
-            and _CHUNK_HEAD.size + 4 * len(offsets) == offsets[0] < offsets[-1] == len(chunk)
-        ):
+        if not 0 < slots <= CHUNK_SLOTS:
+            raise MalformedRecord("a chunk has impossible offsets")
+        offsets = [*struct.unpack_from(f">{slots + 1}I", chunk, _CHUNK_HEAD.size)]
+        rows_begin = _CHUNK_HEAD.size + 4 * len(offsets)
+        if offsets != sorted(offsets) or not rows_begin == offsets[0] < offsets[-1] == len(chunk):
             raise MalformedRecord("a chunk has impossible offsets")
         rows = enumerate(pairwise(offsets), place * CHUNK_SLOTS)
         return [_unpack_row(key, index, chunk[begin:end]) for index, (begin, end) in rows if begin < end]
+
+
+def _parts_of(name: str, key: bytes, flats: Sequence[FlatPartition]) -> list[Part]:
+    """Returns one part for the partitions of a chunk, or one for each if their numbers have gaps."""
+    first = flats[0][INDEX]
+    last = flats[-1][INDEX]
+    if last - first + 1 == len(flats):
+        return [Part(name, key, first, size=len(flats))]
+    return [Part(name, key, flat[INDEX], size=1) for flat in flats]

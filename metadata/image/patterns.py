@@ -5,6 +5,9 @@ ISR [5, 3] and leader 5. A million partitions with three replicas share some doz
 pattern is therefore worked out once, and not for each partition. The order of an ISR counts, so partitions with eight
 or more replicas may each have a pattern of their own, of about 800 bytes.
 
+A position counts among the partition's *members*: first its replicas, then any other brokers that it names, and last
+NO_LEADER. So the members of the first example are (7, 4, 9, -1), and without a leader its pattern has "leader 3".
+
 Rows point to their patterns, which have no numbers that could run out. A pattern is freed when neither a row nor a
 bounded cache has it, and any thread may read it. Equal patterns are one object unless two threads make them at once;
 nothing but speed and memory depends on that.
@@ -17,49 +20,62 @@ from struct import Struct
 from typing import Final, NamedTuple, TypeAlias
 from weakref import WeakValueDictionary
 
-from quorate.metadata.image.runs import NO_ELR, Flat
+from quorate.metadata.image.layout import (
+    ADDING,
+    ELIGIBLE,
+    ISR,
+    LEADER,
+    NO_ELR,
+    RECOVERY,
+    REMOVING,
+    REPLICAS,
+    FlatPartition,
+)
 from quorate.metadata.memo import ENTRY_BYTES, Memo
 from quorate.metadata.records import NO_LEADER, RECOVERED
 
 Numbers: TypeAlias = tuple[int, ...]
+"""Brokers, or their positions."""
+Picker: TypeAlias = Callable[[Numbers], Numbers]
+"""It takes the members of a partition, and returns the brokers at certain positions."""
 
 MAX_LIST: Final = 2**16 - 1
-"""The most brokers in one list of a partition. Snapshots and digests count them in 16 bits."""
+"""One list of a partition has at most so many brokers, because snapshots and digests count them in 16 bits."""
 NOBODY: Final = (NO_LEADER,)
-_PICK_NONE: Final = itemgetter(slice(0))
+"""`Positions.others` has this value if a partition names no broker beside its replicas, which is usual."""
+WHOLE_PARTITION: Final = -1
+"""A trait of the partition is listed with this position. It selects the last member, which is always NO_LEADER."""
 
 
 class Trait(enum.IntEnum):
     """What the table counts. The first three are traits of a replica, the others of a partition."""
 
     REPLICA = enum.auto()
+    """Every replica has this trait."""
     OUT_OF_SYNC = enum.auto()
     ELIGIBLE = enum.auto()
     LEADERLESS = enum.auto()
     NOT_PREFERRED = enum.auto()
-    """It has a leader other than its first replica."""
+    """The partition has a leader other than its first replica."""
     PREFERRED_WAITS = enum.auto()
-    """The same, although the first replica is in the ISR."""
+    """The partition has a leader other than its first replica, although that replica is in the ISR."""
     HAS_ELR = enum.auto()
-    """It has eligible leader replicas, or last known ones."""
+    """The partition has eligible leader replicas, or last known ones."""
     REASSIGNING = enum.auto()
 
 
-_OF_PARTITIONS: Final = tuple(one for one in Trait if one > Trait.ELIGIBLE)
-_REPLICA_BITS: Final = {Trait.OUT_OF_SYNC: 0x40, Trait.ELIGIBLE: 0x80}
-_BOTH_BITS: Final = sum(_REPLICA_BITS.values())
-_HAS_BIT: Final = {
-    one: bytes(mark & bit and 0xFF for mark in range(256)) for one, bit in _REPLICA_BITS.items()
-}
+_Traits: TypeAlias = frozenset[tuple[Trait, int]]
+"""Each trait comes with the position that has it."""
 
 
 class Positions(NamedTuple):
-    """The value of a pattern. A position counts among the partition's *members*: its replicas, then `others`."""
+    """The value of a pattern. The leader and the five lists are given as positions among the members."""
 
     size: int
     """The number of replicas."""
     leader: int
     recovery: int
+    """The leader recovery state."""
     others: Numbers
     """The ids of brokers that are named but hold no replica, such as a removed last leader; then NO_LEADER."""
     isr: Numbers
@@ -67,6 +83,11 @@ class Positions(NamedTuple):
     adding: Numbers = ()
     eligible: Numbers = ()
     last_known: Numbers = ()
+
+    @property
+    def lists(self) -> tuple[Numbers, ...]:
+        """The five lists of positions, in the order in which records and snapshots have them."""
+        return self.isr, self.removing, self.adding, self.eligible, self.last_known
 
 
 class Pattern:
@@ -80,7 +101,7 @@ class Pattern:
         "others",
         "pickers",
         "positions",
-        "read",
+        "read_replicas",
         "size",
         "traits",
         "weight",
@@ -88,117 +109,200 @@ class Pattern:
 
     def __init__(self, positions: Positions) -> None:
         self.positions: Final = positions
+        # Loops over many rows read these four, and a slot is faster than the field of a tuple.
         self.size: Final = positions.size
         self.leader: Final = positions.leader
         self.others: Final = positions.others
         self.isr: Final = positions.isr
-        traits, marks, read = _SHARED[self.size, _traits(positions)]
-        self.read: Final = read
-        """Reads the replicas of a row from a page's brokers."""
-        self.pickers: Final = tuple(map(picker, positions[4:]))
-        """They take the members, and return the ISR and the four lists after it."""
-        self.traits: Final = traits
-        """(trait, position) of all but REPLICA. A trait of the partition has the last position, -1."""
-        self.marks: Final = marks
-        """The traits as bytes, which can be joined and counted for many rows at once. Each replica has one byte, with
-        the bits of `_REPLICA_BITS`. Then each trait of the partition has one, with its number."""
-        self.weight: Final = 48 + 22 * self.size + 4 * sum(map(len, positions[3:]))
+        shared = _SHARED[self.size, _traits(positions)]
+        self.read_replicas: Final = shared.read_replicas
+        """It takes a page's column `brokers` and the byte at which a row begins, and returns the row's replicas."""
+        self.pickers: Final = tuple(map(picker, positions.lists))
+        """There is one picker for each of `Positions.lists`."""
+        self.traits: Final = shared.traits
+        """The traits other than REPLICA, each with a replica's position or with `WHOLE_PARTITION`."""
+        self.marks: Final = shared.marks
+        """The traits as bytes, which `traits_of` joins and counts for many rows at once."""
+        listed = sum(map(len, positions.lists), len(positions.others))
+        self.weight: Final = _ROW_BYTES + _REPLICA_BYTES * self.size + _LISTED_BYTES * listed
         """The most bytes that a row with this pattern adds to a snapshot."""
 
 
-def picker(positions: Numbers) -> Callable[[Numbers], Numbers]:
-    """A function from the members to those at these positions."""
+# A row weighs most if its pattern and its directories are new to its block of the snapshot (see `packed`).
+_ROW_BYTES: Final = 48
+_REPLICA_BYTES: Final = 22
+_LISTED_BYTES: Final = 4
+_PICK_NONE: Final = itemgetter(slice(0))
+
+
+def picker(positions: Numbers) -> Picker:
+    """Returns a function from the members to the tuple of those at these positions."""
     if len(positions) > 1:
         return itemgetter(*positions)
-    return itemgetter(slice(positions[0], positions[0] + 1)) if positions else _PICK_NONE
+    if not positions:
+        return _PICK_NONE
+    (position,) = positions
+    return itemgetter(slice(position, position + 1))  # a single index would give a broker, and not a tuple
+
+
+# --- traits -------------------------------------------------------------------------------------------------
+
+# A pattern's marks have one byte for each replica, in which these bits may be set. Then each trait of the partition
+# has a byte with its number, which is below both bits and above 0. So the two kinds of byte cannot be confused.
+_REPLICA_BITS: Final = {Trait.OUT_OF_SYNC: 0x40, Trait.ELIGIBLE: 0x80}
+_BOTH_BITS: Final = sum(_REPLICA_BITS.values())
+_PARTITION_TRAITS: Final = tuple(trait for trait in Trait if trait > Trait.ELIGIBLE)
+_MARK_TO_MASK: Final = {
+    trait: bytes(0xFF if mark & bit else 0 for mark in range(256)) for trait, bit in _REPLICA_BITS.items()
+}
+"""Each value is a table for `bytes.translate`, which turns a mark into 0xFF if it has the trait's bit."""
 
 
 def traits_of(patterns: list[Pattern]) -> tuple[dict[Trait, int], dict[Trait, bytes]]:
-    """How many of these rows have each trait, and which of their replicas (0xFF or 0 each). Without absent traits."""
-    marks = b"".join([one.marks for one in patterns])
-    present = [one for one, bit in _REPLICA_BITS.items() if bit in marks or _BOTH_BITS in marks]
-    counts = {one: marks.count(one) for one in _OF_PARTITIONS if one in marks}
-    return counts, {one: marks.translate(_HAS_BIT[one], bytes(_OF_PARTITIONS)) for one in present}
+    """Returns the traits of many rows, and leaves out those that no row has.
 
-
-_Traits: TypeAlias = frozenset[tuple[Trait, int]]
-
-
-def _traits(of: Positions) -> _Traits:
-    is_leaderless = of.leader >= of.size and of.others[of.leader - of.size] < 0
-    of_partition = {
-        Trait.LEADERLESS: is_leaderless,
-        Trait.NOT_PREFERRED: not is_leaderless and (of.leader or not of.size),
-        Trait.PREFERRED_WAITS: not is_leaderless and of.leader and of.size and 0 in of.isr,
-        Trait.HAS_ELR: of.eligible or of.last_known,
-        Trait.REASSIGNING: of.removing or of.adding,
+    For each trait of partitions, the first result has the number of rows with it. For each trait of replicas, the
+    second has a mask with one byte per replica, which is 0xFF if the replica has the trait and 0 if not.
+    """
+    marks = b"".join([pattern.marks for pattern in patterns])
+    counts = {trait: marks.count(trait) for trait in _PARTITION_TRAITS if trait in marks}
+    masks = {
+        trait: marks.translate(_MARK_TO_MASK[trait], delete=bytes(_PARTITION_TRAITS))
+        for trait, bit in _REPLICA_BITS.items()
+        if bit in marks or _BOTH_BITS in marks
     }
-    return frozenset([
-        *[(Trait.OUT_OF_SYNC, position) for position in set(range(of.size)).difference(of.isr)],
-        *[(Trait.ELIGIBLE, position) for position in of.eligible if position < of.size],
-        *[(trait, -1) for trait, applies in of_partition.items() if applies],
-    ])  # fmt: skip
+    return counts, masks
 
 
-def _shared(key: tuple[int, _Traits]) -> tuple[_Traits, bytes, Callable[[bytearray, int], Numbers]]:
-    """What patterns with this size and these traits have in common."""
-    size, traits = key
-    marks = [sum(bit for one, bit in _REPLICA_BITS.items() if (one, at) in traits) for at in range(size)]
-    marks += [one for one in _OF_PARTITIONS if (one, -1) in traits]
-    return traits, bytes(marks), Struct(f">{size}i").unpack_from
+def _traits(positions: Positions) -> _Traits:
+    size = positions.size
+    traits = [(Trait.OUT_OF_SYNC, position) for position in set(range(size)).difference(positions.isr)]
+    traits += [(Trait.ELIGIBLE, position) for position in positions.eligible if position < size]
+    is_led_by_replica = positions.leader < size
+    if not is_led_by_replica and positions.others[positions.leader - size] < 0:
+        traits.append((Trait.LEADERLESS, WHOLE_PARTITION))
+    elif not is_led_by_replica or positions.leader != 0:
+        traits.append((Trait.NOT_PREFERRED, WHOLE_PARTITION))
+        if size > 0 and 0 in positions.isr:
+            traits.append((Trait.PREFERRED_WAITS, WHOLE_PARTITION))
+    if positions.eligible or positions.last_known:
+        traits.append((Trait.HAS_ELR, WHOLE_PARTITION))
+    if positions.removing or positions.adding:
+        traits.append((Trait.REASSIGNING, WHOLE_PARTITION))
+    return frozenset(traits)
 
 
-_SHARED: Final = Memo(_shared, lambda key, _: ENTRY_BYTES * (4 + key[0]))
+class _Shared(NamedTuple):
+    """The fields that patterns of one size and with the same traits share, in order to save memory."""
+
+    traits: _Traits
+    marks: bytes
+    read_replicas: Callable[[bytearray, int], Numbers]
+
+
+def _shared(size_and_traits: tuple[int, _Traits]) -> _Shared:
+    size, traits = size_and_traits
+    marks = [
+        sum(bit for trait, bit in _REPLICA_BITS.items() if (trait, position) in traits)
+        for position in range(size)
+    ]
+    marks += [trait for trait in _PARTITION_TRAITS if (trait, WHOLE_PARTITION) in traits]
+    return _Shared(traits, bytes(marks), Struct(f">{size}i").unpack_from)
+
+
+def _shared_bytes(size_and_traits: tuple[int, _Traits], _value: _Shared) -> int:
+    size, _ = size_and_traits
+    return ENTRY_BYTES * (4 + size)
+
+
+_SHARED: Final = Memo(_shared, _shared_bytes)
+
+# --- finding a pattern --------------------------------------------------------------------------------------
+
 _ALIVE: Final = WeakValueDictionary[Positions, Pattern]()
+"""It has every pattern that is in use, so that `PATTERNS` finds the same objects again after it has been emptied."""
 
 
 def _interned(positions: Positions) -> Pattern:
-    return _ALIVE.get(positions) or _ALIVE.setdefault(positions, Pattern(positions))
+    pattern = _ALIVE.get(positions)
+    if pattern is None:
+        pattern = _ALIVE.setdefault(positions, Pattern(positions))
+    return pattern
 
 
-def _bytes_of(_key: object, pattern: Pattern) -> int:
+def _pattern_bytes(_key: object, pattern: Pattern) -> int:
+    """Estimates the memory that a cache keeps alive with this pattern."""
     return 4 * ENTRY_BYTES + 12 * pattern.weight
 
 
-PATTERNS: Final = Memo[Positions, Pattern](_interned, _bytes_of)
-FREE: Final = Pattern(Positions(0, 0, RECOVERED, NOBODY, ()))
-"""Marks a row without a partition."""
-_HEALTHY: Final = Memo[int, Pattern](
-    lambda size: PATTERNS[Positions(size, 0, RECOVERED, NOBODY, tuple(range(size)))], _bytes_of
-)
+def _healthy(size: int) -> Pattern:
+    return PATTERNS[Positions(size, leader=0, recovery=RECOVERED, others=NOBODY, isr=tuple(range(size)))]
 
 
-def pattern_of(flat: Flat) -> Pattern:
-    """The pattern of a Partition record."""
-    replicas = flat[4]
-    size = len(replicas)
-    leader = flat[8]
-    is_led = size and leader != NO_LEADER
-    if is_led and flat[5:10] == (replicas, (), (), replicas[0], RECOVERED) and flat[13:] in NO_ELR:
-        return _HEALTHY[size]
-    lists = (*flat[5:8], *flat[13:])
-    others = (*sorted({leader}.union(*lists).difference(replicas, NOBODY)), NO_LEADER)
+PATTERNS: Final = Memo[Positions, Pattern](_interned, _pattern_bytes)
+"""`PATTERNS[positions]` is the pattern with this value."""
+FREE: Final = Pattern(Positions(size=0, leader=0, recovery=RECOVERED, others=NOBODY, isr=()))
+"""It marks a row without a partition. It is not in `PATTERNS`, so a partition without replicas has another object."""
+_HEALTHY: Final = Memo[int, Pattern](_healthy, _pattern_bytes)
+
+
+def pattern_of(flat: FlatPartition) -> Pattern:
+    """Returns the pattern of a Partition record."""
+    replicas = flat[REPLICAS]
+    leader = flat[LEADER]
+    # Nearly every partition is healthy: its first replica leads, all are in sync, and nothing else is going on.
+    if (
+        replicas
+        and replicas[0] == leader != NO_LEADER
+        and flat[ISR] == replicas
+        and flat[RECOVERY] == RECOVERED
+        and not flat[REMOVING]
+        and not flat[ADDING]
+        and flat[ELIGIBLE:] in NO_ELR
+    ):
+        return _HEALTHY[len(replicas)]
+    lists = (flat[ISR], flat[REMOVING], flat[ADDING], *flat[ELIGIBLE:])
+    strangers = {leader}.union(*lists).difference(replicas, NOBODY)
+    others = (*sorted(strangers), NO_LEADER)
     members = replicas + others
-    position = dict(zip(members[::-1], range(len(members))[::-1], strict=True)).__getitem__  # the first wins
-    placed = [brokers and tuple(map(position, brokers)) for brokers in lists]
-    # An imported assignment may have a replica -1, which must not pass for the leader.
-    leader_position = len(members) - 1 if leader == NO_LEADER else position(leader)
-    return PATTERNS[Positions(size, leader_position, flat[9], others, *placed)]
+    # An imported assignment may list a broker twice. The dict is filled backwards, so that its first position counts.
+    position_of = dict(zip(reversed(members), reversed(range(len(members))), strict=True)).__getitem__
+    placed = [tuple(map(position_of, brokers)) if brokers else () for brokers in lists]
+    # It may also have a replica -1, which must not pass for the leader.
+    leader_position = len(members) - 1 if leader == NO_LEADER else position_of(leader)
+    return PATTERNS[Positions(len(replicas), leader_position, flat[RECOVERY], others, *placed)]
 
+
+# --- from one pattern to the next ---------------------------------------------------------------------------
 
 _Change: TypeAlias = tuple[Pattern, Numbers | None, int | None, Numbers | None, Numbers | None]
+"""A pattern, and the new positions of its ISR, leader, eligible and last known replicas. None means unchanged."""
 _Successor: TypeAlias = tuple[Pattern, list[tuple[Trait, int, int]]]
+"""The next pattern, and how its traits differ: each is a trait, its position, and 1 if gained or -1 if lost."""
 
 
 def _successor(change: _Change) -> _Successor:
-    before, *given = change
-    fields = zip(("isr", "leader", "eligible", "last_known"), given, strict=True)
-    after = PATTERNS[before.positions._replace(**{name: new for name, new in fields if new is not None})]  # type: ignore[arg-type]
-    if max(map(len, after.positions[3:])) > MAX_LIST:
+    before, isr, leader, eligible, last_known = change
+    old = before.positions
+    new = old._replace(
+        isr=old.isr if isr is None else isr,
+        leader=old.leader if leader is None else leader,
+        eligible=old.eligible if eligible is None else eligible,
+        last_known=old.last_known if last_known is None else last_known,
+    )
+    if max(map(len, (new.others, *new.lists))) > MAX_LIST:
         raise ValueError("a list is too long")
-    return after, [(*trait, 1 if trait in after.traits else -1) for trait in before.traits ^ after.traits]
+    after = PATTERNS[new]
+    gained = [(trait, position, 1) for trait, position in after.traits - before.traits]
+    lost = [(trait, position, -1) for trait, position in before.traits - after.traits]
+    return after, gained + lost
 
 
-SUCCESSORS: Final = Memo(_successor, lambda key, value: _bytes_of(key, key[0]) + _bytes_of(key, value[0]))
-"""From a pattern and the new positions of ISR, leader, eligible and last known replicas (None: unchanged), to the next
-pattern and the traits that it gains (1) or loses (-1)."""
+def _successor_bytes(change: _Change, successor: _Successor) -> int:
+    before, *_ = change
+    after, _ = successor
+    return _pattern_bytes(change, before) + _pattern_bytes(change, after)
+
+
+SUCCESSORS: Final = Memo(_successor, _successor_bytes)
+"""`SUCCESSORS[change]` is the pattern after a change. It raises ValueError if a list would exceed `MAX_LIST`."""

@@ -27,32 +27,24 @@ class SortedKeys(Generic[K]):
         return chain.from_iterable(self._pages)
 
     def starting_at(self, key: K) -> Iterator[K]:
-        """The keys that are not below this one."""
-        for page in map(self._pages.__getitem__, range(_page_of(self._pages, key), len(self._pages))):
+        """Yields the keys that are not below this one."""
+        for page_number in range(_page_of(self._pages, key), len(self._pages)):
+            page = self._pages[page_number]
             yield from page[bisect_left(page, key) :]
 
     def floor(self, key: K) -> K | None:
-        """The highest key that is not above this one."""
-        page = self._pages[_page_of(self._pages, key)] if self._pages else ()
-        return page[at - 1] if (at := bisect_right(page, key)) else None
+        """Returns the highest key that is not above this one, or None if all are."""
+        if not self._pages:
+            return None
+        page = self._pages[_page_of(self._pages, key)]
+        count_not_above = bisect_right(page, key)
+        return page[count_not_above - 1] if count_not_above else None
 
     def changed(self, removed: Iterable[K], added: Iterable[K]) -> "SortedKeys[K]":
         """Removes keys that are present, then adds keys that are absent."""
         pages = list(self._pages)
-        gone, at = sorted(removed), 0
-        while at < len(gone):
-            place = _page_of(pages, gone[at])
-            end = bisect_right(gone, pages[place][-1], at + 1)
-            kept = [*pages[place]]
-            for key in gone[at:end]:
-                del kept[bisect_left(kept, key)]
-            pages[place : place + 1], at = [tuple(kept)] if kept else [], end
-        new, at = sorted(added), 0
-        while at < len(new):
-            place = _page_of(pages, new[at])
-            end = bisect_left(new, pages[place + 1][0], at + 1) if place + 1 < len(pages) else len(new)
-            page = tuple(sorted(chain(*pages[place : place + 1], new[at:end])))
-            pages[place : place + 1], at = [page] if len(page) < 2 * _PAGE_KEYS else _in_pages(page), end
+        _remove(pages, sorted(removed))
+        _insert(pages, sorted(added))
         return SortedKeys(tuple(pages))
 
     def extended(self, keys: Iterable[K]) -> "SortedKeys[K]":
@@ -60,9 +52,42 @@ class SortedKeys(Generic[K]):
         return SortedKeys((*self._pages, *_in_pages(tuple(keys))))
 
 
+def _remove(pages: list[tuple[K, ...]], keys: list[K]) -> None:
+    """Removes sorted keys, with one copy of each page that has some."""
+    begin = 0
+    while begin < len(keys):
+        page_number = _page_of(pages, keys[begin])
+        kept = [*pages[page_number]]
+        end = bisect_right(keys, kept[-1], begin + 1)
+        for key in keys[begin:end]:
+            del kept[bisect_left(kept, key)]
+        if kept:
+            pages[page_number] = tuple(kept)
+        else:
+            del pages[page_number]
+        begin = end
+
+
+def _insert(pages: list[tuple[K, ...]], keys: list[K]) -> None:
+    """Inserts sorted keys, with one copy of each page that gets some."""
+    begin = 0
+    while begin < len(keys):
+        page_number = _page_of(pages, keys[begin])
+        end = len(keys)
+        if page_number + 1 < len(pages):
+            first_of_next_page = pages[page_number + 1][0]
+            end = bisect_left(keys, first_of_next_page, begin + 1)
+        present = pages[page_number] if pages else ()
+        merged = tuple(sorted(chain(present, keys[begin:end])))
+        replacements = [merged] if len(merged) < 2 * _PAGE_KEYS else _in_pages(merged)
+        pages[page_number : page_number + 1] = replacements
+        begin = end
+
+
 def _page_of(pages: Sequence[tuple[K, ...]], key: K) -> int:
+    """Returns the number of the last page whose first key is not above this one, or 0 if there is none."""
     return max(bisect_right(pages, key, key=itemgetter(0)) - 1, 0)
 
 
 def _in_pages(keys: tuple[K, ...]) -> list[tuple[K, ...]]:
-    return [keys[at : at + _PAGE_KEYS] for at in range(0, len(keys), _PAGE_KEYS)]
+    return [keys[begin : begin + _PAGE_KEYS] for begin in range(0, len(keys), _PAGE_KEYS)]

@@ -24,158 +24,203 @@ topics. A page stores its rows column by column:
 - **Rows are used again.** The rows of a deleted topic are FREE, and new partitions take the lowest free rows. So row
   numbers depend on what a node has seen, and take no part in comparing images. A topic that fills gaps may have no
   two rows side by side. So replay visits each of its pages once (`by_page`), and snapshots read it in steps.
+
+A row's number is `page_number * PAGE_ROWS + slot`. `Page` and `Table` state their invariants, and
+`invariants.check_state` checks them for every image in the simulator.
 """
 
 from array import array
 from bisect import bisect_right
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import accumulate, chain, compress
-from struct import pack, unpack
+from itertools import accumulate, chain
+from struct import pack
 from sys import byteorder
-from typing import ClassVar, Final, TypeAlias
+from typing import ClassVar, Final, NamedTuple, TypeAlias
 
 import attrs
 from immutables import Map
 
 from quorate.metadata.ids import uuid_from_bytes
+from quorate.metadata.image import layout
+from quorate.metadata.image.counting import count_traits
+from quorate.metadata.image.layout import FULL_VERSION, PARTITION, Brokers, FlatPartition
 from quorate.metadata.image.partition import LAST_EPOCH, PartitionRegistration
 from quorate.metadata.image.patch import patched
-from quorate.metadata.image.patterns import FREE, SUCCESSORS, Numbers, Pattern, Trait, pattern_of, traits_of
-from quorate.metadata.image.runs import PARTITION, Flat
+from quorate.metadata.image.patterns import (
+    FREE,
+    NOBODY,
+    SUCCESSORS,
+    WHOLE_PARTITION,
+    Pattern,
+    Trait,
+    pattern_of,
+)
 from quorate.metadata.memo import Memo, small_entry
 from quorate.metadata.records import NO_LEADER
 from quorate.metadata.values import value_class
 
 PAGE_ROWS: Final = 128
+NO_ROW: Final = -1
+"""It stands in a topic's list of rows where a partition number is missing."""
+BROKER_BYTES: Final = 4
 SHARED_IDS: Final = Memo[bytes, bytes](bytes, small_entry)
-"""Makes equal directory ids one object, so that a replica costs only a pointer."""
+"""It makes equal directory ids one object, so that a replica costs only a pointer."""
 
 _directory: Final = Memo(uuid_from_bytes, small_entry).__getitem__
-"""A cluster may have more directories than `uuid_from_bytes` keeps."""
+"""Directories have a cache of their own, because a cluster may have more than `uuid_from_bytes` keeps."""
 _FREED_AT_ONCE: Final = 8 * PAGE_ROWS
 _COUNTED_AT_ONCE: Final = 16_384
-"""Rows and their replicas. Counting them takes a few milliseconds."""
-_RARE: Final = 40
-"""A broker is rare if it has less than one in so many replicas."""
-
-
-def int_array(numbers: Sequence[int]) -> "array[int]":
-    """`array` itself parses a format string for each number."""
-    return array("i", pack(f"{len(numbers)}i", *numbers))
-
-
-def shifted(starts: "array[int]", by: int) -> "array[int]":
-    """Adds to all numbers at once, as digits of one integer. Numbers and sums must be from 0 to 2**31 - 1."""
-    total = int.from_bytes(starts, byteorder) + by * int.from_bytes(array("i", [1]) * len(starts), byteorder)
-    return array("i", total.to_bytes(4 * len(starts), byteorder))
+"""Counting so many rows and replicas takes a few milliseconds."""
 
 
 @attrs.define(eq=False, repr=False)
 class Page:
-    """Rows, by their *slots* from 0. Only its maker may change a page, and only until a `Table` has it."""
+    """Rows, by their *slots* from 0. Only its maker may change a page, and only until a `Table` has it.
+
+    Invariants: every column has an entry for each row, or for each replica. A FREE row keeps its old entries in all
+    columns but `patterns`, until a new partition overwrites them.
+    """
 
     topic_ids: list[bytes] = attrs.Factory(list)
     indexes: "array[int]" = attrs.Factory(lambda: array("i"))
+    """The number of each row's partition within its topic."""
     starts: "array[int]" = attrs.Factory(lambda: array("i", [0]))
-    """The place of each row's first replica in the next two columns, and their end."""
+    """The replicas of a row are those from `starts[slot]` up to `starts[slot + 1]` in the next two columns.
+
+    Invariant: it ascends from 0 to the number of replicas, by the size of the pattern for each row that is not FREE.
+    """
     brokers: bytearray = attrs.Factory(bytearray)
-    """Four bytes each, big-endian."""
+    """The broker of each replica, in `BROKER_BYTES` bytes, big-endian."""
     directories: list[bytes] = attrs.Factory(list)
+    """The log directory of each replica."""
     patterns: list[Pattern] = attrs.Factory(list)
     epochs: "array[int]" = attrs.Factory(lambda: array("i"))
-    """The leader epoch and the partition epoch of each row."""
+    """A row has its leader epoch at `2 * slot`, and its partition epoch after that."""
 
     @staticmethod
-    def of(by_topic: Mapping[bytes, Sequence[Flat]]) -> "Page":
-        """The rows of these Partition records. Each record must have a directory for each replica."""
+    def of(by_topic: Mapping[bytes, Sequence[FlatPartition]]) -> "Page":
+        """Makes a page, of any length, from Partition records. Each must have a directory for each replica."""
         flats = [*chain(*by_topic.values())]
-        fields = [*zip(*flats, strict=False)]  # the records may have different versions
-        starts = int_array([*accumulate(map(len, fields[4]), initial=0)])
+        by_field = [*zip(*flats, strict=False)]  # the records may have different versions
+        replica_lists = by_field[layout.REPLICAS]
+        starts = int_array([*accumulate(map(len, replica_lists), initial=0)])
+        epoch_pairs = zip(by_field[layout.LEADER_EPOCH], by_field[layout.PARTITION_EPOCH], strict=True)
         return Page(
-            [*chain(*[[topic_id] * len(own) for topic_id, own in by_topic.items()])],
-            int_array(fields[2]),
-            starts,
-            bytearray(pack(f">{starts[-1]}i", *chain(*fields[4]))),
-            [*map(SHARED_IDS.__getitem__, chain(*fields[12]))],
-            [*map(pattern_of, flats)],
-            int_array([*chain(*zip(fields[10], fields[11], strict=True))]),
+            # The ids come from the keys, so that all rows of a topic share one object.
+            topic_ids=[*chain(*[[topic_id] * len(records) for topic_id, records in by_topic.items()])],
+            indexes=int_array(by_field[layout.INDEX]),
+            starts=starts,
+            brokers=bytearray(pack(f">{starts[-1]}i", *chain(*replica_lists))),
+            directories=[*map(SHARED_IDS.__getitem__, chain(*by_field[layout.DIRECTORIES]))],
+            patterns=[*map(pattern_of, flats)],
+            epochs=int_array([*chain(*epoch_pairs)]),
         )
 
     def partition(self, slot: int) -> PartitionRegistration:
-        pattern, start = self.patterns[slot], self.starts[slot]
-        replicas = pattern.read(self.brokers, 4 * start)
+        """Returns a row as an object."""
+        pattern = self.patterns[slot]
+        start = self.starts[slot]
+        replicas = pattern.read_replicas(self.brokers, BROKER_BYTES * start)
         members = replicas + pattern.others
-        isr, removing, adding, eligible, last_known = pattern.pickers
+        pick_isr, pick_removing, pick_adding, pick_eligible, pick_last_known = pattern.pickers
         return PartitionRegistration(
-            replicas, tuple(map(_directory, self.directories[start : start + pattern.size])),
-            isr(members), removing(members), adding(members), eligible(members), last_known(members),
-            members[pattern.leader], pattern.positions.recovery, self.epochs[2 * slot], self.epochs[2 * slot + 1],
-        )  # fmt: skip
+            replicas,
+            tuple(map(_directory, self.directories[start : start + pattern.size])),
+            pick_isr(members),
+            pick_removing(members),
+            pick_adding(members),
+            pick_eligible(members),
+            pick_last_known(members),
+            members[pattern.leader],
+            pattern.positions.recovery,
+            self.epochs[2 * slot],
+            self.epochs[2 * slot + 1],
+        )
 
-    def flat(self, slot: int) -> Flat:
-        """The row as a Partition record of version 2."""
-        pattern, start = self.patterns[slot], self.starts[slot]
-        replicas = pattern.read(self.brokers, 4 * start)
+    def flat(self, slot: int) -> FlatPartition:
+        """Returns a row as a flat Partition record."""
+        pattern = self.patterns[slot]
+        start = self.starts[slot]
+        replicas = pattern.read_replicas(self.brokers, BROKER_BYTES * start)
         members = replicas + pattern.others
-        isr, removing, adding, eligible, last_known = pattern.pickers
+        pick_isr, pick_removing, pick_adding, pick_eligible, pick_last_known = pattern.pickers
         return (
-            PARTITION, 2, self.indexes[slot], self.topic_ids[slot], replicas, isr(members), removing(members),
-            adding(members), members[pattern.leader], pattern.positions.recovery, self.epochs[2 * slot],
-            self.epochs[2 * slot + 1], tuple(self.directories[start : start + pattern.size]), eligible(members),
-            last_known(members),
-        )  # fmt: skip
+            PARTITION,
+            FULL_VERSION,
+            self.indexes[slot],
+            self.topic_ids[slot],
+            replicas,
+            pick_isr(members),
+            pick_removing(members),
+            pick_adding(members),
+            members[pattern.leader],
+            pattern.positions.recovery,
+            self.epochs[2 * slot],
+            self.epochs[2 * slot + 1],
+            tuple(self.directories[start : start + pattern.size]),
+            pick_eligible(members),
+            pick_last_known(members),
+        )
 
     def replicas_on(self, broker_id: int) -> list[tuple[int, Pattern, int]]:
-        """(slot, pattern, the broker's position) of each row with a replica on the broker."""
-        wanted, find, starts, found = broker_id.to_bytes(4, signed=True), self.brokers.find, self.starts, []
-        at = find(wanted)
-        while at >= 0:
-            if at % 4:  # the end of one id and the beginning of the next
-                at = find(wanted, at + 1)
+        """Returns the slot, the pattern and the broker's position for each row with a replica on the broker."""
+        wanted = broker_id.to_bytes(BROKER_BYTES, signed=True)
+        find = self.brokers.find
+        starts = self.starts
+        found = []
+        byte = find(wanted)
+        while byte >= 0:
+            if (
+                byte % BROKER_BYTES
+            ):  # the end of one id and the beginning of the next look like the wanted one
+                byte = find(wanted, byte + 1)
                 continue
-            slot = bisect_right(starts, at // 4) - 1
-            if (pattern := self.patterns[slot]) is not FREE:
-                found.append((slot, pattern, at // 4 - starts[slot]))
-            at = find(wanted, 4 * starts[slot + 1])
+            replica = byte // BROKER_BYTES
+            slot = bisect_right(starts, replica) - 1
+            pattern = self.patterns[slot]
+            if pattern is not FREE:
+                found.append((slot, pattern, replica - starts[slot]))
+            # The search goes on in the next row, so that a row which lists the broker twice is found once.
+            byte = find(wanted, BROKER_BYTES * starts[slot + 1])
         return found
 
     def slots_with(self, trait: Trait) -> list[int]:
-        """The slots of the partitions that have this trait."""
-        wanted = {one for one in set(self.patterns) if (trait, -1) in one.traits and one is not FREE}
-        return [slot for slot, one in enumerate(self.patterns) if one in wanted] if wanted else []
+        """Returns the slots of the partitions that have this trait."""
+        wanted = {pattern for pattern in set(self.patterns) if (trait, WHOLE_PARTITION) in pattern.traits}
+        wanted.discard(FREE)
+        if not wanted:
+            return []
+        return [slot for slot, pattern in enumerate(self.patterns) if pattern in wanted]
 
     def write(self, slot: int, source: "Page", begin: int, end: int) -> None:
-        """Copies these rows of another page to the slots from `slot` on. The page grows if need be."""
-        stop, starts = min(slot + end - begin, len(self.patterns)), self.starts
-        old_first, old_end, first, last = starts[slot], starts[stop], source.starts[begin], source.starts[end]
+        """Copies the rows from `begin` up to `end` of another page to the slots from `slot` on.
+
+        They replace the rows that are there, which may have other numbers of replicas. The page grows if need be.
+        """
+        stop = min(slot + end - begin, len(self.patterns))
         self.topic_ids[slot:stop] = source.topic_ids[begin:end]
         self.indexes[slot:stop] = source.indexes[begin:end]
-        self.brokers[4 * old_first : 4 * old_end] = source.brokers[4 * first : 4 * last]
-        self.directories[old_first:old_end] = source.directories[first:last]
         self.patterns[slot:stop] = source.patterns[begin:end]
         self.epochs[2 * slot : 2 * stop] = source.epochs[2 * begin : 2 * end]
-        if growth := (last - first) - (old_end - old_first):
-            starts[stop:] = shifted(starts[stop:], growth)
-        starts[slot:stop] = shifted(source.starts[begin:end], old_first - first)
+
+        old_first = self.starts[slot]
+        old_end = self.starts[stop]
+        source_first = source.starts[begin]
+        source_end = source.starts[end]
+        new_brokers = source.brokers[BROKER_BYTES * source_first : BROKER_BYTES * source_end]
+        self.brokers[BROKER_BYTES * old_first : BROKER_BYTES * old_end] = new_brokers
+        self.directories[old_first:old_end] = source.directories[source_first:source_end]
+
+        # The replicas of the later rows have moved by the growth, and the copied ones by the distance of the copy.
+        growth = (source_end - source_first) - (old_end - old_first)
+        if growth:
+            self.starts[stop:] = shifted(self.starts[stop:], growth)
+        self.starts[slot:stop] = shifted(source.starts[begin:end], old_first - source_first)
 
 
-_NO_ROWS: Final = Page()
+_EMPTY_PAGE: Final = Page()
 """All tables share it for their emptied pages, so no edit may own it."""
-Span: TypeAlias = tuple[Page, int, int]
-"""A page, and the beginning and the end of consecutive slots."""
-
-
-def columns(spans: Iterable[Span]) -> tuple[list[Pattern], "array[int]", bytearray, list[bytes]]:
-    """The patterns, epochs, brokers and directories of all these rows."""
-    patterns, epochs, brokers, directories = list[Pattern](), array("i"), bytearray(), list[bytes]()
-    for page, begin, end in spans:
-        first, last = page.starts[begin], page.starts[end]
-        patterns += page.patterns[begin:end]
-        epochs += page.epochs[2 * begin : 2 * end]
-        brokers += page.brokers[4 * first : 4 * last]
-        directories += page.directories[first:last]
-    return patterns, epochs, brokers, directories
 
 
 @value_class(eq=False, unsafe_hash=False, repr=False)
@@ -185,272 +230,364 @@ class Table:
     EMPTY: ClassVar["Table"]
 
     pages: Sequence[Page]
+    """Invariants: a page has at most `PAGE_ROWS` rows. It has a partition or no rows at all, and the last has one."""
     full: bytes
-    """A byte for each page, which is 1 if it has no room for a row."""
+    """Invariant: each page has a byte here, which is 1 if the page has `PAGE_ROWS` partitions, and else 0."""
     counts: Map[tuple[Trait, int], int]
-    """By trait and broker; without zeros. A partition from ZooKeeper may list a broker twice. That broker's counts
-    can then be too high, which costs a needless search."""
+    """How many of a broker's replicas have a trait. The traits of partitions are counted under NO_LEADER.
+
+    Invariant: it equals a count of the rows, and has no zeros. A partition from ZooKeeper may list a broker twice. The
+    second listing counts as a replica that is out of sync, which costs a needless search.
+    """
 
     def count(self, trait: Trait, broker_id: int = NO_LEADER) -> int:
-        """How many partitions have this trait, or how many of the broker's replicas."""
+        """Returns how many partitions have this trait, or how many of the broker's replicas."""
         return self.counts.get((trait, broker_id), 0)
 
     def count_in_sync(self, broker_id: int) -> int:
+        """Returns how many ISRs have a replica on the broker."""
         return self.count(Trait.REPLICA, broker_id) - self.count(Trait.OUT_OF_SYNC, broker_id)
 
     def size(self, row: int) -> int:
-        """The number of a partition's replicas; 0 for row -1."""
-        return self.pages[row // PAGE_ROWS].patterns[row % PAGE_ROWS].size if row >= 0 else 0
+        """Returns the number of a partition's replicas, or 0 for NO_ROW."""
+        if row == NO_ROW:
+            return 0
+        return self.pages[row // PAGE_ROWS].patterns[row % PAGE_ROWS].size
 
     def partition(self, row: int) -> PartitionRegistration | None:
-        """None: the row is free."""
-        place, slot = divmod(row, PAGE_ROWS)
-        patterns = self.pages[place].patterns if 0 <= place < len(self.pages) else ()
-        return (
-            self.pages[place].partition(slot) if slot < len(patterns) and patterns[slot] is not FREE else None
-        )
+        """Returns the partition in a row, or None if the row is free or does not exist."""
+        page_number, slot = divmod(row, PAGE_ROWS)
+        if not 0 <= page_number < len(self.pages):
+            return None
+        page = self.pages[page_number]
+        if slot >= len(page.patterns) or page.patterns[slot] is FREE:
+            return None
+        return page.partition(slot)
 
 
 Table.EMPTY = Table((), b"", Map())
 
 
-def in_pages(rows: Sequence[int]) -> Iterator[tuple[int, int, int]]:
-    """Cuts row numbers into (page number, first slot, end slot). It skips -1, and cuts there too."""
-    at = 0
-    while at < len(rows):
-        if (row := rows[at]) < 0:
-            at += 1
-            continue
-        place, slot = divmod(row, PAGE_ROWS)
-        count = min(PAGE_ROWS - slot, len(rows) - at)
-        if type(rows) is not range:
-            room, count = count, 1
-            while count < room and rows[at + count] == row + count:
-                count += 1
-        yield place, slot, slot + count
-        at += count
-
-
-def by_page(rows: Sequence[int]) -> Mapping[int, Sequence[int]]:
-    """page number -> the slots of these rows. It skips -1."""
-    if type(rows) is range:
-        return {place: range(begin, end) for place, begin, end in in_pages(rows)}
-    slots = defaultdict[int, list[int]](list)
-    for row in rows:
-        slots[row // PAGE_ROWS].append(row % PAGE_ROWS)
-    slots.pop(-1, None)
-    return slots
-
-
 class TableEdit:
-    """Makes the next table. It copies a page's columns when it first writes to them."""
+    """Makes the next table. It copies a page's columns when it first writes to them, so the base stays as it was.
+
+    Two kinds of work are put off, because they are cheaper for many rows at once: freeing rows, and counting traits.
+    So the invariants of a `Table` hold again only after `finish`.
+    """
 
     def __init__(self, base: Table) -> None:
         self.pages = [*base.pages]
         self._base = base
         self._full = bytearray(base.full)
         self._own_states: set[int] = set()
+        """The numbers of the pages whose `patterns` and `epochs` are copies, which this edit may change."""
         self._own_assignments: set[int] = set()
-        self._traits: defaultdict[tuple[Trait, int], int] = defaultdict(int)
-        """The changes of the counts."""
+        """The numbers of the pages whose other columns are copies too. Invariant: all are in `_own_states`."""
+        self._count_changes: defaultdict[tuple[Trait, int], int] = defaultdict(int)
+        """What `finish` adds to the counts of the base."""
         self._uncounted = defaultdict[int, tuple[list[Pattern], bytearray]](lambda: ([], bytearray()))
-        """By sign: the patterns and brokers of rows that `_traits` does not have yet."""
+        """The patterns and brokers of rows that came (key 1) or went (key -1), and are not in `_count_changes` yet."""
         self._removed: Sequence[int] = ()
+        """The rows that were removed, but are not FREE yet."""
 
     def add(self, new: Page) -> Sequence[int]:
         """Writes all these rows to the lowest free ones, and returns their numbers."""
         self.free_removed()
+        count = len(new.patterns)
         taken: list[range] = []
-        begin, count = 0, len(new.patterns)
+        begin = 0
         while begin < count:
-            if (place := self._full.find(0)) < 0:
-                place = len(self.pages)
-                self.pages.append(Page())
-                self._full.append(0)
-            page = self._with_own_assignments(place)
-            slot, stop = _room(page.patterns)
-            end = min(begin + stop - slot, count)
-            page.write(slot, new, begin, end)
-            self._full[place] = len(page.patterns) == PAGE_ROWS and FREE not in page.patterns[stop - 1 :]
-            taken.append(range(first := place * PAGE_ROWS + slot, first + end - begin))
+            page_number = self._first_page_with_room()
+            page = self._with_own_assignments(page_number)
+            gap = _first_gap(page.patterns)
+            end = min(begin + len(gap), count)
+            page.write(gap.start, new, begin, end)
+            # The gap was the first, and is filled from its start. If a slot is still free, one from its last on is.
+            has_free_slot = FREE in page.patterns[gap.stop - 1 :]
+            self._full[page_number] = len(page.patterns) == PAGE_ROWS and not has_free_slot
+            first_row = page_number * PAGE_ROWS + gap.start
+            taken.append(range(first_row, first_row + end - begin))
             begin = end
         self._count(new, range(count), 1)
-        rows = range(taken[0].start, taken[-1].stop) if taken else range(0)
-        return rows if len(rows) == count else array("i", chain(*taken))
+        return _joined(taken, count)
 
     def replace(self, row: int, new: Page) -> None:
         """Replaces a row by the only one of `new`."""
-        place, slot = divmod(row, PAGE_ROWS)
-        self._count(self.pages[place], [slot], -1)
-        self._with_own_assignments(place).write(slot, new, 0, 1)
+        page_number, slot = divmod(row, PAGE_ROWS)
+        self._count(self.pages[page_number], [slot], -1)
+        self._with_own_assignments(page_number).write(slot, new, 0, 1)
         self._count(new, [0], 1)
 
     def remove(self, rows: Sequence[int]) -> None:
-        """Neighbouring topics are freed together, so the last rows stay in `pages` until `free_removed`."""
-        last = self._removed
-        if type(last) is range and type(rows) is range and last.stop == rows.start:
-            self._removed = range(last.start, rows.stop)
+        """Removes rows. Neighbouring topics are freed together, so the last rows stay until `free_removed`."""
+        earlier = self._removed
+        if type(earlier) is range and type(rows) is range and earlier.stop == rows.start:
+            rows = range(earlier.start, rows.stop)
         else:
             self.free_removed()
-            self._removed = rows
-        if len(rows := self._removed) >= _FREED_AT_ONCE:
-            cut = len(rows) - (rows[-1] + 1) % PAGE_ROWS  # a page that is freed in two parts is copied
-            self._removed = rows[:cut]
-            self.free_removed()
-            self._removed = rows[cut:]
+        if len(rows) >= _FREED_AT_ONCE:
+            # The rows of the last page wait for their neighbours, because a page that is freed in two parts is copied.
+            cut = len(rows) - (rows[-1] + 1) % PAGE_ROWS
+            self._free(rows[:cut])
+            rows = rows[cut:]
+        self._removed = rows
 
     def free_removed(self) -> None:
-        rows, self._removed = self._removed, ()
-        for place, slots in by_page(rows).items():
-            self._count(page := self.pages[place], slots, -1)
-            if not (is_empty := len(slots) == len(page.patterns)):
-                patterns = self._with_own_states(place).patterns
-                for slot in slots:
-                    patterns[slot] = FREE
-                is_empty = patterns == [FREE] * len(patterns)
-            if is_empty:
-                self.pages[place] = _NO_ROWS
-                self._own_states.discard(place)
-                self._own_assignments.discard(place)
-            self._full[place] = False
+        """Marks all removed rows as FREE. Whoever searches `pages` calls this first."""
+        self._free(self._removed)
+        self._removed = ()
 
     def change(
         self,
         row: int,
-        isr: Numbers | None,
+        isr: Brokers | None,
         leader: int | None,
-        eligible: Numbers | None,
-        last_known: Numbers | None,
+        eligible: Brokers | None,
+        last_known: Brokers | None,
     ) -> bool:
-        """A shortcut for `merge` and `replace`; None is "unchanged". False: it does not apply, and did nothing."""
-        place, slot = divmod(row, PAGE_ROWS)
-        page = self._with_own_states(place)
-        pattern, epochs, at = page.patterns[slot], page.epochs, 2 * slot
-        if len(pattern.others) > 1 or epochs[at] == LAST_EPOCH or epochs[at + 1] == LAST_EPOCH:
+        """Tries to change a row by going from its pattern to the next. An argument of None means unchanged.
+
+        This is a shortcut for `merge` and `replace`. In unusual cases it leaves the row alone, and returns False.
+        """
+        page_number, slot = divmod(row, PAGE_ROWS)
+        page = self._with_own_states(page_number)
+        pattern = page.patterns[slot]
+        epochs = page.epochs
+        leader_epoch_at = 2 * slot
+        partition_epoch_at = leader_epoch_at + 1
+        if pattern.others != NOBODY:
+            return False  # the change may drop a broker from `others`, which would move the positions
+        if epochs[leader_epoch_at] == LAST_EPOCH or epochs[partition_epoch_at] == LAST_EPOCH:
             return False
-        members = pattern.read(page.brokers, 4 * page.starts[slot]) + pattern.others
-        position = members.index
-        if leader == NO_LEADER and position(NO_LEADER) < pattern.size:  # a replica -1: see `pattern_of`
-            return False
+        members = pattern.read_replicas(page.brokers, BROKER_BYTES * page.starts[slot]) + NOBODY
+        position_of = members.index
+        if leader == NO_LEADER and position_of(NO_LEADER) < pattern.size:
+            return False  # a replica -1 would pass for the leader
         try:
-            page.patterns[slot], traits = SUCCESSORS[
+            successor, trait_changes = SUCCESSORS[
                 pattern,
-                isr and tuple(map(position, isr)),
-                None if leader is None else position(leader),
-                eligible and tuple(map(position, eligible)),
-                last_known and tuple(map(position, last_known)),
+                tuple(map(position_of, isr)) if isr else isr,
+                None if leader is None else position_of(leader),
+                tuple(map(position_of, eligible)) if eligible else eligible,
+                tuple(map(position_of, last_known)) if last_known else last_known,
             ]
-        except ValueError:  # the change names a broker that is no replica, or too many
-            return False
+        except ValueError:
+            return False  # the change names a broker that is no replica, or too many brokers
+        page.patterns[slot] = successor
         if leader is not None:
-            epochs[at] += 1
-        epochs[at + 1] += 1
-        for trait, member, sign in traits:
-            self._traits[trait, members[member]] += sign
+            epochs[leader_epoch_at] += 1
+        epochs[partition_epoch_at] += 1
+        for trait, position, sign in trait_changes:
+            self._count_changes[trait, members[position]] += sign
         return True
 
-    def clear_elr(self, place: int, slots: Sequence[int]) -> Sequence[int]:
-        """As `change` to no eligible and last known replicas, for many rows: one record may clear a million.
+    def clear_elr(self, page_number: int, slots: Sequence[int]) -> Sequence[int]:
+        """Empties the eligible and last known replicas of many rows, since one record may clear a million.
 
-        Returns the slots to which it does not apply.
+        Like `change`, it leaves unusual rows alone. It returns their slots.
         """
-        page = self._with_own_states(place)
-        patterns, epochs, rest = page.patterns, page.epochs, []
-        usual = [one for one in set(map(patterns.__getitem__, slots)) if len(one.others) == 1]
-        cleared = {one: SUCCESSORS[one, None, None, (), ()][0] for one in usual}
+        page = self._with_own_states(page_number)
+        patterns = page.patterns
+        epochs = page.epochs
+        cleared: dict[Pattern, Pattern] = {}
+        for pattern in set(map(patterns.__getitem__, slots)):
+            if pattern.others == NOBODY:
+                cleared[pattern], _ = SUCCESSORS[pattern, None, None, (), ()]
         self._count(page, slots, -1)
+        unusual = []
         for slot in slots:
-            if (pattern := cleared.get(patterns[slot])) and (epoch := epochs[2 * slot + 1]) != LAST_EPOCH:
-                patterns[slot], epochs[2 * slot + 1] = pattern, epoch + 1
+            successor = cleared.get(patterns[slot])
+            partition_epoch_at = 2 * slot + 1
+            if successor is None or epochs[partition_epoch_at] == LAST_EPOCH:
+                unusual.append(slot)
             else:
-                rest.append(slot)
+                patterns[slot] = successor
+                epochs[partition_epoch_at] += 1
         self._count(page, slots, 1)
-        return rest
+        return unusual
 
     def finish(self) -> Table:
-        """The edit must not be used afterwards."""
+        """Returns the new table. The edit must not be used afterwards, because the table has its pages."""
         self.free_removed()
         while self.pages and not self.pages[-1].patterns:
             self.pages.pop()
         for sign in [*self._uncounted]:
             self._count_noted(sign)
-        before = self._base.counts
-        counts = {key: before.get(key, 0) + more or None for key, more in self._traits.items()}
-        return Table(self.pages, bytes(self._full[: len(self.pages)]), patched(before, counts))
+        new_counts: dict[tuple[Trait, int], int | None] = {}
+        for key, difference in self._count_changes.items():
+            count = self._base.counts.get(key, 0) + difference
+            new_counts[key] = count if count else None  # None removes the key
+        return Table(self.pages, bytes(self._full[: len(self.pages)]), patched(self._base.counts, new_counts))
+
+    def _first_page_with_room(self) -> int:
+        """Returns the number of that page. If all pages are full, it appends one."""
+        page_number = self._full.find(0)
+        if page_number >= 0:
+            return page_number
+        self.pages.append(Page())
+        self._full.append(0)
+        return len(self.pages) - 1
+
+    def _free(self, rows: Sequence[int]) -> None:
+        for page_number, slots in by_page(rows).items():
+            page = self.pages[page_number]
+            self._count(page, slots, -1)
+            self._full[page_number] = False
+            is_empty = len(slots) == len(page.patterns)  # then the page need not be copied
+            if not is_empty:
+                patterns = self._with_own_states(page_number).patterns
+                for slot in slots:
+                    patterns[slot] = FREE
+                is_empty = patterns == [FREE] * len(patterns)
+            if is_empty:
+                self.pages[page_number] = _EMPTY_PAGE
+                self._own_states.discard(page_number)
+                self._own_assignments.discard(page_number)
 
     def _count(self, page: Page, slots: Sequence[int], sign: int) -> None:
         """Notes rows that come (1) or go (-1). Many are counted together, because each count visits every broker."""
-        (patterns, ids), brokers, starts = self._uncounted[sign], page.brokers, page.starts
+        patterns, brokers = self._uncounted[sign]
+        starts = page.starts
         if len(slots) == len(page.patterns):
             patterns += page.patterns
-            ids += brokers
+            brokers += page.brokers
         elif type(slots) is range:
             patterns += page.patterns[slots.start : slots.stop]
-            ids += brokers[4 * starts[slots.start] : 4 * starts[slots.stop]]
+            brokers += page.brokers[BROKER_BYTES * starts[slots.start] : BROKER_BYTES * starts[slots.stop]]
         else:
             for slot in slots:
                 patterns.append(page.patterns[slot])
-                ids += brokers[4 * starts[slot] : 4 * starts[slot + 1]]
-        if len(patterns) + len(ids) // 4 >= _COUNTED_AT_ONCE:
+                brokers += page.brokers[BROKER_BYTES * starts[slot] : BROKER_BYTES * starts[slot + 1]]
+        if len(patterns) + len(brokers) // BROKER_BYTES >= _COUNTED_AT_ONCE:
             self._count_noted(sign)
 
     def _count_noted(self, sign: int) -> None:
-        patterns, ids = self._uncounted.pop(sign)
-        counts, masks = traits_of(patterns)
-        for trait, rows in counts.items():
-            self._traits[trait, NO_LEADER] += sign * rows
-        for trait, brokers in zip((Trait.REPLICA, *masks), count_brokers(ids, masks.values()), strict=True):
-            for broker_id, replicas in brokers.items():
-                self._traits[trait, broker_id] += sign * replicas
+        patterns, brokers = self._uncounted.pop(sign)
+        for trait, broker_id, count in count_traits(patterns, brokers):
+            self._count_changes[trait, broker_id] += sign * count
 
-    def _with_own_states(self, place: int) -> Page:
-        page = self.pages[place]
-        if place not in self._own_states:
-            self._own_states.add(place)
-            page = self.pages[place] = Page(
-                page.topic_ids, page.indexes, page.starts, page.brokers, page.directories,
-                page.patterns[:], page.epochs[:],
-            )  # fmt: skip
+    def _with_own_states(self, page_number: int) -> Page:
+        """Returns the page with columns `patterns` and `epochs` that this edit may change."""
+        page = self.pages[page_number]
+        if page_number not in self._own_states:
+            self._own_states.add(page_number)
+            page = Page(
+                page.topic_ids,
+                page.indexes,
+                page.starts,
+                page.brokers,
+                page.directories,
+                page.patterns[:],
+                page.epochs[:],
+            )
+            self.pages[page_number] = page
         return page
 
-    def _with_own_assignments(self, place: int) -> Page:
-        page = self._with_own_states(place)
-        if place not in self._own_assignments:
-            self._own_assignments.add(place)
-            page.topic_ids, page.indexes, page.starts = page.topic_ids[:], page.indexes[:], page.starts[:]
-            page.brokers, page.directories = page.brokers[:], page.directories[:]
+    def _with_own_assignments(self, page_number: int) -> Page:
+        """Returns the page with columns that this edit may all change."""
+        page = self._with_own_states(page_number)
+        if page_number not in self._own_assignments:
+            self._own_assignments.add(page_number)
+            page.topic_ids = page.topic_ids[:]
+            page.indexes = page.indexes[:]
+            page.starts = page.starts[:]
+            page.brokers = page.brokers[:]
+            page.directories = page.directories[:]
         return page
 
 
-def count_brokers(ids: bytearray, masks: Iterable[bytes]) -> list[Mapping[int, int]]:
-    """How often each broker is in this part of the column `brokers`: in all of it, then where each mask has 0xFF."""
-    last_bytes, alike = ids[3::4], ids[:4] * (len(ids) // 4)
-    alike[3::4] = last_bytes
-    if alike != ids:
-        brokers = unpack(f">{len(ids) // 4}i", ids)
-        return [Counter(brokers), *[Counter(compress(brokers, mask)) for mask in masks]]
-    # The ids differ only in their last byte, as in most clusters.
-    lowest, found = int.from_bytes(ids[:3], signed=True) << 8, [_count_bytes(bytes(last_bytes))]
-    for mask in map(int.from_bytes, masks):
-        kept = (int.from_bytes(last_bytes) & mask).to_bytes(len(last_bytes)).translate(None, b"\0")
-        found.append(_count_bytes(kept) | {0: mask.bit_count() // 8 - len(kept)})
-    return [{lowest + last: count for last, count in counts.items() if count} for counts in found]
-
-
-def _count_bytes(rest: bytes) -> dict[int, int]:
-    """One pass takes out all bytes of a value. That is faster than a `Counter` until the values are rare."""
-    counts = {}
-    while rest:
-        others = rest.translate(None, rest[:1])
-        count = counts[rest[0]] = len(rest) - len(others)
-        if count * _RARE < len(rest := others):
-            return counts | Counter(rest)
-    return counts
-
-
-def _room(patterns: list[Pattern]) -> tuple[int, int]:
-    """The beginning and the end of a page's first free slots."""
-    begin = end = patterns.index(FREE) if FREE in patterns else len(patterns)
+def _first_gap(patterns: list[Pattern]) -> range:
+    """Returns a page's first consecutive free slots. The slots beyond its last row are free too."""
+    begin = patterns.index(FREE) if FREE in patterns else len(patterns)
+    end = begin
     while end < len(patterns) and patterns[end] is FREE:
         end += 1
-    return begin, end if end < len(patterns) else PAGE_ROWS
+    return range(begin, end if end < len(patterns) else PAGE_ROWS)
+
+
+def _joined(ranges: list[range], count: int) -> Sequence[int]:
+    """Returns the `count` rows of ascending ranges: as one range if they have no gaps, because that is smaller."""
+    if not ranges:
+        return range(0)
+    whole = range(ranges[0].start, ranges[-1].stop)
+    return whole if len(whole) == count else array("i", chain(*ranges))
+
+
+# --- many rows at once --------------------------------------------------------------------------------------
+
+Span: TypeAlias = tuple[Page, int, int]
+"""A page, and the beginning and the end of consecutive slots."""
+
+
+class Columns(NamedTuple):
+    """The columns of some rows that hold the state of their partitions, as in a `Page`."""
+
+    patterns: list[Pattern]
+    epochs: "array[int]"
+    brokers: bytearray
+    directories: list[bytes]
+
+
+def columns(spans: Iterable[Span]) -> Columns:
+    """Joins the columns of all these rows."""
+    patterns: list[Pattern] = []
+    epochs = array("i")
+    brokers = bytearray()
+    directories: list[bytes] = []
+    for page, begin, end in spans:
+        first_replica = page.starts[begin]
+        end_replica = page.starts[end]
+        patterns += page.patterns[begin:end]
+        epochs += page.epochs[2 * begin : 2 * end]
+        brokers += page.brokers[BROKER_BYTES * first_replica : BROKER_BYTES * end_replica]
+        directories += page.directories[first_replica:end_replica]
+    return Columns(patterns, epochs, brokers, directories)
+
+
+def in_pages(rows: Sequence[int]) -> Iterator[tuple[int, int, int]]:
+    """Cuts rows into consecutive ones of one page, and yields the page's number, the first slot and the end slot.
+
+    It skips NO_ROW, and cuts there too.
+    """
+    done = 0
+    while done < len(rows):
+        row = rows[done]
+        if row == NO_ROW:
+            done += 1
+            continue
+        page_number, slot = divmod(row, PAGE_ROWS)
+        most = min(PAGE_ROWS - slot, len(rows) - done)
+        count = most if type(rows) is range else 1
+        while count < most and rows[done + count] == row + count:
+            count += 1
+        yield page_number, slot, slot + count
+        done += count
+
+
+def by_page(rows: Sequence[int]) -> Mapping[int, Sequence[int]]:
+    """Returns the slots of these rows by page number. It skips NO_ROW."""
+    if type(rows) is range:
+        return {page_number: range(begin, end) for page_number, begin, end in in_pages(rows)}
+    slots = defaultdict[int, list[int]](list)
+    for row in rows:
+        if row != NO_ROW:
+            slots[row // PAGE_ROWS].append(row % PAGE_ROWS)
+    return slots
+
+
+def int_array(numbers: Sequence[int]) -> "array[int]":
+    """Returns `array("i", numbers)`, which itself would parse a format string for each number.
+
+    With this and `shifted`, a snapshot loads about 1.2 times as fast.
+    """
+    return array("i", pack(f"{len(numbers)}i", *numbers))
+
+
+def shifted(starts: "array[int]", by: int) -> "array[int]":
+    """Adds `by` to all numbers at once, by treating them as the digits of one large integer.
+
+    Numbers and sums must be from 0 to 2**31 - 1, so that nothing carries over from one digit to the next.
+    """
+    ones = int.from_bytes(array("i", [1]) * len(starts), byteorder)
+    total = int.from_bytes(starts, byteorder) + by * ones
+    return array("i", total.to_bytes(starts.itemsize * len(starts), byteorder))

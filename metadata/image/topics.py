@@ -4,19 +4,48 @@ import uuid
 from array import array
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain, compress, groupby, zip_longest
-from operator import attrgetter, eq, itemgetter, ne
-from typing import ClassVar, Final
+from operator import eq, itemgetter, ne
+from typing import ClassVar, Final, TypeVar
 
 import attrs
 from immutables import Map
 
 from quorate.metadata.ids import uuid_from_bytes
+from quorate.metadata.image.layout import (
+    ADDING,
+    DIRECTORIES,
+    ELIGIBLE,
+    FULL_VERSION,
+    INDEX,
+    ISR,
+    NEW_ELIGIBLE,
+    NEW_ISR,
+    NEW_LEADER,
+    NEW_REPLICAS,
+    NO_RARE_CHANGE,
+    REMOVING,
+    REPLICAS,
+    TOPIC_ID,
+    Brokers,
+    FlatChange,
+    FlatPartition,
+)
 from quorate.metadata.image.partition import PartitionRegistration, check_recovery_state, merge
-from quorate.metadata.image.patterns import MAX_LIST, Pattern, Trait
+from quorate.metadata.image.patterns import MAX_LIST, WHOLE_PARTITION, Pattern, Trait
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.runs import CHANGE, ONLY_ISRS, RUN_RECORDS, Flat, Run, as_record, flat_partition
+from quorate.metadata.image.runs import RUN_RECORDS, Run, as_record, flat_partition
 from quorate.metadata.image.sorted_keys import SortedKeys
-from quorate.metadata.image.table import PAGE_ROWS, Page, Span, Table, TableEdit, by_page, columns, in_pages
+from quorate.metadata.image.table import (
+    NO_ROW,
+    PAGE_ROWS,
+    Page,
+    Span,
+    Table,
+    TableEdit,
+    by_page,
+    columns,
+    in_pages,
+)
 from quorate.metadata.image.unclean import UncleanElection, uncleanly_elected
 from quorate.metadata.records import (
     UNCHANGED,
@@ -25,17 +54,15 @@ from quorate.metadata.records import (
     PartitionRecord,
     RemoveTopicRecord,
     TopicRecord,
+    Unchanged,
 )
 from quorate.metadata.values import value_class
 
 MAX_PARTITIONS_PER_TOPIC: Final = 1_000_000
 """Replay rejects a partition number at or above this, because a topic's rows are listed by number."""
-NO_ROW: Final = -1
 
 _HIGHEST_KEY: Final = b"\xff" * 16
-_changed_fields: Final = attrgetter(
-    *[one.name for one in PartitionChangeRecord.fields() if one.may_be_unchanged]
-)
+_T = TypeVar("_T")
 
 
 @attrs.define(eq=False)
@@ -48,19 +75,21 @@ class Topic:
     rows: Sequence[int] = range(0)
     """The row of each partition, or NO_ROW where a number is missing. Most topics need only a range."""
     count: int = 0
+    """Invariant: it is the number of `rows` that are not NO_ROW."""
 
     def add(self, first: int, rows: Sequence[int]) -> None:
         """Gives these rows to new partitions, from number `first` on."""
         self.count += len(rows)
-        own = self.rows
-        if not own and not first:
+        old = self.rows
+        if not old and first == 0:
             self.rows = rows
-        elif type(own) is range and type(rows) is range and (first, rows.start) == (len(own), own.stop):
-            self.rows = range(own.start, rows.stop)
+        elif type(old) is range and type(rows) is range and first == len(old) and rows.start == old.stop:
+            self.rows = range(old.start, rows.stop)
         else:
-            listed = self.rows = own if isinstance(own, array) else array("i", own)
-            listed += array("i", [NO_ROW]) * (first - len(listed))
+            listed = old if isinstance(old, array) else array("i", old)
+            listed += array("i", [NO_ROW]) * (first - len(listed))  # nothing, unless numbers are skipped
             listed[first : first + len(rows)] = array("i", rows)
+            self.rows = listed
 
 
 class TopicImage:
@@ -85,77 +114,84 @@ class TopicImage:
         return self._table.size(self.row(0))
 
     def row(self, index: int) -> int:
-        """The row of the partition of that number, or NO_ROW."""
+        """Returns the row of the partition of that number, or NO_ROW."""
         return self.rows[index] if 0 <= index < len(self.rows) else NO_ROW
 
     def partition(self, index: int) -> PartitionRegistration | None:
-        """The partition of that number, or None."""
+        """Returns the partition of that number, or None."""
         return self._table.partition(self.row(index))
 
     def spans(self) -> Iterator[Span]:
-        """All rows, by partition number. The partitions of a span have consecutive numbers."""
-        for place, begin, end in in_pages(self.rows):
-            yield self._table.pages[place], begin, end
+        """Yields all rows, by partition number. The partitions of a span have consecutive numbers."""
+        for page_number, begin, end in in_pages(self.rows):
+            yield self._table.pages[page_number], begin, end
 
     def partitions(self) -> Iterator[tuple[int, PartitionRegistration]]:
-        """(number, partition) of all, by number."""
+        """Yields the number and the state of each partition, by number."""
         pages = self._table.pages
         for index, row in enumerate(self.rows):
-            if row >= 0:
+            if row != NO_ROW:
                 yield index, pages[row // PAGE_ROWS].partition(row % PAGE_ROWS)
 
     def patterns(self) -> Iterator[Pattern]:
-        """The pattern of each partition."""
+        """Yields the pattern of each partition, by number."""
         pages = self._table.pages
-        return (pages[row // PAGE_ROWS].patterns[row % PAGE_ROWS] for row in self.rows if row >= 0)
+        return (pages[row // PAGE_ROWS].patterns[row % PAGE_ROWS] for row in self.rows if row != NO_ROW)
 
-    def flats(self) -> Iterator[Flat]:
-        """The Partition records of all, by number."""
+    def flats(self) -> Iterator[FlatPartition]:
+        """Yields the Partition record of each partition, by number."""
         return chain.from_iterable(map(page.flat, range(begin, end)) for page, begin, end in self.spans())
 
     def indexes(self) -> Iterator[int]:
-        """The numbers of all partitions, ascending."""
-        return (index for index, row in enumerate(self.rows) if row >= 0)
+        """Yields the numbers of all partitions, ascending."""
+        return (index for index, row in enumerate(self.rows) if row != NO_ROW)
 
     def indexes_with(self, trait: Trait) -> Iterator[int]:
-        """The numbers of the partitions that have this trait, ascending."""
-        if self._table.count(trait):
-            yield from compress(self.indexes(), ((trait, -1) in one.traits for one in self.patterns()))
+        """Yields the numbers of the partitions that have this trait, ascending."""
+        if self._table.count(trait) > 0:
+            have_trait = ((trait, WHOLE_PARTITION) in pattern.traits for pattern in self.patterns())
+            yield from compress(self.indexes(), have_trait)
 
     def differences(self, other: "TopicImage") -> Iterator[int]:
-        """The numbers of the partitions that differ, or that only one of the topics has; ascending."""
-        mine, theirs = self._table.pages, other._table.pages
-        pairs: Iterator[tuple[int, tuple[int, int]]] = enumerate(
-            zip_longest(self.rows, other.rows, fillvalue=NO_ROW)
-        )
-        if self.rows == other.rows:  # a later image of the same node shares most pages
-            pairs = (
-                (mine[place].indexes[slot], (place * PAGE_ROWS + slot, place * PAGE_ROWS + slot))
-                for place, begin, end in in_pages(self.rows)
-                if mine[place] is not theirs[place]
-                for slot in range(begin, end)
-            )
-        for index, (row, other_row) in pairs:
+        """Yields the numbers of the partitions that differ, or that only one of the topics has, ascending."""
+        for index, row, other_row in self._rows_to_compare(other):
             if NO_ROW in (row, other_row):
                 if row != other_row:
                     yield index
-            elif _state(mine, row) != _state(theirs, other_row):
+            elif _state(self._table, row) != _state(other._table, other_row):
                 yield index
+
+    def _rows_to_compare(self, other: "TopicImage") -> Iterator[tuple[int, int, int]]:
+        """Yields the number of each partition that may differ, with its row here and its row in the other topic."""
+        if self.rows != other.rows:
+            for index, (row, other_row) in enumerate(zip_longest(self.rows, other.rows, fillvalue=NO_ROW)):
+                yield index, row, other_row
+            return
+        # A later image of the same node shares most pages, and a shared page cannot differ.
+        for page_number, begin, end in in_pages(self.rows):
+            page = self._table.pages[page_number]
+            if page is not other._table.pages[page_number]:
+                for slot in range(begin, end):
+                    row = page_number * PAGE_ROWS + slot
+                    yield page.indexes[slot], row, row
 
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, TopicImage):
             return NotImplemented
         if (self.key, self.name, self.partition_count) != (other.key, other.name, other.partition_count):
             return False
-        mine, theirs = [*self.spans()], [*other.spans()]
+        spans = [*self.spans()]
+        other_spans = [*other.spans()]
         if self.rows == other.rows:  # a later image of the same node shares most pages
-            differ = [*map(ne, mine, theirs)]
-            mine, theirs = [*compress(mine, differ)], [*compress(theirs, differ)]
-        if len(self.rows) == len(other.rows) == self.partition_count and (
-            mine == theirs or columns(mine) == columns(theirs)
-        ):
+            are_unshared = [*map(ne, spans, other_spans)]
+            spans = [*compress(spans, are_unshared)]
+            other_spans = [*compress(other_spans, are_unshared)]
+        # Columns do not show which numbers are missing, so they prove equality only if none is.
+        has_all_numbers = len(self.rows) == len(other.rows) == self.partition_count
+        if has_all_numbers and (spans == other_spans or columns(spans) == columns(other_spans)):
             return True
-        return next(self.differences(other), None) is None  # equal patterns need not be one object
+        # Unequal columns prove nothing, because equal patterns need not be one object.
+        return next(self.differences(other), None) is None
 
     def __hash__(self) -> int:
         return hash(self.key)
@@ -164,8 +200,9 @@ class TopicImage:
         return f"TopicImage(name={self.name!r}, id={self.id!r}, partition_count={self.partition_count})"
 
 
-def _state(pages: Sequence[Page], row: int) -> Flat:
-    return pages[row // PAGE_ROWS].flat(row % PAGE_ROWS)[4:]
+def _state(table: Table, row: int) -> object:
+    """Returns the fields of a row that describe its partition, without those that name it."""
+    return table.pages[row // PAGE_ROWS].flat(row % PAGE_ROWS)[REPLICAS:]
 
 
 @value_class(eq=False, unsafe_hash=False)
@@ -176,7 +213,7 @@ class TopicsImage:
 
     by_key: Map[bytes, Topic] = attrs.field(repr=False)
     _names: SortedKeys[tuple[str, bytes]] = attrs.field(repr=False)
-    """The name and the key of each topic."""
+    """Invariant: it has the name and the key of each topic in `by_key`, and nothing else."""
     table: Table = attrs.field(repr=False)
     partition_count: int
 
@@ -193,23 +230,27 @@ class TopicsImage:
         return None if key is None else TopicImage(self.by_key[key], self.table)
 
     def key_of(self, name: str) -> bytes | None:
+        """Returns the id of the topic with this name, as bytes, or None."""
         found = self._names.floor((name, _HIGHEST_KEY))
-        return found[1] if found and found[0] == name else None
+        if found is None:
+            return None
+        found_name, key = found
+        return key if found_name == name else None
 
     def names(self) -> list[str]:
-        """All names, sorted."""
+        """Returns all names, sorted."""
         return [name for name, _ in self._names]
 
     def names_from(self, first: str) -> Iterator[str]:
-        """The sorted names, without those below `first`."""
+        """Yields the sorted names, without those below `first`."""
         return (name for name, _ in self._names.starting_at((first, b"")))
 
     def __iter__(self) -> Iterator[TopicImage]:
-        """All topics, by name."""
+        """Yields all topics, by name."""
         return (TopicImage(self.by_key[key], self.table) for _, key in self._names)
 
     def brokers_with_replicas(self) -> list[int]:
-        """The ids of all brokers that hold a replica, ascending; registered or not."""
+        """Returns the ids of all brokers that hold a replica, ascending, whether they are registered or not."""
         return sorted(broker_id for trait, broker_id in self.table.counts if trait is Trait.REPLICA)
 
     def __eq__(self, other: object) -> bool:
@@ -225,78 +266,99 @@ TopicsImage.EMPTY = TopicsImage(Map(), SortedKeys(), Table.EMPTY, 0)
 
 
 class TopicsDelta:
-    """Changes to topics, replayed in order. The base image is not modified."""
+    """Changes to topics, replayed in order. The base image is not modified.
+
+    New partitions wait in `_waiting`, and enter the table together. So a method calls `_table` before it looks for a
+    partition. Replay may go on after `apply`; the next records then begin a new edit of the table.
+    """
 
     def __init__(self, base: TopicsImage) -> None:
         self.created: dict[uuid.UUID, str] = {}
-        """id -> name of the new topics, in the order of their creation."""
+        """The names of the new topics by id, in the order of their creation."""
+        self.unclean: list[UncleanElection] = []
+        self._base = base
         self._deleted: list[tuple[str, bytes]] = []
         """The names and keys of the base image's topics that are gone."""
-        self.unclean: list[UncleanElection] = []
-        self._base = self._applied = base
-        self._topics, self._count = base.by_key.mutate(), base.partition_count
-        self._keys: dict[str, bytes] = {}
-        """name -> key of the new topics."""
+        self._created_keys: dict[str, bytes] = {}
+        """The keys of the new topics by name."""
+        self._topics = base.by_key.mutate()
+        self._partition_count = base.partition_count
+        """It does not count the waiting partitions."""
+        self._written_rows = array("i")
+
+        self._applied = base
+        """The last result of `apply`. The fields below concern the records since then."""
         self._edit: TableEdit | None = None
-        """Of the records since the last `apply`."""
-        self._own: set[bytes] = set()
-        """The topics that these records have made or copied."""
-        self._new: dict[bytes, list[Flat]] = {}
-        """By topic: its next partitions. They enter the table together, because a topic may have few."""
-        self._new_count = 0
-        self._written = array("i")
+        self._own_topics: set[bytes] = set()
+        """The topics that these records have made or copied. No image has them yet, so they may be changed."""
+        self._waiting: dict[bytes, list[FlatPartition]] = {}
+        """The next partitions of each topic. A write to the table is costly, and a topic may have only a few."""
+        self._waiting_count = 0
 
     def deleted(self) -> Mapping[uuid.UUID, TopicImage]:
-        """Each deleted topic as the base image has it."""
+        """Returns each deleted topic as the base image has it."""
         base = self._base
         return {uuid_from_bytes(key): TopicImage(base.by_key[key], base.table) for _, key in self._deleted}
 
     def changed(self) -> Mapping[uuid.UUID, Mapping[int, PartitionRegistration]]:
-        """topic -> number -> new state of each partition that was written; new topics included."""
+        """Returns the new state of each written partition, by topic and number. Every new topic has an entry."""
         table = self.apply().table
-        found: dict[bytes, dict[int, PartitionRegistration]] = {one.bytes: {} for one in self.created}
-        for row in dict.fromkeys(self._written):
-            if (partition := table.partition(row)) is not None:
-                page, slot = table.pages[row // PAGE_ROWS], row % PAGE_ROWS
+        found: dict[bytes, dict[int, PartitionRegistration]] = {
+            topic_id.bytes: {} for topic_id in self.created
+        }
+        for row in dict.fromkeys(self._written_rows):
+            partition = table.partition(row)
+            if partition is not None:
+                page = table.pages[row // PAGE_ROWS]
+                slot = row % PAGE_ROWS
                 found.setdefault(page.topic_ids[slot], {})[page.indexes[slot]] = partition
         return {uuid_from_bytes(key): dict(sorted(written.items())) for key, written in found.items()}
 
     def apply(self) -> TopicsImage:
-        """The image after the records so far."""
-        if self._edit is not None or self._own or self._new:
-            table, names = self._table().finish(), self._base._names
-            if self.created or self._deleted:
-                names = names.changed(self._deleted, self._keys.items())
-            self._applied = TopicsImage(self._topics.finish(), names, table, self._count)
-            self._topics = self._applied.by_key.mutate()
-            self._edit, self._own = None, set()
+        """Returns the image after the records so far."""
+        if self._edit is None and not self._own_topics and not self._waiting:
+            return self._applied
+        table = self._table().finish()
+        names = self._base._names
+        if self.created or self._deleted:
+            names = names.changed(self._deleted, self._created_keys.items())
+        self._applied = TopicsImage(self._topics.finish(), names, table, self._partition_count)
+        self._topics = self._applied.by_key.mutate()
+        self._edit = None
+        self._own_topics = set()
         return self._applied
 
     def replay_topic(self, record: TopicRecord) -> None:
-        if self._by_name(record.name):
+        key = record.topic_id.bytes
+        if self._by_name(record.name) is not None:
             raise ReplayError(f"{record} creates a second topic named {record.name!r}")
-        if (key := record.topic_id.bytes) in self._topics:
+        if key in self._topics:
             raise ReplayError(f"{record} creates a second topic with that id")
-        self._topics[key], self._keys[record.name] = Topic(record.name, key), key
-        self._own.add(key)
+        self._topics[key] = Topic(record.name, key)
+        self._own_topics.add(key)
+        self._created_keys[record.name] = key
         self.created[record.topic_id] = record.name
 
     def replay_remove(self, record: RemoveTopicRecord) -> str:
         """Removes a topic and returns its name."""
         table = self._table()
-        if (topic := self._topics.get(record.topic_id.bytes)) is None:
+        topic = self._topics.get(record.topic_id.bytes)
+        if topic is None:
             raise ReplayError(f"{record} removes a topic that does not exist")
         table.remove(topic.rows)
         del self._topics[topic.key]
-        self._count -= topic.count
-        if self._keys.pop(topic.name, None):
+        self._partition_count -= topic.count
+        if topic.name in self._created_keys:
+            del self._created_keys[topic.name]
             del self.created[record.topic_id]
         else:
             self._deleted.append((topic.name, topic.key))
         return topic.name
 
     def replay_partition(self, record: PartitionRecord) -> None:
-        topic, index = self._topics.get(record.topic_id.bytes), record.partition_id
+        """Adds a partition, or replaces one."""
+        topic = self._topics.get(record.topic_id.bytes)
+        index = record.partition_id
         if topic is None:
             raise ReplayError(f"{record} belongs to a topic that does not exist")
         if not 0 <= index < MAX_PARTITIONS_PER_TOPIC:
@@ -304,96 +366,133 @@ class TopicsDelta:
         if record.directories and len(record.directories) != len(record.replicas):
             raise ReplayError(f"{record} does not name one directory per replica")
         check_recovery_state(record.leader_recovery_state, record)
-        flat = _checked(flat_partition(topic.key, index, record))
-        if self._append(topic, [flat]):
+        flat = flat_partition(topic.key, index, record)
+        _check_lengths(flat)
+        if self._can_wait(topic, [flat]):
+            self._let_wait(topic, [flat])
             return
         table = self._table()
-        if (row := self._row(topic.key, index)) == NO_ROW:
+        row = self._row(topic.key, index)
+        if row == NO_ROW:
             self._add(table, {topic.key: [flat]})
         else:
             table.replace(row, Page.of({topic.key: [flat]}))
-            self._written.append(row)
+            self._written_rows.append(row)
 
     def replay_change(self, record: PartitionChangeRecord) -> None:
-        table, index = self._table(), record.partition_id
-        if (row := self._row(key := record.topic_id.bytes, index)) == NO_ROW:
+        """Changes a partition: by the table's shortcut if that applies, and else as `merge` defines it."""
+        table = self._table()
+        key = record.topic_id.bytes
+        index = record.partition_id
+        row = self._row(key, index)
+        if row == NO_ROW:
             raise ReplayError(f"{record} changes a partition that does not exist")
-        self._written.append(row)
-        isr, leader, *others, eligible, last_known = (
-            None if one is UNCHANGED else one for one in _changed_fields(record)
-        )
-        if tuple(others) == ONLY_ISRS and table.change(row, isr, leader, eligible, last_known):
-            return
-        topic, before = self._topics[key], table.pages[row // PAGE_ROWS].partition(row % PAGE_ROWS)
-        table.replace(
-            row, Page.of({topic.key: [_checked(flat_partition(key, index, merge(before, record)))]})
-        )
-        if (elected := uncleanly_elected(before, record)) is not None:
+        self._written_rows.append(row)
+        if not _has_rare_change(record):
+            is_changed = table.change(
+                row,
+                _if_set(record.isr),
+                _if_set(record.leader),
+                _if_set(record.eligible_leader_replicas),
+                _if_set(record.last_known_elr),
+            )
+            if is_changed:
+                return
+        topic = self._topics[key]
+        before = table.pages[row // PAGE_ROWS].partition(row % PAGE_ROWS)
+        after = flat_partition(key, index, merge(before, record))
+        _check_lengths(after)
+        table.replace(row, Page.of({topic.key: [after]}))
+        elected = uncleanly_elected(before, record)
+        if elected is not None:
             self.unclean.append(UncleanElection(topic.name, index, elected))
 
     def replay_run(self, run: Run) -> None:
-        """As `replay_partition` or `replay_change` for each record. They get all that is unusual or wrong."""
-        if run.flats[0][0] == CHANGE:
-            self._replay_changes(run.flats)
+        """Replays many records at once. `replay_partition` and `replay_change` get all that are unusual or wrong."""
+        changes = run.changes
+        if changes:
+            self._replay_changes(changes)
             return
-        for key, group in groupby(run.flats, itemgetter(3)):
-            topic, flats = self._topics.get(key), [*group]
-            if topic is None or not self._append(topic, flats):
+        for key, group in groupby(run.partitions, itemgetter(TOPIC_ID)):
+            topic = self._topics.get(key)
+            flats = [*group]
+            if topic is not None and self._can_wait(topic, flats):
+                self._let_wait(topic, flats)
+            else:
                 for flat in flats:
                     self.replay_partition(as_record(flat))
 
     def replay_clear_elr(self, record: ClearElrRecord) -> None:
-        (table := self._table()).free_removed()
+        """Empties the eligible and last known replicas of one topic, or of all if the record names none."""
+        table = self._table()
+        table.free_removed()
         topic = self._by_name(record.topic_name) if record.topic_name else None
         if record.topic_name and topic is None:
             raise ReplayError(f"{record} names a topic that does not exist")
-        for place in by_page(topic.rows) if topic else range(len(table.pages)):
-            slots = (page := table.pages[place]).slots_with(Trait.HAS_ELR)
-            if topic:
+        page_numbers = range(len(table.pages)) if topic is None else by_page(topic.rows)
+        for page_number in page_numbers:
+            page = table.pages[page_number]
+            slots = page.slots_with(Trait.HAS_ELR)
+            if topic is not None:
                 slots = [slot for slot in slots if page.topic_ids[slot] == topic.key]
-            self._written.extend([place * PAGE_ROWS + slot for slot in slots])
-            for slot in table.clear_elr(place, slots) if slots else ():
-                flat = (CHANGE, 2, page.indexes[slot], page.topic_ids[slot], None, None, *ONLY_ISRS, (), ())
-                self.replay_change(as_record(flat))
+            if not slots:
+                continue
+            self._written_rows.extend([page_number * PAGE_ROWS + slot for slot in slots])
+            unusual_slots = table.clear_elr(page_number, slots)
+            for slot in unusual_slots:
+                self.replay_change(_clearing_elr(page.topic_ids[slot], page.indexes[slot]))
 
-    def _replay_changes(self, flats: Sequence[Flat]) -> None:
-        change, row_of, note = self._table().change, self._row, self._written.append
+    def _replay_changes(self, flats: Sequence[FlatChange]) -> None:
+        table = self._table()
         for flat in flats:
-            row = row_of(flat[3], flat[2])
-            eligible, last_known = flat[11:] or (None, None)
-            if row >= 0 and flat[6:11] == ONLY_ISRS and change(row, flat[4], flat[5], eligible, last_known):
-                note(row)
+            row = self._row(flat[TOPIC_ID], flat[INDEX])
+            is_changed = False
+            if row != NO_ROW and flat[NEW_REPLICAS:NEW_ELIGIBLE] == NO_RARE_CHANGE:
+                elr_lists: Sequence[Brokers | None] = flat[NEW_ELIGIBLE:]  # version 1 lacks them
+                eligible, last_known = elr_lists if elr_lists else (None, None)
+                is_changed = table.change(row, flat[NEW_ISR], flat[NEW_LEADER], eligible, last_known)
+            if is_changed:
+                self._written_rows.append(row)
             else:
                 self.replay_change(as_record(flat))
 
-    def _append(self, topic: Topic, flats: list[Flat]) -> bool:
-        """Takes the records if they continue the topic's numbers, and name a directory for each replica."""
-        first = len(topic.rows) + len(self._new.get(topic.key, ()))
-        numbers, end = [one[2] for one in flats if len(one[4]) == len(one[12])], first + len(flats)
-        if end > MAX_PARTITIONS_PER_TOPIC or numbers != [*range(first, end)]:
-            return False
-        self._new.setdefault(topic.key, []).extend(flats)
-        self._new_count += len(flats)
-        if self._new_count >= RUN_RECORDS:
-            self._table()
-        return True
+    def _can_wait(self, topic: Topic, flats: list[FlatPartition]) -> bool:
+        """Tells whether the records continue the topic's numbers, and name a directory for each replica."""
+        first = len(topic.rows) + len(self._waiting.get(topic.key, ()))
+        end = first + len(flats)
+        complete_indexes = [flat[INDEX] for flat in flats if len(flat[REPLICAS]) == len(flat[DIRECTORIES])]
+        return end <= MAX_PARTITIONS_PER_TOPIC and complete_indexes == [*range(first, end)]
 
-    def _add(self, table: TableEdit, new: Mapping[bytes, Sequence[Flat]]) -> None:
-        """Adds partitions; those of a topic have consecutive numbers."""
-        rows, at = table.add(Page.of(new)), 0
+    def _let_wait(self, topic: Topic, flats: list[FlatPartition]) -> None:
+        self._waiting.setdefault(topic.key, []).extend(flats)
+        self._waiting_count += len(flats)
+        if self._waiting_count >= RUN_RECORDS:
+            self._table()  # it writes them, while that is still a short step
+
+    def _add(self, table: TableEdit, new: Mapping[bytes, Sequence[FlatPartition]]) -> None:
+        """Adds partitions to the table and to their topics. The partitions of a topic have consecutive numbers."""
+        rows = table.add(Page.of(new))
+        begin = 0
         for key, flats in new.items():
             topic = self._topics[key]
-            if key not in self._own:
-                topic = self._topics[key] = attrs.evolve(topic, rows=topic.rows[:])
-                self._own.add(key)
-            topic.add(flats[0][2], rows[at : at + len(flats)])
-            at += len(flats)
-        self._written.extend(rows)
-        self._count += len(rows)
+            if key not in self._own_topics:
+                topic = attrs.evolve(topic, rows=topic.rows[:])
+                self._topics[key] = topic
+                self._own_topics.add(key)
+            end = begin + len(flats)
+            topic.add(flats[0][INDEX], rows[begin:end])
+            begin = end
+        self._written_rows.extend(rows)
+        self._partition_count += len(rows)
 
     def _by_name(self, name: str) -> Topic | None:
-        topic = self._topics.get(self._keys.get(name) or self._base.key_of(name) or b"")
-        return topic if topic and topic.name == name else None  # the id of a deleted topic may be used again
+        key = self._created_keys.get(name)
+        if key is None:
+            key = self._base.key_of(name)
+        topic = None if key is None else self._topics.get(key)
+        if topic is None or topic.name != name:  # the id of a deleted topic may be used again
+            return None
+        return topic
 
     def _row(self, key: bytes, index: int) -> int:
         try:
@@ -402,18 +501,43 @@ class TopicsDelta:
             return NO_ROW
 
     def _table(self) -> TableEdit:
-        """The table with all records so far. Only after this call do the topics have all their rows."""
+        """Writes the waiting partitions, and returns the table with all records so far."""
         if self._edit is None:
             self._edit = TableEdit(self._applied.table)
-        if self._new:
-            self._add(self._edit, self._new)
-            self._new, self._new_count = {}, 0
+        if self._waiting:
+            self._add(self._edit, self._waiting)
+            self._waiting = {}
+            self._waiting_count = 0
         return self._edit
 
 
-def _checked(flat: Flat) -> Flat:
-    if max(map(len, flat[4:8] + flat[13:])) > MAX_LIST:
-        raise ReplayError(
-            f"partition {flat[2]} of {uuid_from_bytes(flat[3])} lists more than {MAX_LIST} brokers"
-        )
-    return flat
+def _has_rare_change(record: PartitionChangeRecord) -> bool:
+    """Tells whether the record sets the assignment or the recovery state, which the table's shortcut cannot change."""
+    return not (
+        record.replicas is UNCHANGED
+        and record.removing_replicas is UNCHANGED
+        and record.adding_replicas is UNCHANGED
+        and record.leader_recovery_state is UNCHANGED
+        and record.directories is UNCHANGED
+    )
+
+
+def _if_set(value: _T | Unchanged) -> _T | None:
+    return None if value is UNCHANGED else value
+
+
+def _clearing_elr(topic_id: bytes, index: int) -> PartitionChangeRecord:
+    return PartitionChangeRecord(
+        version=FULL_VERSION,
+        partition_id=index,
+        topic_id=uuid_from_bytes(topic_id),
+        eligible_leader_replicas=(),
+        last_known_elr=(),
+    )
+
+
+def _check_lengths(flat: FlatPartition) -> None:
+    lists = (flat[REPLICAS], flat[ISR], flat[REMOVING], flat[ADDING], *flat[ELIGIBLE:])
+    if max(map(len, lists)) > MAX_LIST:
+        topic_id = uuid_from_bytes(flat[TOPIC_ID])
+        raise ReplayError(f"partition {flat[INDEX]} of {topic_id} lists more than {MAX_LIST} brokers")

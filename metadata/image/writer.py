@@ -21,9 +21,10 @@ from quorate.metadata.ids import NodeId
 from quorate.metadata.image.chunks import chunk_contents
 from quorate.metadata.image.cluster import BrokerRegistration, ControllerRegistration
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.layout import FlatPartition
 from quorate.metadata.image.packed import BLOCK_BYTES, PACKED_FORMAT, format_block, topic_blocks
 from quorate.metadata.image.partition import partition_record
-from quorate.metadata.image.runs import Flat, Run, encode_run, in_version
+from quorate.metadata.image.runs import Run, encode_run, in_version
 from quorate.metadata.image.settings import FeaturesImage, ProducerIdsImage, QuotasImage
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.records import (
@@ -192,7 +193,7 @@ def _encoded_topic(topic: TopicImage, metadata_version: int) -> Iterator[AnyData
         yield encode_run(one) if isinstance(one, Run) else one
 
 
-def snapshot_runs(flats: Iterator[Flat], metadata_version: int) -> Iterator[PartitionRecord | Run]:
+def snapshot_runs(flats: Iterator[FlatPartition], metadata_version: int) -> Iterator[PartitionRecord | Run]:
     """A topic's Partition records, in the version that a snapshot has."""
     version = record_version(PartitionRecord, metadata_version)
     while piece := [*islice(flats, _PIECE_RECORDS)]:

@@ -5,9 +5,10 @@ from itertools import chain, groupby, islice
 from typing import cast
 
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch, uuid_from_bytes
+from quorate.metadata.image.layout import FlatPartition
 from quorate.metadata.image.loading import PackedReader, format_of
 from quorate.metadata.image.packed import RECORDS_FORMAT, Block
-from quorate.metadata.image.runs import Flat, Run, encode_run
+from quorate.metadata.image.runs import Run, encode_run
 from quorate.metadata.image.writer import snapshot_runs
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records import AnyRecord, FeatureLevelRecord, SnapshotHeaderRecord, TopicRecord
@@ -67,11 +68,11 @@ class PackedContent:
         """
         for kind, group in groupby(self._records(batches), type):
             if kind is tuple:
-                yield from snapshot_runs(cast(Iterator[Flat], group), self._metadata_version)
+                yield from snapshot_runs(cast(Iterator[FlatPartition], group), self._metadata_version)
             else:
                 yield from cast(Iterator[AnyRecord], group)
 
-    def _records(self, batches: Iterable[RecordBatch]) -> Iterator[AnyRecord | Flat]:
+    def _records(self, batches: Iterable[RecordBatch]) -> Iterator[AnyRecord | FlatPartition]:
         for batch in batches:
             if batch.is_control:
                 self._reader.finish()
@@ -82,7 +83,7 @@ class PackedContent:
                     self._metadata_version = one.feature_level
                 yield from self._of_block(one) if isinstance(one, Block) else (one,)
 
-    def _of_block(self, block: Block) -> Iterator[TopicRecord | Flat]:
+    def _of_block(self, block: Block) -> Iterator[TopicRecord | FlatPartition]:
         at = 0
         for part in block.parts:
             if part.name != self._topic:

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from quorate.admin.directories.offline_log import LogFiles
-from quorate.lab.sim.images import equals_rebuild
+from quorate.metadata.image.invariants import check_state
 from tests import ROOT, unpack
 from tests.admin.command import quorate
 from tests.compatibility.record_wrong_index import controller
@@ -23,7 +23,7 @@ def test_the_directory_has_a_fenced_leader_and_loads_without_its_index(data):
     harmed = image.topics.by_name("orders").partition(1)
 
     assert (harmed.leader, harmed.isr, image.cluster.broker(2).fenced) == (2, (2, 3), True)
-    assert equals_rebuild(image.topics)
+    check_state(image.topics)
 
 
 @pytest.mark.slow

@@ -14,8 +14,9 @@ from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.kafka_runs import RecentBatches
+from quorate.metadata.image.layout import CHANGE, PARTITION
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.runs import CHANGE, PARTITION, Run
+from quorate.metadata.image.runs import Run
 from quorate.metadata.records import AnyDataRecord, ConfigRecord, NoOpRecord, RemoveTopicRecord, TopicRecord
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, MAX_BATCH_RECORDS, RecordBatch
 from quorate.metadata.records.kafka_format import decoded, encode_batch

@@ -1,10 +1,13 @@
 """Searches of the table end each slice in time, and their rows are checked again when they are used."""
 
+from itertools import chain, islice
+from unittest import mock
+
 import pytest
 
 from quorate.controller.handlers import isr, scans
 from quorate.metadata.image.patterns import Trait
-from quorate.metadata.image.table import PAGE_ROWS
+from quorate.metadata.image.table import PAGE_ROWS, Page
 from quorate.metadata.records import PartitionChangeRecord, RemoveTopicRecord
 from tests.controller.cluster_state import ClusterState
 
@@ -45,6 +48,31 @@ def test_a_partition_beyond_the_first_search_is_left_to_the_slices(cluster):
         for rows in stage:
             cluster.replay(isr.continue_change(cluster.context(), 3, rows).records)
     assert (cluster.partition("last").leader, cluster.partition("last").isr) == (1, (1,))
+
+
+@pytest.mark.parametrize("led_slices_first", [0, 1, 100])
+def test_the_followed_partitions_are_found_however_far_the_led_ones_were_read(cluster, led_slices_first):
+    followed = cluster.add_topic("followed", [1, 3], [2, 3]).rows
+    cluster.add_topic("out-of-sync", [1, 3], isr=(1,))
+    cluster.set_broker(3, fenced=True)
+    stages = isr.find_partitions(lambda: cluster.image, 3, 100)
+
+    led = [*islice(stages.led, led_slices_first)]
+    others = [*stages.others]
+    led += stages.led
+
+    assert [*chain(*led)] == [*cluster.topic("last").rows]
+    assert [*chain(*others)] == [*followed]
+
+
+def test_both_stages_together_search_each_page_once(cluster):
+    cluster.set_broker(1, fenced=True)
+
+    with mock.patch.object(Page, "replicas_on", autospec=True, side_effect=Page.replicas_on) as searches:
+        rows = [*chain(*chain(*isr.find_partitions(lambda: cluster.image, 1, 100)))]
+
+    assert len(rows) == 6 * PAGE_ROWS + 1
+    assert searches.call_count == 7
 
 
 @pytest.mark.parametrize("fenced", [False, True])

@@ -45,12 +45,12 @@ BUGS = {
     ),
     "the counts miss a reassigned row": Bug(table.TableEdit.replace, "self._count(new, [0], 1)", "pass", 0),
     "the search for a broker skips the next row's first replica": Bug(
-        table.Page.replicas_on, "4 * starts[slot + 1]", "4 * starts[slot + 1] + 4", 0
+        table.Page.replicas_on, "starts[slot + 1]", "(starts[slot + 1] + 1)", 0
     ),
     "topics with different min.insync.replicas share decisions": Bug(
         decisions.Decisions._mode,
-        "own.get(MIN_ISR), own.get(UNCLEAN_ELECTION)) if own else factor",
-        "own.get(UNCLEAN_ELECTION))",
+        "overrides.get(MIN_ISR), ",
+        "",
         19,
     ),
     "decisions ignore the order of the ISR": Bug(
@@ -59,23 +59,27 @@ BUGS = {
         "= (pattern.positions._replace(isr=frozenset(pattern.isr)), ",
         63,
     ),
-    "decisions ignore the roles of the replicas": Bug(decisions.Decisions.decide, ", *roles)", ")", 0),
-    "a slice skips the partition after it": Bug(scans._limited, "rows[size:]", "rows[size + 1 :]", 10),
-    "the first slice overlooks one more partition": Bug(isr._first, "< count", "< count - 1", 2),
+    "decisions ignore the roles of the replicas": Bug(
+        decisions.Decisions.decide, "requested_isr, roles)", "requested_isr)", 0
+    ),
+    "a slice skips the partition after it": Bug(scans._limited, "pending[size:]", "pending[size + 1 :]", 10),
+    "the first slice overlooks one more partition": Bug(
+        isr._first_slice, "< replica_count", "< replica_count - 1", 2
+    ),
     "only one follower leaves the ISRs": Bug(
-        isr.find_partitions,
-        "and position in pattern.isr:",
-        "and position in pattern.isr and not followed:",
+        scans.InSyncSearch._led_by_page,
+        "elif _follows_in_sync(pattern, position):",
+        "elif _follows_in_sync(pattern, position) and not followed_rows:",
         0,
     ),
     "a new controller does not finish the slices": Bug(
         isr.brokers_with_pending_changes, "*stopping, *pending", "*stopping", 61
     ),
     "a crashed broker stays eligible beyond the first slice": Bug(
-        isr.remove_unclean_incarnation, "None if has_more else ", "", 2
+        isr.remove_unclean_incarnation, "if has_more:", "if False:", 2
     ),
     "the wrong broker is the last member of an ISR": Bug(
-        partition_change._last_member, "max(staying", "min(staying", 105
+        partition_change._last_member, "max(candidates", "min(candidates", 105
     ),
     "a crash is forgotten while the feature is disabled": Bug(
         registration._former_process_removed, "may_be_eligible and", "context.keeps_eligible_leaders and", 19

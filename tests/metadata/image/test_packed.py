@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.lab.sim.images import equals_rebuild
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.invariants import check_state
 from quorate.metadata.image.packed import BLOCK_BYTES, format_block, topic_blocks
 from quorate.metadata.image.writer import digest, image_records, packed_snapshot_records, snapshot_records
 from quorate.metadata.records import OpaqueRecord, RemoveTopicRecord
@@ -32,7 +32,7 @@ def check_round_trip(image, block_bytes):
         assert digest(load.image()) == digest(image)
         assert [*image_records(load.image())] == [*image_records(image)]
         assert load.image().topics == image.topics
-        assert equals_rebuild(load.image().topics)
+        check_state(load.image().topics)
         assert load.record_count == loaded(plain).record_count
         assert (stored_format(packed), stored_format(plain)) == (number, 1)
         assert [*in_format_1(packed)] == plain == [*in_format_1(plain)]
@@ -81,7 +81,7 @@ def test_a_loaded_image_takes_further_records():
     topics = delta.apply(image.provenance).topics
     assert (topics.names(), topics.partition_count) == (["t0", "t2"], 3)
     assert [(one.name, index) for one, index, _ in partitions_on(topics, 2)] == [("t0", 0), ("t2", 70)]
-    assert equals_rebuild(topics)
+    check_state(topics)
 
 
 T, C, I, N = blocks_of_format_2(SMALL.topics)  # noqa: E741

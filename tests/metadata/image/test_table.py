@@ -13,10 +13,11 @@ from uuid import UUID
 import attrs
 import pytest
 
-from quorate.lab.sim.images import equals_rebuild
 from quorate.metadata import memo
+from quorate.metadata.image.counting import count_brokers
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.invariants import check_state
 from quorate.metadata.image.packed import topic_blocks
 from quorate.metadata.image.partition import LAST_EPOCH, PartitionRegistration, merge, partition_record
 from quorate.metadata.image.patterns import _HEALTHY, MAX_LIST, PATTERNS, SUCCESSORS, Pattern, Trait
@@ -25,7 +26,6 @@ from quorate.metadata.image.table import (
     PAGE_ROWS,
     Page,
     TableEdit,
-    count_brokers,
     in_pages,
     int_array,
     shifted,
@@ -202,7 +202,7 @@ def test_the_table_has_the_partitions_of_the_model_and_earlier_images_stay(seed,
                 )
         image = delta.apply(image.provenance)
         assert content(image) == model.topics
-        assert equals_rebuild(image.topics)
+        check_state(image.topics)
         check_searches(image, model.topics)
         check_differences(delta, image, kept[-1][1], model.topics)
         kept.append((image, {id: copy.copy(own) for id, own in model.topics.items()}))
@@ -213,7 +213,7 @@ def test_the_table_has_the_partitions_of_the_model_and_earlier_images_stay(seed,
         image_of(image_records(image)),
     ):
         assert (content(other), other.topics) == (model.topics, image.topics)
-        assert equals_rebuild(other.topics)
+        check_state(other.topics)
 
 
 def created(number, count, replicas=(1, 2, 3), **more):
@@ -304,7 +304,7 @@ def test_a_topic_takes_the_rows_of_those_removed_in_the_same_batch():
     topics = image_of([*removals, *created(3, 5)], image).topics
 
     assert [[*topic.rows] for topic in topics] == [[5], [0, 1, 2, 3, 4]]
-    assert equals_rebuild(topics)
+    check_state(topics)
 
 
 def test_clearing_all_elrs_skips_a_topic_removed_in_the_same_batch():
@@ -381,7 +381,7 @@ def test_a_record_about_a_scattered_topic_visits_each_page_once(scattered, recor
 
     assert visits.call_count == 4
     assert [one for one in topics if [*one.indexes_with(Trait.HAS_ELR)]] == [*scattered.topics][1:]
-    assert equals_rebuild(topics)
+    check_state(topics)
 
 
 def test_a_snapshot_reads_the_rows_of_a_scattered_topic_block_by_block(scattered, monkeypatch):
