@@ -6,12 +6,13 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from tools.pages import apis, configuration, metrics, migration, transitions
+from tools.pages import apis, commands, configuration, metrics, migration, transitions
 
 Generators = Mapping[pathlib.Path, Callable[[], str]]
 
 PAGES: Final[Mapping[str, Generators]] = {
     "apis": {apis.PAGE: apis.page},
+    "commands": {commands.PAGE: commands.page},
     "configuration": {
         configuration.PAGE: configuration.page,
         configuration.REFERENCE: configuration.reference,

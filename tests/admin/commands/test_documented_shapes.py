@@ -11,9 +11,9 @@ from quorate.admin.clusters.cluster_files import ClusterSpec
 from tests import ROOT
 from tests.admin.command import dev_cluster
 from tests.admin.commands.documented_json import EXAMPLES, check_documented, documents_in, fixed_members
-from tests.admin.commands.page import commands, has_json
 from tests.admin.disks import BATCHES, ENDS, Disk, topic
 from tests.compatibility.record import members
+from tools.pages.commands import commands, has_json
 
 pytestmark = pytest.mark.e2e
 

@@ -7,7 +7,6 @@ import typer
 
 from quorate.admin import app
 from tests.admin.command import check_golden, environment
-from tests.admin.commands.page import PAGE, page
 
 
 def _root_context():
@@ -66,7 +65,3 @@ def test_every_command_and_option_has_a_help_text(group):
             walk(_child(command, context, name), context, name)
 
     walk(group.load(), _root_context(), group.name)
-
-
-def test_the_page_of_commands_is_current():
-    assert PAGE.read_text() == page(), "run python -m tests.admin.commands.page --rewrite"
