@@ -11,39 +11,45 @@ from quorate.ensemble import four_letter_words
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.settings import LISTENER, MemberSettings
 from quorate.metadata.ids import Endpoint, NodeId
-from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.addresses import Address, is_wildcard
 from quorate.metadata.network.security.tls_contexts import TlsContexts
 from quorate.metadata.server.config.quorum import QuorumSettings
 from quorate.metadata.zookeeper.sessions import MAX_TIMEOUT_TICKS, MIN_TIMEOUT_TICKS, TICK_MS
 
 _MIB = 1024 * 1024
 STANDALONE_ID: Final = NodeId(1)
+"""The id of a server that has neither server lines nor a file myid."""
 NO_ENDPOINT: Final = Endpoint(LISTENER, "standalone.invalid", 2888)
-"""In the voter's entry of a standalone server. Nothing connects to it."""
+"""Stands in the log for a voter without a known address, such as a standalone server. Nothing connects to it."""
 
 
 @attrs.frozen(kw_only=True)
 class MemberConfig:
+    """All that a member's process is started with. The part that its pure state machine needs is `settings`."""
+
     directory: pathlib.Path
+    """The directory of the log and the snapshots: zoo.cfg's dataLogDir if it has one, and otherwise its dataDir."""
     data_dir: pathlib.Path | None = None
-    """Of a zoo.cfg. `directory` is its dataLogDir, if it has one."""
+    """The dataDir of zoo.cfg, which has the file myid. It is None for a server that was started without a zoo.cfg."""
     member_id: NodeId = STANDALONE_ID
     settings: MemberSettings = attrs.Factory(MemberSettings)
     tick_ms: int = TICK_MS
-    """It is only reported: `settings` has the limits of timeouts."""
+    """ZooKeeper's tickTime. It is only reported, because `settings` has the limits of timeouts that follow from it."""
     client_address: Address | None = None
     secure_client_address: Address | None = None
     quorum_listen_address: Address | None = None
-    """Where it listens for its peers. None: at the address of its server line."""
+    """Where the member listens for its peers. None stands for the address in its server line."""
     client_tls: Callable[[], ssl.SSLContext] | None = None
+    """Returns the current TLS context for a connection to the secure client port."""
     metrics_address: Address | None = None
     certificates: Mapping[str, TlsContexts] = attrs.Factory(dict)
-    """By listener. With `LISTENER` among them, members use mutual TLS."""
+    """The certificates by the name of their listener. If `LISTENER` is among them, members use mutual TLS."""
     max_connections_per_host: int = 0
-    """0: no limit."""
+    """The limit of connections from one client address, or 0 for none."""
     max_connections: int = 0
-    """Of clients. 0 or less: only the limit of open files applies."""
+    """The limit of all clients' connections. With 0 or less, only the limit of open files applies."""
     whitelist: frozenset[str] = four_letter_words.OFFERED
+    """The four letter words that the member answers."""
 
     election_timeout_ms: int = 1000
     fetch_timeout_ms: int = 2000
@@ -54,15 +60,20 @@ class MemberConfig:
 
     @property
     def is_standalone(self) -> bool:
-        """Without server lines it listens for no peers."""
+        """Tells whether the server has no server lines. It then does not listen for peers."""
         return not self.settings.servers
 
     @property
     def is_observer(self) -> bool:
         return not self.is_standalone and self.settings.servers[self.member_id].is_observer
 
+    @property
+    def has_wildcard_host(self) -> bool:
+        """Tells whether the member's own line has an address such as 0.0.0.0, to which no peer can connect."""
+        return is_wildcard(self.address(self.member_id).host)
+
     def endpoint(self, member_id: NodeId) -> Endpoint:
-        """Where its peers reach a member."""
+        """Returns where a member's peers reach it, according to its server line."""
         if self.is_standalone:
             return NO_ENDPOINT
         server = self.settings.servers[member_id]
@@ -73,20 +84,23 @@ class MemberConfig:
         return Address(endpoint.host, endpoint.port)
 
     def with_own_host(self, host: str) -> "MemberConfig":
-        """Its peers reach it under this name. It listens where it did."""
-        own = attrs.evolve(self.settings.servers[self.member_id], host=host)
+        """Returns a copy in which peers reach this member under `host`. The member still listens where it did."""
+        own_line = attrs.evolve(self.settings.servers[self.member_id], host=host)
+        servers = {**self.settings.servers, self.member_id: own_line}
         return attrs.evolve(
             self,
-            settings=attrs.evolve(self.settings, servers={**self.settings.servers, self.member_id: own}),
+            settings=attrs.evolve(self.settings, servers=servers),
             quorum_listen_address=self.quorum_listen_address or self.address(self.member_id),
         )
 
     @property
     def peers(self) -> list[NodeId]:
+        """The ids of all other listed members, observers included."""
         return sorted(self.settings.servers.keys() - {self.member_id})
 
     @property
     def quorum(self) -> QuorumSettings:
+        """The settings of the member's Raft replica."""
         return QuorumSettings(
             node_id=self.member_id,
             listener_name=LISTENER,
@@ -111,6 +125,7 @@ class MemberConfig:
 def standalone_config(
     directory: pathlib.Path, address: Address, tick_ms: int = TICK_MS, limits: ServerLimits | None = None
 ) -> MemberConfig:
+    """Returns the configuration of a single server that is started without a zoo.cfg."""
     settings = MemberSettings(
         min_timeout_ms=MIN_TIMEOUT_TICKS * tick_ms,
         max_timeout_ms=MAX_TIMEOUT_TICKS * tick_ms,

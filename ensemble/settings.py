@@ -1,4 +1,7 @@
-"""What a member's decisions depend on, whichever file or flags it was read from (pure)."""
+"""The settings on which a member's decisions depend, whichever file or flags they were read from (pure).
+
+Paths, listening addresses and certificates concern only the process, and are in `config.member_config`.
+"""
 
 from collections.abc import Mapping
 from typing import Final
@@ -20,15 +23,16 @@ class Server:
 
     host: str
     port: int
-    """Raft uses this one."""
+    """The quorum port. All traffic between members uses it."""
     election_port: int
-    """It is only published."""
+    """Apache's server needs this second port. Here it is only published, and nothing listens on it."""
     is_observer: bool = False
     client_address: str | None = None
-    """`HOST:PORT`, if the line has one. Curator connects to what is published, so nothing is guessed (CURATOR-384)."""
+    """`HOST:PORT` for clients, if the line has one. It is never guessed, because Curator connects to whatever is
+    published (CURATOR-384)."""
 
     def line(self, member_id: int) -> str:
-        """As in the znode /zookeeper/config."""
+        """Returns the line as the znode /zookeeper/config has it."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         role = "observer" if self.is_observer else "participant"
         clients = "" if self.client_address is None else f";{self.client_address}"
@@ -37,31 +41,35 @@ class Server:
 
 @attrs.frozen(kw_only=True)
 class MemberSettings:
+    """The part of a member's configuration that its state machine reads."""
+
     servers: Mapping[NodeId, Server] = attrs.Factory(dict)
-    """None for a standalone server."""
+    """The server lines by member id. A standalone server has none."""
     min_timeout_ms: int = MIN_TIMEOUT_TICKS * TICK_MS
     max_timeout_ms: int = MAX_TIMEOUT_TICKS * TICK_MS
+    """The timeout that a client asks for its session is raised or lowered into this range."""
     lifetime_check_ms: int = 60_000
     """The interval at which the leader deletes containers and TTL nodes (znode.container.checkIntervalMs)."""
     super_digest: str | None = attrs.field(default=None, repr=False)
-    """`name:hash` of the digest identity that has all permissions."""
+    """The `name:hash` of the digest identity that has all permissions."""
     super_users: frozenset[tuple[str, str]] = frozenset()
-    """(scheme, id) of other such identities."""
+    """The scheme and the id of each other identity that has all permissions."""
     sasl_users: Mapping[str, str] = attrs.field(factory=dict, repr=False)
-    """The passwords for DIGEST-MD5."""
+    """The password of each user that may log in with DIGEST-MD5."""
     schemes: frozenset[str] = SCHEMES
-    """Those that a new ACL may have."""
+    """The authentication schemes that a new ACL may name."""
     required_schemes: frozenset[str] = frozenset()
-    """A client needs an identity of one of them (enforce.auth.schemes). Empty: it needs none."""
+    """A client needs an identity of one of these schemes (enforce.auth.schemes). If the set is empty, it needs none."""
     limits: ServerLimits = attrs.Factory(ServerLimits)
 
     @property
     def voters(self) -> frozenset[NodeId]:
-        """Those of the first start."""
+        """The members that are listed as participants. They are meant to vote, but the log decides who does."""
         return frozenset(member_id for member_id, server in self.servers.items() if not server.is_observer)
 
     def server_lines(self) -> str:
         return "\n".join(server.line(member_id) for member_id, server in sorted(self.servers.items()))
 
     def granted_timeout_ms(self, requested_ms: int) -> int:
+        """Returns the session timeout that a client gets if it asks for this one."""
         return min(max(requested_ms, self.min_timeout_ms), self.max_timeout_ms)

@@ -1,12 +1,16 @@
-"""Makes a member's directory from other data: the first snapshot of a quorum of one (shell, synchronous).
+"""Makes a member's directory from other data, and checks a directory before each start (shell, synchronous).
 
-    1. the snapshot, and quorum-state       after a crash they are written again; releases 0.1 still start
-    2. `old_journal.FENCE`                  releases 0.1 refuse the directory
-    3. meta.properties                      the commit
-    4. the old files move to `ASIDE`        the next start finishes this
+The data becomes the first snapshot of a quorum of one. A crash may come after any step, so their order matters:
 
-The snapshot's offset is above 0, so members that join empty must fetch it. Its epoch is above the upper half of the
-last zxid, so that zxids go on above the old ones.
+    1. write the snapshot and quorum-state   after a crash they are written again; releases 0.1 can still start here
+    2. write `old_journal.FENCE`             from now on releases 0.1 refuse the directory
+    3. write meta.properties                 this is the commit: from now on the directory is a member's
+    4. move the old files to `ASIDE`         after a crash the next start finishes this
+
+The snapshot's offset is above 0, so members that join empty must fetch it. The upper half of a zxid is the epoch of
+its leader. The snapshot's epoch is above that of the last old zxid, so new zxids are above all old ones.
+
+The checks have one aim: a member never serves an empty or an outdated tree while a better one may lie beside it.
 """
 
 import contextlib
@@ -26,7 +30,6 @@ from quorate.ensemble.storage.log_trace import check_trace
 from quorate.ensemble.storage.old_journal import FENCE, old_files, read_old_directory
 from quorate.ensemble.storage.source import Source, SourceRefused
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, random_uuid, uuid_to_text
-from quorate.metadata.network.addresses import is_wildcard
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, first_voters
 from quorate.metadata.raft.log.errors import AlreadyFormatted
@@ -56,30 +59,33 @@ from quorate.metadata.zookeeper.state import ServerState
 from quorate.metadata.zookeeper.znodes import path_bytes, shortened
 
 ASIDE: Final = "before-conversion"
-"""A complete directory of the former release. It gets this name once it has all files."""
+"""The subdirectory that keeps the files of releases 0.1. It gets this name only once it has all of them."""
 _MOVING: Final = f"{ASIDE}.incomplete"
+"""The name of that subdirectory while the files are being moved."""
 _FENCE_TEXT: Final = (
     b"This file keeps the ZooKeeper server of Quorate 0.1 from starting here. See docs/upgrading.md.\n"
 )
 RECOVERING: Final = "recovering"
-"""The old log, while `new_ensemble` replaces it."""
+"""The subdirectory that keeps the old log while `new_ensemble` replaces it."""
 _IMPORTED: Final = "imported"
-"""The fingerprints of Apache's logs beside the member, as they were when it got its tree."""
+"""The file with the fingerprints of Apache's logs beside the member, as they were when it got its tree."""
 MAX_ZXID: Final = 2**62
-"""It leaves room for a billion elections."""
+"""A tree's last zxid must be below this limit, which leaves room for a billion elections."""
 
 
 def prepare_directory(
     config: MemberConfig, files: Files | None = None, *, may_be_empty: bool = False
 ) -> tuple[str, ...]:
-    """Comes before each start. Converts the files of releases 0.1, and returns lines for the operator.
+    """Checks the directory before a start, and converts the files of releases 0.1. Returns lines for the operator.
 
-    With `may_be_empty`, a member that has run before needs no log.
+    With `may_be_empty`, it accepts a member that has run before and has no log now.
 
     Raises:
-        StorageRefused: the member would serve an empty or an outdated tree. StorageFailed: an I/O error.
+        StorageRefused: the member would serve an empty or an outdated tree.
+        StorageFailed: an I/O error.
     """
-    files, directory = files or RealFiles(), config.directory
+    files = files or RealFiles()
+    directory = config.directory
     with failing_storage("Preparing the directory", directory):
         if not may_be_empty:
             check_trace(config, files, has_tree=_has_tree(files, directory))
@@ -89,19 +95,22 @@ def prepare_directory(
         if META_PROPERTIES in names:
             _check_apache_has_not_written(config, files)
             if _MOVING not in names and not old_files(names):
-                return ()
+                return ()  # the usual start: nothing is left to convert or to move
         with _locked(files, directory):
-            return _prepare(config, files)
+            return _prepare_locked(config, files)
 
 
-def _prepare(config: MemberConfig, files: Files) -> tuple[str, ...]:
+def _prepare_locked(config: MemberConfig, files: Files) -> tuple[str, ...]:
+    """Does the steps that are still missing. It lists the files again, now that no other process can change them."""
     directory = config.directory
     names = files.names(directory)
+    old_names = old_files(names)
     notes: tuple[str, ...] = ()
     if _has_run(names):
-        read_meta(files, directory, ENSEMBLE_FORMAT)
-        if old_files(names) and (FENCE not in names or ASIDE in names):
-            raise _two_trees(directory, old_files(names)[0])
+        read_meta(files, directory, ENSEMBLE_FORMAT)  # it raises unless the directory is a member's
+        is_before_step_4 = FENCE in names and ASIDE not in names
+        if old_names and not is_before_step_4:
+            raise _two_trees(directory, old_names[0])
     elif ASIDE in names:
         raise SourceRefused(
             "This directory was converted before, but the member's files are missing",
@@ -110,7 +119,7 @@ def _prepare(config: MemberConfig, files: Files) -> tuple[str, ...]:
             remedy=f"to join an ensemble as an empty member, move {ASIDE}/ away;\n"
             f"to go back to the tree from before the conversion, name {directory / ASIDE} as the directory",
         )
-    elif old_files(names):
+    elif old_names:
         source = _convert(config, partial(read_old_directory, files, directory), files)
         size = f"{len(source.state.tree)} znodes at zxid {source.state.last_zxid:#x}"
         notes = (
@@ -119,24 +128,31 @@ def _prepare(config: MemberConfig, files: Files) -> tuple[str, ...]:
         )
     else:
         _check_nothing_to_import(config, files)
-        if FENCE not in names:
+        if FENCE not in names:  # otherwise a release 0.1 would serve an empty tree beside the member's log
             replace_file(files, directory / FENCE, _FENCE_TEXT)
     _move_aside(files, directory)
     return notes
 
 
-def _apaches_places(config: MemberConfig) -> list[Path]:
-    return [one / VERSION_2 for one in dict.fromkeys((config.data_dir or config.directory, config.directory))]
+def _apache_directories(config: MemberConfig) -> list[Path]:
+    """Returns the version-2/ directories that Apache's server would use with the same zoo.cfg."""
+    parents = [config.directory]
+    if config.data_dir is not None and config.data_dir != config.directory:
+        parents.insert(0, config.data_dir)
+    return [parent / VERSION_2 for parent in parents]
 
 
 def _check_apache_has_not_written(config: MemberConfig, files: Files) -> None:
-    has_file = _IMPORTED in files.names(config.directory)
-    known = read_whole(files, config.directory / _IMPORTED) if has_file else b""
-    for place in _apaches_places(config):
-        if log_fingerprint(files, place) not in known:
+    """Refuses the start if Apache's server has a log here that differs from the one that was imported."""
+    imported_fingerprints = b""
+    if _IMPORTED in files.names(config.directory):
+        imported_fingerprints = read_whole(files, config.directory / _IMPORTED)
+    for apache_directory in _apache_directories(config):
+        fingerprint = log_fingerprint(files, apache_directory)
+        if fingerprint and fingerprint not in imported_fingerprints:
             raise SourceRefused(
                 "Apache ZooKeeper has written here, and the member lacks those writes",
-                where=place,
+                where=apache_directory,
                 why="its newest log was not imported, or has changed since: the server ran during or after the import",
                 remedy=f"to keep the member's tree, rename {VERSION_2}/. To take Apache's, stop its servers, move\n"
                 "Quorate's files away at every member, and run `quorate zookeeper import` again",
@@ -144,19 +160,22 @@ def _check_apache_has_not_written(config: MemberConfig, files: Files) -> None:
 
 
 def _check_nothing_to_import(config: MemberConfig, files: Files) -> None:
-    _check_not_apaches(files, config.directory)
-    for place in _apaches_places(config):
-        if has_apache_data(files, place):
-            raise _not_imported(place)
+    """Refuses an empty start beside the data of Apache's server."""
+    _check_is_not_version_2(files, config.directory)
+    for apache_directory in _apache_directories(config):
+        if has_apache_data(files, apache_directory):
+            raise _not_imported(apache_directory)
 
 
 def import_tree(config: MemberConfig, read: Callable[[], Source], files: Files | None = None) -> Source:
-    """Makes the member's directory from what `read` returns.
+    """Makes the member's directory from the tree that `read` returns. It calls `read` while it holds the lock.
 
     Raises:
-        StorageRefused: the directory has a tree already, or `read` refuses. StorageFailed: an I/O error.
+        StorageRefused: the directory has a tree already, or `read` refuses.
+        StorageFailed: an I/O error.
     """
-    files, directory = files or RealFiles(), config.directory
+    files = files or RealFiles()
+    directory = config.directory
     with failing_storage("Importing", directory):
         _make_directory(files, directory)
         with _locked(files, directory):
@@ -170,7 +189,7 @@ def import_tree(config: MemberConfig, read: Callable[[], Source], files: Files |
                     remedy="start the member, if that was done before; otherwise move Quorate's files\n"
                     "away, at every member, and keep myid and version-2/",
                 )
-            _check_not_apaches(files, directory)
+            _check_is_not_version_2(files, directory)
             return _convert(config, read, files)
 
 
@@ -184,7 +203,7 @@ def _check_no_recovery(directory: Path, names: Sequence[str]) -> None:
         )
 
 
-def _check_not_apaches(files: Files, directory: Path) -> None:
+def _check_is_not_version_2(files: Files, directory: Path) -> None:
     if has_apache_data(files, directory):
         raise SourceRefused(
             "This directory has the files of Apache ZooKeeper",
@@ -207,11 +226,12 @@ def _make_directory(files: Files, directory: Path) -> None:
 
 
 def _has_run(names: Sequence[str]) -> bool:
-    """Only a running member creates segments."""
+    """Tells whether a member has used the directory. Only a running member creates segments."""
     return META_PROPERTIES in names or any(segment_base(name) is not None for name in names)
 
 
 def _has_tree(files: Files, directory: Path) -> bool:
+    """Tells whether the directory has the data of a member, or of a release 0.1."""
     try:
         names = files.names(directory)
     except (FileNotFoundError, NotADirectoryError):
@@ -219,14 +239,18 @@ def _has_tree(files: Files, directory: Path) -> bool:
     return _has_run(names) or bool(old_files(names))
 
 
-def _locked(files: Files, directory: Path) -> contextlib.AbstractContextManager[object]:
-    """Releases 0.1 take the same lock."""
-    stack = contextlib.ExitStack()
-    stack.callback(DirectoryLock.take(files, directory).release)
-    return stack
+@contextlib.contextmanager
+def _locked(files: Files, directory: Path) -> Iterator[None]:
+    """Keeps other processes out of the directory. Releases 0.1 take the same lock."""
+    lock = DirectoryLock.take(files, directory)
+    try:
+        yield
+    finally:
+        lock.release()
 
 
 def _convert(config: MemberConfig, read: Callable[[], Source], files: Files) -> Source:
+    """Reads the tree, and founds an ensemble with it that has this member as its only voter."""
     directory = config.directory
     if config.is_observer:
         raise SourceRefused(
@@ -235,9 +259,10 @@ def _convert(config: MemberConfig, read: Callable[[], Source], files: Files) -> 
             why="the member with the data becomes the first voter",
             remedy="give the data to a voter, and start this member on an empty directory",
         )
-    fingerprints = b"".join(log_fingerprint(files, place) for place in _apaches_places(config))
-    source, own = read(), config.endpoint(config.member_id)
-    endpoint = NO_ENDPOINT if is_wildcard(own.host) else own
+    # The fingerprints come first. If Apache's server writes during `read`, the next start then finds them outdated.
+    fingerprints = b"".join(log_fingerprint(files, path) for path in _apache_directories(config))
+    source = read()
+    endpoint = NO_ENDPOINT if config.has_wildcard_host else config.endpoint(config.member_id)
     found_ensemble(
         files,
         directory,
@@ -260,7 +285,12 @@ def found_ensemble(
     *,
     cluster_id: str | None = None,
 ) -> MetaProperties:
-    """Steps 1 to 3, in a directory without a log. The cluster id is a random one by default."""
+    """Does steps 1 to 3 in a directory without a log, and returns its new identity.
+
+    Args:
+        fingerprints: what `_IMPORTED` is to record of Apache's logs.
+        cluster_id: the id of the new ensemble. By default it is a random one.
+    """
     _check_fits(state, directory)
     rng = random.Random()
     plan = FormatPlan(
@@ -273,10 +303,11 @@ def found_ensemble(
         endpoint=endpoint,
     )
     directory_id, voters = first_voters(plan, rng)
-    for name in files.names(directory):
+    for name in files.names(directory):  # an interrupted attempt may have left a snapshot with another name
         if snapshot_id_of(name.removesuffix(TEMPORARY_SUFFIX)) is not None:
             files.remove(directory / name)
-    end = OffsetAndEpoch(Offset(1), Epoch((state.last_zxid >> 32) + 1))
+    last_epoch = state.last_zxid >> 32
+    end = OffsetAndEpoch(Offset(1), Epoch(last_epoch + 1))
     _write_snapshot(files, directory / snapshot_name(end), snapshot_batches(state, end, voters))
     QuorumStateFile(files, directory).write(ElectionState(end.epoch, origin=end.offset))
     if fingerprints:
@@ -290,21 +321,22 @@ def found_ensemble(
 
 
 def _check_fits(state: ServerState[Any], directory: Path) -> None:
-    """After the commit it would be too late to find that a member cannot load the snapshot."""
+    """Refuses a tree whose snapshot a member could not load. After the commit it would be too late to find that."""
 
     def refused(why: str, remedy: str = "restore a copy of the directory") -> SourceRefused:
         return SourceRefused("A member cannot hold this tree", where=directory, why=why, remedy=remedy)
 
     if not 0 <= state.last_zxid < MAX_ZXID:
         raise refused(f"its last zxid is {state.last_zxid:#x}, outside 0 to {MAX_ZXID:#x}")
-    if missing := UNDELETABLE - state.tree.nodes.keys():
+    missing = UNDELETABLE - state.tree.nodes.keys()
+    if missing:
         raise refused(f"it lacks {min(missing)}")
-    seen = {ROOT}
+    parents_so_far = {ROOT}
     for path, node in state.tree.nodes.items():
-        if parent_of(path) not in seen:
+        if parent_of(path) not in parents_so_far:
             raise refused(f"{shortened(path)} has no parent")
         if node.children:
-            seen.add(path)
+            parents_so_far.add(path)
         for what, size, limit in (
             ("data", len(node.data or b""), MAX_REQUEST_BYTES),
             ("path and ACL", path_bytes(path) + acl_bytes(node.stored_acl), MAX_PATH_AND_ACL_BYTES),
@@ -319,6 +351,7 @@ def _check_fits(state: ServerState[Any], directory: Path) -> None:
 def snapshot_batches(
     state: ServerState[Any], end: OffsetAndEpoch, voters: VotersRecord | None
 ) -> Iterator[RecordBatch]:
+    """Yields the batches of a whole snapshot of the state. Without `voters`, its header names no quorum."""
     wall_ms = time.time_ns() // 1_000_000
     composer = SnapshotComposer(end, wall_ms=wall_ms)
     version = None if voters is None else KRaftVersionRecord(k_raft_version=1)
@@ -329,7 +362,9 @@ def snapshot_batches(
 
 
 def _write_snapshot(files: Files, path: Path, batches: Iterable[RecordBatch]) -> None:
-    temporary, position = path.with_name(path.name + TEMPORARY_SUFFIX), 0
+    """Writes the file durably. It gets its name only when it is complete."""
+    temporary = path.with_name(path.name + TEMPORARY_SUFFIX)
+    position = 0
     with contextlib.closing(files.open(temporary, "replace")) as file:
         for batch in batches:
             position = write_fully(file, [batch.data], position)
@@ -339,7 +374,9 @@ def _write_snapshot(files: Files, path: Path, batches: Iterable[RecordBatch]) ->
 
 
 def _move_aside(files: Files, directory: Path) -> None:
-    names, moving = files.names(directory), directory / _MOVING
+    """Does step 4, or what a crash has left of it."""
+    names = files.names(directory)
+    moving = directory / _MOVING
     if not old_files(names) and _MOVING not in names:
         return
     files.sync_directory(directory)  # a process that was killed may have left the commit unflushed
@@ -362,10 +399,10 @@ def _two_trees(directory: Path, name: str) -> SourceRefused:
     )
 
 
-def _not_imported(place: Path) -> SourceRefused:
+def _not_imported(apache_directory: Path) -> SourceRefused:
     return SourceRefused(
         "This directory has the data of Apache ZooKeeper, which was not imported",
-        where=place,
+        where=apache_directory,
         why="the member would serve an empty tree",
         remedy="stop all of Apache's servers. On the one with the highest zxid, run `quorate zookeeper import` with\n"
         "the same ZOO_CFG or --directory. On the others, rename version-2/: they fetch the tree when they join",

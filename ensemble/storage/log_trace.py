@@ -1,6 +1,7 @@
-"""The file in dataDir that names the member's dataLogDir (shell, synchronous).
+"""The trace: a file in dataDir that names the directory in which the member last had its log (shell, synchronous).
 
-With a dataLogDir, dataDir has only myid. Without this file, a member whose log is lost would look like a new one.
+With a dataLogDir, dataDir has only myid. If that volume is not mounted, or the key is removed, the member would look
+like a new one, and could found an empty ensemble. The trace shows that it has run before, so the start is refused.
 """
 
 import os
@@ -24,7 +25,7 @@ class LogMissing(SourceRefused):
 
 
 def traced_directory(files: Files, data_dir: Path) -> Path | None:
-    """Where the member of this dataDir last had its log. None: in dataDir itself, or it has never run."""
+    """Returns where the member of this dataDir last had its log, or None if it was in dataDir or it has never run."""
     try:
         if TRACE not in files.names(data_dir):
             return None
@@ -35,7 +36,10 @@ def traced_directory(files: Files, data_dir: Path) -> Path | None:
 
 
 def leave_trace(config: MemberConfig, files: Files) -> tuple[str, ...]:
-    """Comes once the directory has a log, and before the member serves. Returns lines for the operator."""
+    """Writes, updates or removes the trace, and returns lines for the operator.
+
+    The member calls it once the directory has a log, and before it serves.
+    """
     data_dir = _data_dir(config)
     wanted = None if _is_same(data_dir, config.directory) else config.directory.absolute()
     try:
@@ -55,18 +59,20 @@ def leave_trace(config: MemberConfig, files: Files) -> tuple[str, ...]:
 
 
 def check_trace(config: MemberConfig, files: Files, *, has_tree: bool) -> None:
-    """`has_tree`: whether the configured directory has one.
+    """Compares the configured directory with the trace. `has_tree` says whether that directory has any data.
 
     Raises:
         SourceRefused: the member has run on a log that is not the one in this directory.
     """
-    trace, here = _data_dir(config) / TRACE, config.directory
-    former = traced_directory(files, trace.parent)
+    data_dir = _data_dir(config)
+    trace = data_dir / TRACE
+    here = config.directory
+    former = traced_directory(files, data_dir)
     if former is None:
         return
     has_moved = not _is_same(former, here)
     if not has_tree:
-        back = (
+        how_to_restore = (
             f"set dataLogDir={former} again, or move that directory's files to {here}"
             if has_moved
             else "mount the volume of dataLogDir, or put its files back"
@@ -75,7 +81,7 @@ def check_trace(config: MemberConfig, files: Files, *, has_tree: bool) -> None:
             "This member has run before, but its log is missing",
             where=here,
             why=f"{trace} says that the log was in {former}. An empty member could issue old zxids again",
-            remedy=f"if the log still exists, {back}.\n"
+            remedy=f"if the log still exists, {how_to_restore}.\n"
             "If another member was recovered or restored, start that one first, and then this one again.\n"
             f"If the log is lost, and the others are a majority, move {trace} away: the member then fetches the log.\n"
             "Otherwise use `quorate storage recover` or `quorate storage restore`, on one member only.\n"
@@ -91,17 +97,19 @@ def check_trace(config: MemberConfig, files: Files, *, has_tree: bool) -> None:
 
 
 def _is_ahead(former: Path, here: Path, files: Files) -> bool:
-    """A restored or recovered directory has another identity, so it is no copy."""
+    """Tells whether `here` is a copy of `former` that lacks its latest records."""
     try:
-        old, new = (describe_directory(one, files, form=ENSEMBLE_FORMAT) for one in (former, here))
+        original = describe_directory(former, files, form=ENSEMBLE_FORMAT)
+        configured = describe_directory(here, files, form=ENSEMBLE_FORMAT)
     except (StorageRefused, StorageFailed):
         return False
-    return old.meta == new.meta and old.log.end.offset > new.log.end.offset
+    is_copy = original.meta == configured.meta  # a restored or recovered directory has another identity
+    return is_copy and original.log.end.offset > configured.log.end.offset
 
 
 def _data_dir(config: MemberConfig) -> Path:
     return config.data_dir or config.directory
 
 
-def _is_same(one: Path, other: Path) -> bool:
-    return os.path.realpath(one) == os.path.realpath(other)
+def _is_same(first: Path, second: Path) -> bool:
+    return os.path.realpath(first) == os.path.realpath(second)

@@ -1,6 +1,9 @@
-"""A new ensemble from the tree of a lost one: `quorate storage restore` and `recover` (shell, synchronous).
+"""Makes a new ensemble from the tree of a lost one: `quorate storage restore` and `recover` (shell, synchronous).
 
-Its cluster id marks it as the successor, so members that start on old directories stand down (`agreement.Rivals`).
+The new ensemble may lack the last writes of the old one, and must not be mistaken for it. Its cluster id marks it as
+the successor, so members that start on old directories stand down (`agreement.Rivals`). Its zxids begin above the old
+ones (`first_zxid`), and no client can resume an old session (`take_over`).
+
 A member's directory has myid, and is often a mount point. So a recovery does not rename it:
 
     1. the log's files are copied to `RECOVERING`       from here on no member starts, and the copy is the source
@@ -38,17 +41,23 @@ from quorate.metadata.zookeeper.sequence import NUMBER
 from quorate.metadata.zookeeper.state import ServerState
 
 _SEQUENTIAL: Final = re.compile(NUMBER)
+"""Finds the number in the name of a sequential znode."""
 _COPYING: Final = f"{RECOVERING}.incomplete"
+"""The name of the copy until it is complete."""
 _CLOCK_BEGINS_S: Final = int(datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC).timestamp())
 
 
 def first_zxid(known_epochs: Iterable[int], now_ms: int) -> int:
-    """The upper half of a zxid is an epoch. The clock covers elections that no file shows, and an earlier restore.
+    """Returns the zxid above which the new ensemble continues. Clients use zxids as fencing tokens, so none may repeat.
+
+    The upper half of a zxid is an epoch. The new one is well above all known epochs, and is at least the number of
+    seconds since 2026. The clock covers elections that no file shows, and an earlier restore of the same backup.
 
     Raises:
         StorageRefused: a member could not go on from there.
     """
-    epoch = max(first_epoch(known_epochs), now_ms // 1000 - _CLOCK_BEGINS_S)
+    epoch_by_clock = now_ms // 1000 - _CLOCK_BEGINS_S
+    epoch = max(first_epoch(known_epochs), epoch_by_clock)
     if epoch << 32 >= MAX_ZXID:
         raise StorageRefused(
             "The new epoch is too high",
@@ -65,7 +74,8 @@ def take_over(state: ServerState[Any], zxid: int) -> None:
     A client that resumed its session would rely on writes that may be lost. But it counts on its locks until its
     timeout has passed, so the session stays until the new leader expires it.
     """
-    state.last_zxid, state.is_founded = zxid, True
+    state.last_zxid = zxid
+    state.is_founded = True
     for session in state.sessions.values():
         session.password = b""
     _end_queues_together(state)
@@ -77,24 +87,29 @@ def _end_queues_together(state: ServerState[Any]) -> None:
     A waiter of kazoo keeps its place if it finds its znode again, also from a new session. If the holder's znode went
     first, the waiter would take the lock with a znode that is about to expire.
     """
+    # A queue is a znode with sequential ephemeral children.
     queues_of: defaultdict[int, set[str]] = defaultdict(set)
     sessions_in: defaultdict[str, set[int]] = defaultdict(set)
     for session in state.sessions:
         for path in filter(_SEQUENTIAL.search, state.tree.owned.get(session, ())):
-            queues_of[session].add(parent_of(path))
-            sessions_in[parent_of(path)].add(session)
-    # A session may wait in several queues, so a timeout spreads. The longest goes first, and visits each queue once.
-    for longest in sorted(queues_of, key=lambda session: state.sessions[session].timeout_ms, reverse=True):
-        reached = [longest]
-        while reached:
-            session = reached.pop()
-            state.sessions[session].timeout_ms = state.sessions[longest].timeout_ms
+            queue = parent_of(path)
+            queues_of[session].add(queue)
+            sessions_in[queue].add(session)
+    # A session may wait in several queues, so a timeout spreads from queue to queue. The longest timeout spreads
+    # first. What it visits is taken out of both maps, so that no shorter one reaches those sessions later.
+    longest_first = sorted(queues_of, key=lambda session: state.sessions[session].timeout_ms, reverse=True)
+    for origin in longest_first:
+        timeout_ms = state.sessions[origin].timeout_ms
+        to_visit = [origin]
+        while to_visit:
+            session = to_visit.pop()
+            state.sessions[session].timeout_ms = timeout_ms
             for queue in queues_of.pop(session, ()):
-                reached.extend(sessions_in.pop(queue, ()))
+                to_visit.extend(sessions_in.pop(queue, ()))
 
 
 def source_of_recovery(directory: Path) -> Path:
-    """Where the old log is: an interrupted recovery may have left it only in its copy."""
+    """Returns the directory that has the old log. An interrupted recovery may have left it only in its copy."""
     return directory / RECOVERING if (directory / RECOVERING).is_dir() else directory
 
 
@@ -106,7 +121,7 @@ def replace_log(
     state: ServerState[Any],
     cluster_id: str,
 ) -> tuple[MetaProperties, Path]:
-    """Returns the new identity, and where the old log is kept. The caller holds the lock."""
+    """Does the three steps. Returns the new identity, and where the old log is kept. The caller holds the lock."""
     with failing_storage("Recovering the directory", directory):
         if RECOVERING not in files.names(directory):
             _copy_log(files, directory)
@@ -120,6 +135,7 @@ def replace_log(
 
 
 def _copy_log(files: Files, directory: Path) -> None:
+    """Does step 1. What an interrupted attempt has copied is discarded."""
     copy = directory / _COPYING
     files.make_directory(copy)
     for name in files.names(copy):
@@ -132,20 +148,25 @@ def _copy_log(files: Files, directory: Path) -> None:
 
 
 def remove_log(files: Files, directory: Path) -> None:
-    """The identity goes last: without it, a segment would look like a log of unknown origin."""
+    """Removes the log's files, each durably before the next.
+
+    The segments and snapshots go before meta.properties. Without it, they would look like a log of unknown origin.
+    """
     for name in _log_files(files, directory):
         files.remove(directory / name)
         files.sync_directory(directory)
 
 
 def _log_files(files: Files, directory: Path) -> Iterator[str]:
+    """Yields the names of the log's files, in the order in which they may be removed."""
     names = files.names(directory)
     yield from (name for name in names if segment_base(name) is not None or snapshot_id_of(name) is not None)
     yield from (name for name in (FLUSHED, META_PROPERTIES, QUORUM_STATE, BOOTSTRAP) if name in names)
 
 
 def has_empty_log(files: Files, directory: Path) -> bool:
-    """Whether its member has joined an ensemble, and has fetched nothing. It may then join another one instead."""
+    """Tells whether the member has joined an ensemble, but has fetched nothing. It may then join another one."""
+    # A snapshot or a first batch settles the question, without reading a long log at every start.
     for name in files.names(directory):
         if snapshot_id_of(name) is not None:
             return False

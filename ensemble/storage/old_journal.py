@@ -1,12 +1,15 @@
 """Reads the directory of the ZooKeeper server of releases 0.1, without changing it (shell, synchronous).
 
-journal.<last zxid before it, 16 hex digits>     frames of transactions
-snapshot.<its zxid, 16 hex digits>               the whole tree
-snapshot.new                                     an unfinished one
+    journal.<last zxid before it, 16 hex digits>     frames of transactions
+    snapshot.<its zxid, 16 hex digits>               the whole tree
+    snapshot.new                                     an unfinished snapshot
+
+The tree is the newest snapshot with all later transactions. Their zxids are consecutive, so a gap shows a lost file.
 """
 
 import re
 from collections.abc import Iterable
+from itertools import zip_longest
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,7 +21,7 @@ from quorate.metadata.zookeeper.state import ServerState
 from quorate.metadata.zookeeper.transactions import Transaction
 
 FENCE: Final = "snapshot.ffffffffffffffff"
-"""Those releases take it for their newest snapshot, find it damaged, and do not start."""
+"""A file that keeps releases 0.1 out. They take it for their newest snapshot, find it damaged, and do not start."""
 _NAME: Final = re.compile(r"(journal|snapshot)\.[0-9a-f]{16}|snapshot\.new")
 _REMEDY: Final = (
     "restore a copy of the directory; or a dump that was made with\n"
@@ -27,39 +30,43 @@ _REMEDY: Final = (
 
 
 def old_files(names: Iterable[str]) -> list[str]:
-    """Sorted."""
+    """Returns those of the names that belong to releases 0.1. They are sorted, and so each kind is in zxid order."""
     return sorted(name for name in names if _NAME.fullmatch(name) and name != FENCE)
 
 
 def read_old_directory(files: Files, directory: Path) -> Source:
-    """
+    """Returns the tree and the sessions that the old server would have started with.
+
     Raises:
         SourceRefused: acknowledged writes are missing.
         OSError: a file cannot be read.
     """
     names = old_files(files.names(directory))
     journals = [name for name in names if name.startswith("journal.")]
-    snapshot = max(set(names) - {*journals, "snapshot.new"}, default=None)
+    snapshots = [name for name in names if name.startswith("snapshot.") and name != "snapshot.new"]
+    snapshot = max(snapshots, default=None)
     state: ServerState[Any] = ServerState() if snapshot is None else _snapshot(files, directory / snapshot)
-    snapshot_zxid, notes = state.last_zxid, []
-    for name, following in zip(journals, [*journals[1:], None], strict=False):
-        if following is not None and _zxid_of(following) <= snapshot_zxid:
-            continue
+    snapshot_zxid = state.last_zxid
+    notes = []
+    for name, next_name in zip_longest(journals, journals[1:]):
+        is_last = next_name is None
+        if not is_last and _zxid_of(next_name) <= snapshot_zxid:
+            continue  # the snapshot has all of its transactions
         path = directory / name
         if _zxid_of(name) > state.last_zxid:
             raise _gap(state, _zxid_of(name) + 1, path)
-        found = _scan(files, path, is_last=following is None)
-        for transaction in found.transactions:
+        scan = _scan(files, path, is_last=is_last)
+        for transaction in scan.transactions:
             if transaction.zxid > state.last_zxid:
                 _replay(state, transaction, path)
-        if found.torn is not None:
-            notes.append(f"{name}: {found.torn}; left out: it was not acknowledged")
+        if scan.torn is not None:
+            notes.append(f"{name}: {scan.torn}; left out: it was not acknowledged")
     replayed = state.last_zxid - snapshot_zxid
     return Source(state=state, snapshot=snapshot, replayed=replayed, notes=tuple(notes))
 
 
 def _zxid_of(name: str) -> int:
-    return int(name[-16:], 16)
+    return int(name.removeprefix("journal."), 16)
 
 
 def _gap(state: ServerState[Any], zxid: int, path: Path) -> SourceRefused:
@@ -86,10 +93,11 @@ def _replay(state: ServerState[Any], transaction: Transaction, path: Path) -> No
 
 
 def _scan(files: Files, path: Path, *, is_last: bool) -> Scan:
+    """Reads a journal file. A crash can tear only the last one, so an invalid end of an earlier one is damage."""
     try:
-        found = scan_journal(read_whole(files, path))
-        if found.torn is not None and not is_last:
-            raise Damaged(found.end, found.torn)
+        scan = scan_journal(read_whole(files, path))
+        if scan.torn is not None and not is_last:
+            raise Damaged(scan.end, scan.torn)
     except Damaged as error:
         raise SourceRefused(
             "The journal is damaged: writes that were acknowledged are lost.",
@@ -97,7 +105,7 @@ def _scan(files: Files, path: Path, *, is_last: bool) -> Scan:
             why=str(error),
             remedy=_REMEDY,
         ) from None
-    return found
+    return scan
 
 
 def _snapshot(files: Files, path: Path) -> ServerState[Any]:

@@ -1,6 +1,7 @@
-"""A member's records and snapshot blocks as operations on paths, for tools (pure).
+"""Describes a member's records and snapshot blocks as operations on paths, for the tools that print logs (pure).
 
-The data of znodes, the passwords of sessions and digest ids are left out unless `reveal` is set.
+The result is made of dictionaries, which the tools print as JSON or as text. The data of znodes, the passwords of
+sessions and digest ids may be secret, so they are left out unless `reveal` is set.
 """
 
 import base64
@@ -29,7 +30,7 @@ _OPS: Final = {
     transactions.EnsembleFounded: "FOUND_ENSEMBLE",
 }
 KINDS: Final = (*_OPS.values(), "MULTI", "REFUSED", "SYNC", "TREE", "SESSIONS", "ZNODES", "UNREADABLE")
-"""A record with one op has that op's name."""
+"""The kinds of records and blocks. A record with a single operation has that operation's name as its kind."""
 _LETTERS: Final = {
     "c": Permission.CREATE,
     "d": Permission.DELETE,
@@ -37,30 +38,45 @@ _LETTERS: Final = {
     "w": Permission.WRITE,
     "a": Permission.ADMIN,
 }
-"""As in zkCli."""
+"""The letter of each permission, as zkCli writes it."""
 
 
 def operations(data: bytes, *, reveal: bool = False) -> Fields:
-    """{"kind", the record's own fields, "ops": [{"op", its fields}]}."""
+    """Describes a record or a block, as {"kind": …, its own fields, "ops": [{"op": …, the operation's fields}]}."""
     try:
         if is_block(data):
-            return _of_block(data, reveal)
-        return _of_entry(finish(read_entry(data)), reveal)
+            return _block_fields(data, reveal)
+        return _entry_fields(finish(read_entry(data)), reveal)
     except (InvariantViolated, RemoteProtocolError) as error:
         return {"kind": "UNREADABLE", "bytes": len(data), "why": str(error), "ops": []}
 
 
-def _of_entry(entry: Entry, reveal: bool) -> Fields:
-    one = entry.transaction
-    ops = [{"op": _OPS[type(change)], **_of_change(change, reveal)} for change in one.changes]
-    own: Fields = {"zxid": f"{one.zxid:#x}"} | ({"session": _id(one.session)} if one.session else {})
+def _entry_fields(entry: Entry, reveal: bool) -> Fields:
+    transaction = entry.transaction
+    ops = [{"op": _OPS[type(change)], **_change_fields(change, reveal)} for change in transaction.changes]
+    fields: Fields = {"kind": _kind_of(entry), "zxid": f"{transaction.zxid:#x}"}
+    if transaction.session:
+        fields["session"] = _session_id_text(transaction.session)
     if entry.error is not ErrorCode.OK:
-        failed = {"failed_op": entry.failed_op} if entry.failed_op >= 0 else {}
-        return {"kind": "REFUSED", **own, "error": entry.error.name, **failed, "ops": ops}
-    return {"kind": "MULTI" if len(ops) > 1 else ops[0]["op"] if ops else "SYNC", **own, "ops": ops}
+        fields["error"] = entry.error.name
+        if entry.failed_op >= 0:
+            fields["failed_op"] = entry.failed_op
+    fields["ops"] = ops
+    return fields
 
 
-def _of_change(change: transactions.Change, reveal: bool) -> Fields:
+def _kind_of(entry: Entry) -> str:
+    changes = entry.transaction.changes
+    if entry.error is not ErrorCode.OK:
+        return "REFUSED"
+    if not changes:
+        return "SYNC"
+    if len(changes) > 1:
+        return "MULTI"
+    return _OPS[type(changes[0])]
+
+
+def _change_fields(change: transactions.Change, reveal: bool) -> Fields:
     match change:
         case transactions.Created(path, data, acl, owner, lifetime):
             return {"path": path, **_data(data, reveal), "acl": _acl(acl, reveal), **_mode(owner, lifetime)}
@@ -73,22 +89,22 @@ def _of_change(change: transactions.Change, reveal: bool) -> Fields:
         case transactions.SessionOpened(session, timeout_ms, password):
             return _session(session, timeout_ms, password, reveal)
         case transactions.SessionResumed(session, timeout_ms):
-            return {"session": _id(session), "timeout_ms": timeout_ms}
+            return {"session": _session_id_text(session), "timeout_ms": timeout_ms}
         case transactions.SessionClosed(session):
-            return {"session": _id(session)}
+            return {"session": _session_id_text(session)}
         case transactions.EnsembleFounded():
             return {}
 
 
-def _of_block(data: bytes, reveal: bool) -> Fields:
+def _block_fields(data: bytes, reveal: bool) -> Fields:
     block = read_block(data)
     if isinstance(block, list):
         return {"kind": "ZNODES", "ops": [_znode(path, node, reveal) for path, node in block]}
-    if not block.sessions:
+    if not block.sessions:  # a block of sessions is never empty, so this is the header
         return {"kind": "TREE", "zxid": f"{block.last_zxid:#x}", "founded": block.is_founded, "ops": []}
     ops = [
-        {"op": "SESSION", **_session(session, one.timeout_ms, one.password, reveal)}
-        for session, one in block.sessions.items()
+        {"op": "SESSION", **_session(session_id, session.timeout_ms, session.password, reveal)}
+        for session_id, session in block.sessions.items()
     ]
     return {"kind": "SESSIONS", "ops": ops}
 
@@ -109,12 +125,14 @@ def _znode(path: str, node: Node, reveal: bool) -> Fields:
 
 def _session(session: int, timeout_ms: int, password: bytes, reveal: bool) -> Fields:
     secret = {"password_b64": base64.b64encode(password).decode()} if reveal else {}
-    return {"session": _id(session), "timeout_ms": timeout_ms, **secret}
+    return {"session": _session_id_text(session), "timeout_ms": timeout_ms, **secret}
 
 
 def _data(data: bytes | None, reveal: bool) -> Fields:
-    if data is None or not reveal:
-        return {"bytes": None if data is None else len(data)}
+    if data is None:
+        return {"bytes": None}
+    if not reveal:
+        return {"bytes": len(data)}
     try:
         return {"bytes": len(data), "data": data.decode()}
     except UnicodeDecodeError:
@@ -122,19 +140,28 @@ def _data(data: bytes | None, reveal: bool) -> Fields:
 
 
 def _acl(acl: tuple[Acl, ...], reveal: bool) -> str:
-    """The id of a secret without a colon begins with that secret, so a digest id is left out whole."""
-    return ",".join(
-        f"{one.scheme}:{one.id if reveal or one.scheme != 'digest' else '[redacted]'}:"
-        + "".join(letter for letter, permission in _LETTERS.items() if one.permissions & permission)
-        for one in acl
-    )
+    """Returns an ACL as zkCli takes it, such as world:anyone:cdrwa."""
+    texts = []
+    for entry in acl:
+        # A digest id is NAME:HASH. If the client's secret had no colon, NAME is that secret. So all of it is hidden.
+        is_hidden = entry.scheme == "digest" and not reveal
+        identity = "[redacted]" if is_hidden else entry.id
+        letters = "".join(letter for letter, permission in _LETTERS.items() if entry.permissions & permission)
+        texts.append(f"{entry.scheme}:{identity}:{letters}")
+    return ",".join(texts)
 
 
 def _mode(owner: int, lifetime: int) -> Fields:
+    """Says what ends a znode: its session, the loss of its last child, or time. A persistent znode has no field."""
     if owner:
-        return {"owner": _id(owner)}
-    return {"container": True} if lifetime == CONTAINER else {"ttl_ms": lifetime} if lifetime else {}
+        return {"owner": _session_id_text(owner)}
+    if lifetime == CONTAINER:
+        return {"container": True}
+    if lifetime:
+        return {"ttl_ms": lifetime}
+    return {}
 
 
-def _id(session: int) -> str:
+def _session_id_text(session: int) -> str:
+    """Returns a session's id as ZooKeeper prints it: in hexadecimal digits, without a sign."""
     return f"{session % 2**64:#x}"

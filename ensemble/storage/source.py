@@ -14,12 +14,14 @@ class SourceRefused(StorageRefused):
 
 @attrs.frozen(kw_only=True)
 class Source:
+    """A tree with its sessions, as it was read from another directory or from a backup."""
+
     state: ServerState[Any]
     snapshot: str | None
-    """The name of the file that was read."""
+    """The name of the snapshot's file, or None if the tree was built from logs alone."""
     replayed: int
-    """The transactions after it."""
+    """The number of transactions that were applied after the snapshot."""
     notes: tuple[str, ...]
-    """What was left out, or has no effect."""
+    """Lines for the operator about what was left out, or has no effect here."""
     new_cluster_id: str | None = None
     """The id of the ensemble that gets this tree, if it is the successor of another one."""
