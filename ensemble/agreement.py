@@ -1,8 +1,16 @@
-"""Members ask each other who they are, and name what contradicts their own configuration (shell).
+"""Members ask each other who they are, and report what contradicts their own configuration (shell).
 
-Raft keeps a running ensemble safe whatever zoo.cfg says. But a wrong file shows only at the next failure.
-So the findings are logged, and `quorate quorum status` reports them. Raft cannot help where the listed servers
-are several ensembles, each with a log of its own: there `Rivals` lets at most one of them serve.
+Raft keeps a running ensemble safe whatever zoo.cfg says, so a wrong file would show only at the next failure.
+To show it earlier, each member keeps sending DescribeMember to every server in its file, and compares the answers
+with that file. `Findings` logs the differences, and `quorate quorum status` reports them.
+
+Raft cannot help where the listed servers form several ensembles, each with a log and a cluster id of its own.
+Two of them could give one lock to two clients. So `Rivals` lets at most one of them serve. It uses these words:
+
+    successor     an ensemble that a recovery or a restore has made to replace this one (see `zookeeper.lineage`)
+    predecessor   an ensemble that this one has replaced in that way
+    rival         another ensemble at a listed address that is no successor, and may be serving clients
+    stand down    to serve no clients, because a successor exists or has not been ruled out yet
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -12,7 +20,7 @@ import structlog
 import trio
 
 from quorate.ensemble.config import MemberConfig
-from quorate.ensemble.records import READ_FORMATS, why_incompatible
+from quorate.ensemble.records import NEWEST_FORMAT, OLDEST_FORMAT, why_incompatible
 from quorate.ensemble.settings import Server
 from quorate.ensemble.zoo_keys import parse_member_id, parse_server
 from quorate.metadata.ids import NodeId
@@ -24,60 +32,63 @@ from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.zookeeper.lineage import replaces
 
 _ASK_EVERY_TIMEOUTS: Final = 5
-"""Fetch timeouts between two questions of a running member to a peer."""
+"""While all is well, a member waits this many fetch timeouts between two questions to a peer."""
 _ASK_AGAIN_S: Final = 0.5
-"""The pause instead, while its ensemble is not known to have a majority of the listed servers, or the peer
-to be a member of it with this member's newest format."""
+"""The pause between two questions while the next answer may change what the member is allowed to do."""
 _NOT_ASKED: Final = "it has not asked the other members yet"
 
-Answers = Mapping[NodeId, DescribeMemberResponse | str]
-"""From the address of each peer; a text says why there is none."""
+Answer = DescribeMemberResponse | str
+"""The response from a peer's address, or a text that says why there is none."""
+Answers = Mapping[NodeId, Answer]
+"""The answers by the id in the server line. The process that has responded may have another id."""
 
 _log = structlog.get_logger("zookeeper")
 
 
+# ---- asking ------------------------------------------------------------------------------------------
+
+
 def describe_member(config: MemberConfig, cluster_id: str, rivals: "Rivals") -> DescribeMemberResponse:
-    servers = config.settings.server_lines()
+    """Returns what this member tells its peers about itself."""
     return DescribeMemberResponse(
         member_id=config.member_id,
         cluster_id=cluster_id,
-        servers=servers,
-        oldest_format=READ_FORMATS[0],
-        newest_format=READ_FORMATS[-1],
+        servers=config.settings.server_lines(),
+        oldest_format=OLDEST_FORMAT,
+        newest_format=NEWEST_FORMAT,
         successor_id=rivals.met_successor_id,
         stands_down=rivals.stands_down,
     )
 
 
-async def ask(
-    config: MemberConfig, member_id: NodeId, security: ClientSecurity, timeout_ms: int
-) -> DescribeMemberResponse | str:
-    """Whoever listens at this member's address; the member itself, if it is at any address of that name."""
+async def ask(config: MemberConfig, member_id: NodeId, security: ClientSecurity, timeout_ms: int) -> Answer:
+    """Asks the process at the address of this member's server line who it is.
+
+    A host name can have several addresses, which need not all lead to the member. They are tried in turn until the
+    member itself responds. If it is at none of them, the result is the last answer, or the reason for the failure.
+    """
     request = DescribeMemberRequest(member_id=config.member_id)
-    answer: DescribeMemberResponse | str | None = None
-    tried: set[str] = set()
+    tried_hosts: set[str] = set()
     while True:
         try:
             connection = await connect(config.address(member_id), timeout_ms=timeout_ms, security=security)
         except ConnectFailed as error:
             return str(error)
-        if answer is not None and connection.route.host in tried:
+        if connection.route.host in tried_hosts:
             await connection.discard()
             return f"no address of {connection.address} leads to it; some do not respond"
-        tried.add(connection.route.host)
+        tried_hosts.add(connection.route.host)
         async with background_tasks() as tasks:
             tasks.start_soon(connection.run)
-            answer = await _describe(connection, request, timeout_ms)
+            answer = await _call(connection, request, timeout_ms)
             if not isinstance(answer, str) and answer.member_id == member_id:
                 return answer
-            connection.pass_over()
-        if len(tried) >= connection.route.count:
+            connection.pass_over()  # the next connection then begins with another address
+        if len(tried_hosts) >= connection.route.count:
             return answer
 
 
-async def _describe(
-    connection: Connection, request: DescribeMemberRequest, timeout_ms: int
-) -> DescribeMemberResponse | str:
+async def _call(connection: Connection, request: DescribeMemberRequest, timeout_ms: int) -> Answer:
     try:
         response: DescribeMemberResponse = await connection.call(request, timeout_ms)
     except CallFailed as error:
@@ -86,86 +97,113 @@ async def _describe(
 
 
 async def ask_peers(config: MemberConfig, security: ClientSecurity, timeout_ms: int | None = None) -> Answers:
-    answers: dict[NodeId, DescribeMemberResponse | str] = {}
+    """Asks all peers at once, and returns their answers in the order of their ids."""
+    answers: dict[NodeId, Answer] = {}
 
-    async def ask_one(peer: NodeId) -> None:
+    async def ask_peer(peer: NodeId) -> None:
         answers[peer] = await ask(config, peer, security, timeout_ms or config.quorum.request_timeout_ms)
 
     async with trio.open_nursery() as nursery:
         for peer in config.peers:
-            nursery.start_soon(ask_one, peer)
+            nursery.start_soon(ask_peer, peer)
     return dict(sorted(answers.items()))
 
 
 def responses(answers: Answers) -> dict[NodeId, DescribeMemberResponse]:
-    return {peer: one for peer, one in answers.items() if not isinstance(one, str)}
+    """Leaves out the peers that have not responded."""
+    return {peer: answer for peer, answer in answers.items() if not isinstance(answer, str)}
 
 
 def servers_of(response: DescribeMemberResponse) -> dict[NodeId, Server]:
-    """Its server lines. Those that cannot be read are left out."""
+    """Parses the server lines in a peer's response. A line that cannot be read is left out."""
     servers = {}
     for line in response.servers.splitlines():
         key, _, value = line.partition("=")
         try:
-            servers[parse_member_id(key.removeprefix("server."))] = parse_server(value)[0]
+            member_id = parse_member_id(key.removeprefix("server."))
+            server, _client_address = parse_server(value)
         except ValueError:
             continue
+        servers[member_id] = server
     return servers
 
 
-def strangers(config: MemberConfig, cluster_id: str, answers: Answers) -> Iterator[str]:
-    """Processes with another id than their line says, or of another ensemble. `cluster_id`: empty without a log."""
-    of_ensemble = config.member_id
-    for peer, one in responses(answers).items():
-        if one.member_id != peer:
+# ---- comparing: each function yields a sentence for the operator about each difference ---------------
+
+
+def identity_conflicts(config: MemberConfig, cluster_id: str, answers: Answers) -> Iterator[str]:
+    """Reports each process that has another id than its server line says, or belongs to another ensemble.
+
+    `cluster_id` is empty if this member has no log. The peers are then compared with the first of them that has one.
+    """
+    reference_member = config.member_id
+    reference_cluster = cluster_id
+    for peer, response in responses(answers).items():
+        if response.member_id != peer:
             yield (
-                f"the process at {config.address(peer)} has myid {one.member_id}, but member {config.member_id} "
+                f"the process at {config.address(peer)} has myid {response.member_id}, but member {config.member_id} "
                 f"lists that address as server.{peer}: each member needs an id of its own, and the same server lines"
             )
-        elif one.cluster_id and not cluster_id:
-            of_ensemble, cluster_id = peer, one.cluster_id
-        elif one.cluster_id not in ("", cluster_id):
-            newer = ""
-            if replaces(one.cluster_id, cluster_id):
-                newer = f"; that of member {peer} is the successor"
-            elif replaces(cluster_id, one.cluster_id):
-                newer = f"; that of member {of_ensemble} is the successor"
+        elif not response.cluster_id:
+            continue  # a member without a log can still join any ensemble
+        elif not reference_cluster:
+            reference_member = peer
+            reference_cluster = response.cluster_id
+        elif response.cluster_id != reference_cluster:
+            which_is_newer = ""
+            if replaces(response.cluster_id, reference_cluster):
+                which_is_newer = f"; that of member {peer} is the successor"
+            elif replaces(reference_cluster, response.cluster_id):
+                which_is_newer = f"; that of member {reference_member} is the successor"
             yield (
-                f"members {of_ensemble} and {peer} belong to different ensembles, {cluster_id} and "
-                f"{one.cluster_id:.40}{newer}: stop the member whose data is not wanted, and move its files away "
-                "except myid"
+                f"members {reference_member} and {peer} belong to different ensembles, {reference_cluster} and "
+                f"{response.cluster_id:.40}{which_is_newer}: stop the member whose data is not wanted, and move its "
+                "files away except myid"
             )
 
 
-def other_members(config: MemberConfig, answers: Answers) -> Iterator[str]:
-    """Peers whose lines have other ids or roles."""
-    own = _roles(config.settings.servers)
-    for peer, one in responses(answers).items():
-        if one.member_id == peer and (theirs := _roles(servers_of(one))) != own:
+def membership_conflicts(config: MemberConfig, answers: Answers) -> Iterator[str]:
+    """Reports each peer whose server lines have other ids or roles than this member's."""
+    own_roles = _describe_roles(config.settings.servers)
+    for peer, response in responses(answers).items():
+        if response.member_id != peer:
+            continue  # `identity_conflicts` reports it
+        their_roles = _describe_roles(servers_of(response))
+        if their_roles != own_roles:
             yield (
                 f"members {config.member_id} and {peer} have different server lines: member {config.member_id} "
-                f"lists {own:.200}, and member {peer} lists {theirs:.200}"
+                f"lists {own_roles:.200}, and member {peer} lists {their_roles:.200}"
             )
 
 
-def other_formats(config: MemberConfig, answers: Answers) -> Iterator[str]:
-    for peer, one in responses(answers).items():
-        if (why := why_incompatible(one.oldest_format, one.newest_format)) is not None:
+def _format_conflicts(config: MemberConfig, answers: Answers) -> Iterator[str]:
+    """Reports each peer that has no format of records in common with this member."""
+    for peer, response in responses(answers).items():
+        why = why_incompatible(response.oldest_format, response.newest_format)
+        if why is not None:
             yield f"members {peer} and {config.member_id} cannot work together: {why}"
 
 
-def other_addresses(config: MemberConfig, answers: Answers) -> Iterator[str]:
-    """They may be right: a machine can have several names."""
-    for peer, one in responses(answers).items():
-        for member_id, theirs in servers_of(one).items():
-            own = config.settings.servers.get(member_id, theirs)
+def _address_differences(config: MemberConfig, answers: Answers) -> Iterator[str]:
+    """Reports each server line for which a peer has another address.
+
+    Both lines may be right, because a machine can have several names. So this is logged, but is no problem.
+    """
+    for peer, response in responses(answers).items():
+        for member_id, theirs in servers_of(response).items():
+            own = config.settings.servers.get(member_id)
+            if own is None:
+                continue  # `membership_conflicts` reports it
             is_same_host = own.host == theirs.host or is_wildcard(own.host) or is_wildcard(theirs.host)
             if not is_same_host or own.port != theirs.port:
                 yield f"member {peer} has {theirs.line(member_id)}, but this member has {own.line(member_id)}"
 
 
-def other_voters(config: MemberConfig, voters: VoterSet) -> Iterator[str]:
-    """The log decides who votes: editing a line takes no vote away."""
+def _unlisted_voters(config: MemberConfig, voters: VoterSet) -> Iterator[str]:
+    """Reports each voter that is no participant in this member's file.
+
+    The log decides who votes, so editing a server line takes no vote away.
+    """
     for member_id in sorted(set(voters.ids) - config.settings.voters):
         yield (
             f"member {member_id} votes, but member {config.member_id} does not list it as a participant: correct the "
@@ -173,70 +211,88 @@ def other_voters(config: MemberConfig, voters: VoterSet) -> Iterator[str]:
         )
 
 
-def _roles(servers: Mapping[NodeId, Server]) -> str:
+def _describe_roles(servers: Mapping[NodeId, Server]) -> str:
+    """Returns a text such as "1, 2, 3 (observer)"."""
     return ", ".join(
-        f"{at} (observer)" if one.is_observer else f"{at}" for at, one in sorted(servers.items())
+        f"{member_id} (observer)" if server.is_observer else str(member_id)
+        for member_id, server in sorted(servers.items())
     )
 
 
+# ---- deciding ----------------------------------------------------------------------------------------
+
+
 class Rivals:
-    """Which listed servers are of this member's ensemble, and which of another one.
+    """Decides whether this member may serve clients, from the ensembles that answer at the listed addresses.
 
-    A member that knows of a successor (see `lineage`) stands down, whatever its majority. Any other ensemble is a
-    rival, and so is a predecessor that does not say that it stands down. Among rivals, only one with a majority serves.
+    1. A member that knows of a successor stands down, whatever its majority.
+    2. A member that knows of a rival serves only if its own ensemble has a majority of the listed participants.
+       At most one ensemble can have that. Observers do not count, so they may be down.
 
-    A server keeps its last answer while it is silent: a rival or a successor that is cut off still has clients.
-    Only participants count for a majority, so at most one ensemble has it, and observers may be down.
+    A predecessor counts as a rival unless it says that it stands down.
+    A silent server keeps its last answer, because a rival or a successor that is cut off still has clients.
+
+    Invariant: a peer is in at most one of `_own_members`, `_rivals` and `_successors`.
     """
 
     def __init__(self, config: MemberConfig, cluster_id: str) -> None:
-        self._config, self._cluster_id = config, cluster_id
-        self._own = {config.member_id}
+        self._config = config
+        self._cluster_id = cluster_id
+        self._own_members = {config.member_id}
+        """The listed servers that belong to this member's ensemble."""
         self._rivals: set[NodeId] = set()
         self._unasked = set(config.peers)
+        """The peers to which no question has ended yet, with or without a response."""
         self._successors: dict[NodeId, str] = {}
-        """The cluster ids of the peers that belong to a successor."""
-        self._reported: dict[NodeId, str] = {}
-        """The successors that peers have met. These are not passed on, or two members would keep each other down."""
+        """The cluster id of each peer that belongs to a successor."""
+        self._reported_successors: dict[NodeId, str] = {}
+        """The cluster id of the successor that a peer of this ensemble says it has met.
 
-    def note(self, peer: NodeId, answer: DescribeMemberResponse | str) -> None:
+        This member does not pass such a report on. Otherwise two members would repeat it to each other, and would
+        stand down for ever, even after the successor has gone.
+        """
+
+    def note(self, peer: NodeId, answer: Answer) -> None:
+        """Records the latest answer from a peer's address."""
         self._unasked.discard(peer)
-        self._reported.pop(peer, None)
+        self._reported_successors.pop(peer, None)  # a report holds only while the peer repeats it
         if isinstance(answer, str):
             return
-        self._own.discard(peer)
+        self._own_members.discard(peer)
         self._rivals.discard(peer)
         self._successors.pop(peer, None)
         if not answer.cluster_id:
-            return
+            return  # it has no log, so it belongs to no ensemble
         if answer.cluster_id == self._cluster_id:
-            if answer.member_id == peer:
-                self._own.add(peer)
+            if answer.member_id == peer:  # one process that answers at two addresses must not count twice
+                self._own_members.add(peer)
             if replaces(answer.successor_id, self._cluster_id):
-                self._reported[peer] = answer.successor_id
+                self._reported_successors[peer] = answer.successor_id
         elif replaces(answer.cluster_id, self._cluster_id):
             self._successors[peer] = answer.cluster_id
-        elif not (answer.stands_down and replaces(self._cluster_id, answer.cluster_id)):
-            self._rivals.add(peer)
+        else:
+            is_predecessor = replaces(self._cluster_id, answer.cluster_id)
+            if not (is_predecessor and answer.stands_down):
+                self._rivals.add(peer)
 
     @property
     def met_successor_id(self) -> str:
-        """It is empty if no peer belongs to a successor."""
+        """The cluster id of a successor that has answered this member itself. It is empty if none has."""
         return min(self._successors.values(), default="")
 
     @property
     def stands_down(self) -> bool:
-        """A peer that was not asked yet may belong to a successor."""
-        return bool(self._unasked or self._successors or self._reported)
+        """Tells whether a successor exists or may exist: a peer that was not asked yet may belong to one."""
+        return bool(self._unasked or self._successors or self._reported_successors)
 
     @property
     def why_replaced(self) -> str | None:
-        """It is None unless this member knows of a successor."""
+        """The explanation for the operator if this member knows of a successor, and otherwise None."""
         if self._successors:
             peer, successor = min(self._successors.items())
             witness = f"which has answered at server.{peer}"
-        elif self._reported:
-            peer, successor = min(self._reported.items())
+        elif self._reported_successors:
+            peer, successor = min(self._reported_successors.items())
             witness = f"which member {peer} has met"
         else:
             return None
@@ -248,63 +304,69 @@ class Rivals:
 
     @property
     def has_majority(self) -> bool:
-        voters = self._config.settings.voters
-        return 2 * len(self._own & voters) > len(voters)
-
-    @property
-    def found(self) -> str | None:
-        """`why_not_serving`, once it has asked."""
-        return self.why_replaced if self._unasked else self.why_not_serving
+        """Tells whether more than half of the listed participants belong to this member's ensemble."""
+        participants = self._config.settings.voters
+        return 2 * len(self._own_members & participants) > len(participants)
 
     @property
     def why_not_serving(self) -> str | None:
-        """None without rivals too: the new members of a server that grows are empty, or down."""
+        """The reason why this member must not serve clients, or None if it may.
+
+        Without a rival it needs no majority: when a single server grows, its new peers are still empty, or down.
+        """
         if self.stands_down:
             return self.why_replaced or _NOT_ASKED
         if self.has_majority or not self._rivals:
             return None
-        voters, rivals = (
-            self._config.settings.voters,
-            ", ".join(f"server.{at}" for at in sorted(self._rivals)),
-        )
+        participants = self._config.settings.voters
+        own_count = len(self._own_members & participants)
+        rival_lines = ", ".join(f"server.{peer}" for peer in sorted(self._rivals))
         return (
-            f"another ensemble answers at {rivals:.200}, and its own has only {len(self._own & voters)} of the "
-            f"{len(voters)} listed participants. Choose the ensemble whose data is wanted. Stop every other member, "
-            "move its files away except myid, and start it again"
+            f"another ensemble answers at {rival_lines:.200}, and its own has only {own_count} of the "
+            f"{len(participants)} listed participants. Choose the ensemble whose data is wanted. Stop every other "
+            "member, move its files away except myid, and start it again"
         )
+
+    @property
+    def problem(self) -> str | None:
+        """The reason for not serving, if an operator must act on it. Waiting for the first answers is no problem."""
+        if self._unasked:
+            return self.why_replaced
+        return self.why_not_serving
 
 
 class Findings:
-    """What is wrong at the moment. Each finding is logged when it appears."""
+    """What the peers' latest answers show to be wrong. Each finding is logged once, when it appears."""
 
     def __init__(self, config: MemberConfig, cluster_id: str) -> None:
-        """`cluster_id`: empty without a log."""
+        """`cluster_id` is empty if the member has no log."""
         self.problems: tuple[str, ...] = ()
+        """The sentences that `quorate quorum status` shows."""
         self.rivals: Final = Rivals(config, cluster_id)
-        self._config, self._cluster_id = config, cluster_id
-        self._answers: dict[NodeId, DescribeMemberResponse | str] = {}
+        self._config = config
+        self._cluster_id = cluster_id
+        self._answers: dict[NodeId, Answer] = {}
+        """The latest answer that `keep_asking` has got from each peer."""
         self._logged: set[str] = set()
+        """The findings of the previous `update`. One that goes away and returns is logged again."""
 
     def update(self, answers: Answers, voters: VoterSet | None = None) -> None:
-        config, why = self._config, self.rivals.found
-        self.problems = (
-            *strangers(config, self._cluster_id, answers),
-            *(() if why is None else [f"member {config.member_id} serves no clients: {why}"]),
-            *other_members(config, answers),
-            *other_formats(config, answers),
-            *(() if voters is None else other_voters(config, voters)),
-        )
-        found = (*self.problems, *other_addresses(config, answers))
-        for text in found:
-            if text not in self._logged:
-                _log.warning(text, member=config.member_id)
-        self._logged = set(found)
+        """Replaces the findings. `voters` are those of the log, and None while the log is not open."""
+        config = self._config
+        problems = list(identity_conflicts(config, self._cluster_id, answers))
+        if self.rivals.problem is not None:
+            problems.append(f"member {config.member_id} serves no clients: {self.rivals.problem}")
+        problems += membership_conflicts(config, answers)
+        problems += _format_conflicts(config, answers)
+        if voters is not None:
+            problems += _unlisted_voters(config, voters)
+        self.problems = tuple(problems)
 
-    def _is_settled(self, answer: DescribeMemberResponse | str) -> bool:
-        """A silent peer may return as a successor, so it is asked often."""
-        if isinstance(answer, str) or answer.successor_id:
-            return False
-        return answer.cluster_id == self._cluster_id and answer.newest_format >= READ_FORMATS[-1]
+        findings = [*problems, *_address_differences(config, answers)]
+        for finding in findings:
+            if finding not in self._logged:
+                _log.warning(finding, member=config.member_id)
+        self._logged = set(findings)
 
     async def keep_asking(
         self,
@@ -313,29 +375,49 @@ class Findings:
         allow_clients: Callable[[bool], None],
         formats: dict[NodeId, int],
     ) -> None:
-        """Each peer has its own task, so a silent one delays no other's answer. It fills `formats`."""
-        config, rivals = self._config, self.rivals
+        """Asks the peers until it is cancelled. Each has its own task, so a silent one delays no other's answer.
+
+        Args:
+            voters: returns the current voters of the log.
+            allow_clients: is told after each answer whether the member may serve.
+            formats: is filled with the newest format that each peer reads.
+        """
+        config = self._config
 
         async def follow(peer: NodeId) -> None:
             while True:
-                answer = self._answers[peer] = await ask(
-                    config, peer, security, config.quorum.request_timeout_ms
-                )
-                before = rivals.why_not_serving
-                rivals.note(peer, answer)
+                answer = await ask(config, peer, security, config.quorum.request_timeout_ms)
+                why_before = self.rivals.why_not_serving
+                self._answers[peer] = answer
+                self.rivals.note(peer, answer)
                 if not isinstance(answer, str) and answer.member_id == peer:
                     formats[peer] = answer.newest_format
                 self.update(dict(sorted(self._answers.items())), voters())
-                allow_clients(rivals.why_not_serving is None)
-                if rivals.why_not_serving is None and before not in (None, _NOT_ASKED):
+                may_serve = self.rivals.why_not_serving is None
+                allow_clients(may_serve)
+                if may_serve and why_before not in (None, _NOT_ASKED):
                     _log.info(
                         "no other ensemble keeps it from serving clients any more", member=config.member_id
                     )
-                due = trio.current_time() + _ASK_EVERY_TIMEOUTS * config.fetch_timeout_ms / 1000
-                await trio.sleep(_ASK_AGAIN_S)
-                while self._is_settled(answer) and rivals.has_majority and trio.current_time() < due:  # noqa: ASYNC110
-                    await trio.sleep(_ASK_AGAIN_S)
+                await self._pause_after(answer)
 
         async with trio.open_nursery() as nursery:
             for peer in config.peers:
                 nursery.start_soon(follow, peer)
+
+    async def _pause_after(self, answer: Answer) -> None:
+        """Waits until the peer is to be asked again. A long pause ends early if the ensemble loses its majority."""
+        due = trio.current_time() + _ASK_EVERY_TIMEOUTS * self._config.fetch_timeout_ms / 1000
+        await trio.sleep(_ASK_AGAIN_S)
+        if not self._is_settled(answer):
+            return
+        while self.rivals.has_majority and trio.current_time() < due:  # noqa: ASYNC110
+            await trio.sleep(_ASK_AGAIN_S)
+
+    def _is_settled(self, answer: Answer) -> bool:
+        """Tells whether the peer's next answer is unlikely to matter, so that it can be asked seldom."""
+        if isinstance(answer, str):
+            return False  # a silent peer may return as a member of a successor
+        if answer.successor_id:
+            return False  # this member may serve again as soon as the peer withdraws its report
+        return answer.cluster_id == self._cluster_id and answer.newest_format >= NEWEST_FORMAT

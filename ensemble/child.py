@@ -25,8 +25,10 @@ class MemberError(Exception):
 
 
 class ChildMember(NamedTuple):
+    """A member that runs as a child of this process, and serves clients."""
+
     address: str
-    """HOST:PORT for clients on this machine."""
+    """The HOST:PORT at which clients on this machine reach the member."""
     process: subprocess.Popen[bytes]
 
 
@@ -34,45 +36,59 @@ class ChildMember(NamedTuple):
 def member(
     zoo_cfg: str | os.PathLike[str], *, log: str | os.PathLike[str] | None = None, timeout: float = 120.0
 ) -> Iterator[ChildMember]:
-    """The member serves when the block begins. It shuts down at the block's end, and when this process dies.
+    """Runs a member for the duration of the block.
+
+    The member serves when the block begins. It shuts down at the block's end, and when this process dies.
 
     Args:
-        log: a file to which its log is appended; by default this process's stderr.
-        timeout: in seconds. The first start waits for every member, a later one for a majority.
+        zoo_cfg: the path of the member's configuration.
+        log: a file to which the member's log is appended. By default the log goes to this process's stderr.
+        timeout: the seconds to wait until it serves. The first start needs every member, a later one a majority.
 
     Raises:
-        MemberError: it has exited, or does not serve in time.
+        MemberError: the member has exited, or does not serve in time.
     """
-    start = ["zookeeper", "start", "--stop-at-eof", "--output", "json", os.path.abspath(zoo_cfg)]
+    # The child's stdin is a pipe that closes when this process dies, even by SIGKILL. --stop-at-eof then stops it.
+    arguments = ["zookeeper", "start", "--stop-at-eof", "--output", "json", os.path.abspath(zoo_cfg)]
     with contextlib.ExitStack() as stack:
+        log_file = None if log is None else stack.enter_context(open(log, "ab"))
         process = subprocess.Popen(
-            [sys.executable, "-P", "-m", "quorate.admin", *start],
+            [sys.executable, "-P", "-m", "quorate.admin", *arguments],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            stderr=None if log is None else stack.enter_context(open(log, "ab")),
+            stderr=log_file,
             start_new_session=True,  # Ctrl-C is for the program, which may still need its member
         )
         stack.enter_context(process)
         stack.callback(_stop, process)
-        yield ChildMember(_address(process, timeout), process)
+        address = _wait_for_address(process, timeout)
+        yield ChildMember(address, process)
 
 
-def _address(process: subprocess.Popen[bytes], timeout: float) -> str:
+def _wait_for_address(process: subprocess.Popen[bytes], timeout: float) -> str:
+    """Reads the member's first output: a line of JSON with its address once it serves, or else an error."""
     assert process.stdout is not None
-    with selectors.DefaultSelector() as output:
-        output.register(process.stdout, selectors.EVENT_READ)
-        has_spoken = output.select(timeout)
-    if not has_spoken:
+    with selectors.DefaultSelector() as selector:
+        selector.register(process.stdout, selectors.EVENT_READ)
+        has_output = bool(selector.select(timeout))
+    if not has_output:
         raise MemberError(f"The member does not serve after {timeout:g} s. Its log says what it waits for.")
     line = process.stdout.readline()
     if b'"address"' not in line or b'"error"' in line:
-        text = line + process.stdout.read()
-        with contextlib.suppress(ValueError, KeyError):
-            error = json.loads(text)["error"]
-            raise MemberError("\n".join(filter(None, map(error.get, ("what", "where", "why", "what_to_do")))))
-        raise MemberError(f"The member has exited with code {process.wait()}; see its log.")
+        raise MemberError(_why_failed(process, line + process.stdout.read()))
     host, _, port = json.loads(line)["address"].rpartition(":")
-    return f"{'127.0.0.1' if is_wildcard(host.strip('[]')) else host}:{port}"
+    if is_wildcard(host.strip("[]")):
+        host = "127.0.0.1"
+    return f"{host}:{port}"
+
+
+def _why_failed(process: subprocess.Popen[bytes], output: bytes) -> str:
+    """Returns the error that the member has printed as JSON, or else its exit code."""
+    try:
+        error = json.loads(output)["error"]
+    except (ValueError, KeyError):
+        return f"The member has exited with code {process.wait()}; see its log."
+    return "\n".join(error[part] for part in ("what", "where", "why", "what_to_do") if error.get(part))
 
 
 def _stop(process: subprocess.Popen[bytes]) -> None:

@@ -223,7 +223,7 @@ class ClientPorts:
             return NotServing(self.why_waiting)
         config, (member, node, rivals) = self._config, self._started
         if (mode := self.mode) is None:
-            return NotServing(rivals.found)
+            return NotServing(rivals.problem)
         return Status(
             member=member,
             mode=mode,

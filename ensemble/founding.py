@@ -1,11 +1,15 @@
-"""The first start of a member: nothing is formatted by hand (shell).
+"""What a member waits for before it opens its log. No directory is formatted by hand (shell).
 
-A member without a log asks its peers. If one has a log, it takes that cluster id, and joins as an observer that asks to
-vote (`raft.core.joining`). So does a member whose disk was wiped: an empty disk never votes (ZOOKEEPER-261). Only if
-all voters answer that they are empty does the one with the lowest id found a quorum of one.
+A member without a log asks its peers. If one has a log, the member takes that cluster id, and joins as an observer
+that asks to vote (`raft.core.joining`). So does a member whose disk was wiped: an empty disk never votes, because it
+has forgotten the writes that it acknowledged (ZOOKEEPER-261).
 
-A member whose own line has a wildcard address also learns from its peers under which name they reach it.
-A member whose ensemble was replaced waits here too, before it opens its log, so that its files stay as they are.
+A new ensemble is founded only if all voters answer that they are empty, because a silent one might have a log.
+The voter with the lowest id then founds a quorum of one, and the others join it as above.
+
+A member with a log waits here in two cases. If its own line has a wildcard address, it learns from its peers under
+which name they reach it. If a successor has replaced its ensemble (see `agreement`), it keeps its log closed, so that
+its files stay as they are.
 """
 
 import random
@@ -20,10 +24,10 @@ from quorate.ensemble.agreement import (
     Findings,
     Rivals,
     ask_peers,
-    other_members,
+    identity_conflicts,
+    membership_conflicts,
     responses,
     servers_of,
-    strangers,
 )
 from quorate.ensemble.config import MemberConfig
 from quorate.ensemble.peers import PeerSecurity, WaitingService
@@ -31,10 +35,12 @@ from quorate.ensemble.settings import LISTENER
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import is_wildcard
 from quorate.metadata.network.background import background_tasks
+from quorate.metadata.protocol.ensemble import DescribeMemberResponse
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT
 
 _FIRST_PAUSE_S: Final = 0.05
+_PAUSE_GROWTH: Final = 1.2
 _LONGEST_PAUSE_S: Final = 0.5
 
 _log = structlog.get_logger("zookeeper")
@@ -47,43 +53,50 @@ async def wait_for_peers(
     security: PeerSecurity,
     rng: random.Random,
 ) -> tuple[MemberConfig, FormatPlan | None]:
-    """Waits until this member knows its own address, and which ensemble to found or to join. Closes the sources.
+    """Waits until this member knows its own address, and which ensemble to found or to join.
 
-    `cluster_id`: that of its log, and then there is no plan; empty if it has none.
+    Meanwhile it answers its peers on `sources`, which it closes at the end. `cluster_id` is that of the member's log,
+    and empty if it has none.
+
+    Returns:
+        The configuration with the member's own host name, and the plan for its new log. The plan is None if the
+        member has a log already.
     """
-    findings, pause_s = Findings(config, cluster_id), _FIRST_PAUSE_S
+    has_log = bool(cluster_id)
+    findings = Findings(config, cluster_id)
     service = WaitingService(config, cluster_id, findings.rivals)
+    pause_s = _FIRST_PAUSE_S
     async with background_tasks() as nursery:
         await nursery.start(security.listener(service).serve, sources)
         while True:
             answers = await ask_peers(config, security.login)
             findings.update(answers)
             config = with_reported_host(config, answers)
-            why = None if cluster_id else why_waiting(config, answers)
-            if why is None and is_wildcard(config.address(config.member_id).host):
+            why = None if has_log else why_waiting(config, answers)
+            if why is None and config.has_wildcard_host:
                 why = "its own line has a wildcard address, and no peer has told it its name"
             if why is None:
                 break
             if why != service.why:
-                _log.info(
-                    f"{'waits' if cluster_id else 'has no log yet, and waits'}: {why}",
-                    member=config.member_id,
-                )
+                waits = "waits" if has_log else "has no log yet, and waits"
+                _log.info(f"{waits}: {why}", member=config.member_id)
                 service.why = why
             await trio.sleep(pause_s)
-            pause_s = min(1.2 * pause_s, _LONGEST_PAUSE_S)
-    if cluster_id:
+            pause_s = min(_PAUSE_GROWTH * pause_s, _LONGEST_PAUSE_S)
+    if has_log:
         return config, None
-    known = [one.cluster_id for one in responses(answers).values() if one.cluster_id]
-    if known:
-        return config, _plan(config, known[0], Quorum.NONE)
+    peers_with_log = _responses_with_log(answers)
+    if peers_with_log:
+        return config, _plan(config, peers_with_log[0].cluster_id, Quorum.NONE)
     return config, _plan(config, uuid_to_text(random_uuid(rng)), Quorum.STANDALONE)
 
 
 async def look_for_successor(
     config: MemberConfig, rivals: Rivals, security: PeerSecurity, timeout_ms: int | None = None
 ) -> None:
-    for peer, answer in (await ask_peers(config, security.login, timeout_ms)).items():
+    """Asks every peer once, and tells `rivals` the answers."""
+    answers = await ask_peers(config, security.login, timeout_ms)
+    for peer, answer in answers.items():
         rivals.note(peer, answer)
 
 
@@ -94,11 +107,12 @@ async def wait_while_replaced(
     sources: Sequence[trio.SocketListener],
     security: PeerSecurity,
 ) -> None:
-    """Returns when the operator has given up the successor. Closes the sources."""
+    """Waits until the operator has given up the successor. It answers the peers on `sources`, and closes those."""
     service = WaitingService(config, cluster_id, rivals)
     async with background_tasks() as nursery:
         await nursery.start(security.listener(service).serve, sources)
-        while (why := rivals.why_replaced) is not None:
+        while rivals.why_replaced is not None:
+            why = rivals.why_replaced
             if why != service.why:
                 _log.warning(f"member {config.member_id} serves no clients: {why}", member=config.member_id)
                 service.why = why
@@ -108,40 +122,59 @@ async def wait_while_replaced(
 
 
 async def is_awaited(config: MemberConfig, security: PeerSecurity) -> bool:
-    """Whether a recovered or restored ensemble still lacks this member, which is then meant to be empty."""
+    """Tells whether a recovered or restored ensemble still lacks this member, which is then meant to be empty."""
     answers = await ask_peers(config, security.login)
-    return any(one.awaits_sender for one in responses(answers).values())
+    return any(response.awaits_sender for response in responses(answers).values())
 
 
 def with_reported_host(config: MemberConfig, answers: Answers) -> MemberConfig:
-    """Replaces a wildcard in the member's own line, if a peer's line for it has a name."""
-    if not is_wildcard(config.address(config.member_id).host):
+    """Replaces a wildcard in the member's own line with the first name that a peer's line has for it, if any."""
+    if not config.has_wildcard_host:
         return config
-    lines = [servers_of(one).get(config.member_id) for one in responses(answers).values()]
-    hosts = [one.host for one in lines if one is not None and not is_wildcard(one.host)]
+    for response in responses(answers).values():
+        own_line = servers_of(response).get(config.member_id)
+        if own_line is not None and not is_wildcard(own_line.host):
+            return config.with_own_host(own_line.host)
     if not config.peers:
-        hosts.append("localhost")
-    return config.with_own_host(hosts[0]) if hosts else config
+        return config.with_own_host("localhost")  # nobody could tell it a name, and nobody needs one
+    return config
 
 
 def why_waiting(config: MemberConfig, answers: Answers) -> str | None:
-    """None: a member without a log may join the ensemble of its peers, or found one if they have none."""
-    if found := [*strangers(config, "", answers)]:
-        return "; ".join(found)
-    if with_log := [one for one in responses(answers).values() if one.cluster_id]:
-        if any(config.member_id in servers_of(one) for one in with_log):
-            return None
-        return f"no running member has a line server.{config.member_id}: add it, and restart them in turn"
+    """Says why a member without a log must wait. None means that it may join its peers' ensemble, or found one."""
+    conflicts = list(identity_conflicts(config, "", answers))
+    if conflicts:
+        return "; ".join(conflicts)
+    peers_with_log = _responses_with_log(answers)
+    if not peers_with_log:
+        return _why_not_founding(config, answers)
+    if any(config.member_id in servers_of(response) for response in peers_with_log):
+        return None
+    return f"no running member has a line server.{config.member_id}: add it, and restart them in turn"
+
+
+def _why_not_founding(config: MemberConfig, answers: Answers) -> str | None:
+    """Says why this member must not found an ensemble, although no peer has reported a log."""
     voters = config.settings.voters
-    problems = [
-        f"member {peer}: {one}" for peer, one in answers.items() if isinstance(one, str) and peer in voters
+    silent_voters = [
+        f"member {peer}: {answer}"
+        for peer, answer in answers.items()
+        if isinstance(answer, str) and peer in voters
     ]
-    if problems:
-        return "the first start needs every member; " + "; ".join(problems)
-    if found := [*other_members(config, answers)]:  # each list might have its own founder
-        return "; ".join(found)
-    first = min(voters, default=config.member_id)
-    return None if first == config.member_id else f"member {first} founds the ensemble"
+    if silent_voters:
+        return "the first start needs every member; " + "; ".join(silent_voters)
+    # If the server lines differ, two members may each have the lowest id of their own list, and both would found.
+    conflicts = list(membership_conflicts(config, answers))
+    if conflicts:
+        return "; ".join(conflicts)
+    founder = min(voters, default=config.member_id)
+    if founder != config.member_id:
+        return f"member {founder} founds the ensemble"
+    return None
+
+
+def _responses_with_log(answers: Answers) -> list[DescribeMemberResponse]:
+    return [response for response in responses(answers).values() if response.cluster_id]
 
 
 def _plan(config: MemberConfig, cluster_id: str, quorum: Quorum) -> FormatPlan:

@@ -1,4 +1,17 @@
-"""A member's process: composes directory, Raft node, member and ports, and stops them in order (shell)."""
+"""A member's process: it composes the directory, the Raft node, the member and the ports (shell).
+
+`running_member` starts them in this order:
+
+    1. prepare and lock the directory      `storage` converts or refuses data that the member did not write
+    2. open the client and metrics ports   so that probes get an answer while the member waits
+    3. wait for the peers, if need be      `founding`: without a log, or while a successor has replaced the ensemble
+    4. open the log                        it is formatted first, if it is new
+    5. start the Raft node and the member
+    6. serve the quorum port
+
+The member then serves clients as soon as it has a leader and a current tree. At the end a leader hands over first,
+then the quorum port closes, then the tasks are cancelled, and the log is closed last.
+"""
 
 import contextlib
 import random
@@ -65,37 +78,49 @@ from quorate.metadata.zookeeper.sessions import TICK_MS
 
 _POLL_S: Final = 0.005
 _DUPLICATE_MS: Final = 500
+"""How long a starting member waits for an answer from its own address, where another process may have its id."""
 _SUCCESSOR_MS: Final = 500
-"""A silent peer delays Raft's start by this much. A slower successor is still found before any client is served."""
+"""How long a starting member waits for a peer that may belong to a successor. A silent peer delays Raft's start by
+this much. A slower successor is still found before any client is served."""
 _REJOIN: Final = "move the member's files away, except myid, and start it"
+"""The advice for a member whose directory was reverted to an older copy."""
 
 _log = structlog.get_logger("zookeeper")
 
 
 @attrs.frozen(kw_only=True)
 class Running:
-    """A member that has its log and listens. It may not serve yet."""
+    """A member that has opened its log and listens. It may not serve clients yet."""
 
     member: Member
     node: RaftNode
     ports: ClientPorts
     findings: Findings
     address: Address
-    """Of the plain client port, or else of the secure one."""
+    """The address of the plain client port, or of the secure one if there is no plain one."""
     replayed: int
-    """The records after the snapshot that it started from."""
+    """The number of records in the log after the snapshot that the member started from."""
     notes: tuple[str, ...]
-    """What the start has repaired."""
+    """Lines for the operator about what the start has repaired or converted."""
     stopping: trio.Event = attrs.Factory(trio.Event)
+    """It is set when the shutdown begins."""
 
     async def wait_until_serving(self) -> None:
-        member, node = self.member, self.node
-        while not (member.is_serving and node.active_controller.leader_id is not None and is_current(node)):  # noqa: ASYNC110
+        """Waits until the member accepts clients, knows its leader, and has a current tree."""
+        while not self._is_serving():  # noqa: ASYNC110
             await trio.sleep(_POLL_S)
+
+    def _is_serving(self) -> bool:
+        has_leader = self.node.active_controller.leader_id is not None
+        return self.member.is_serving and has_leader and is_current(self.node)
 
 
 async def run_member(config: MemberConfig, on_ready: Callable[[Running], None], stop: trio.Event) -> None:
-    """Runs a member until `stop`, which also ends the wait for its peers. Raises as `running_member`."""
+    """Runs a member until `stop` is set, and calls `on_ready` once it serves. It raises the errors of `running_member`.
+
+    A member that is still starting is cancelled, because it may wait for its peers for ever. One that runs stops in
+    order, so that a leader can hand over.
+    """
 
     async def cancel_at_stop() -> None:
         await stop.wait()
@@ -113,14 +138,23 @@ async def run_member(config: MemberConfig, on_ready: Callable[[Running], None], 
             async with running_member(config) as running, background_tasks() as announcing:
                 is_running = True
                 announcing.start_soon(announce, running)
-                supervise(announcing, "collecting garbage", freeze_as_state_changes, partial(_heap, running))
+                supervise(
+                    announcing,
+                    "collecting garbage",
+                    freeze_as_state_changes,
+                    partial(_changing_state, running),
+                )
                 await stop.wait()
 
 
-def _heap(running: Running) -> ChangingState:
+def _changing_state(running: Running) -> ChangingState:
+    """Describes the member's state to the task that decides when to collect garbage."""
     state = running.member.state
     return ChangingState(
-        id(state), len(state.tree) + len(state.sessions), running.node.applied, running.node.leads
+        identity=id(state),
+        items=len(state.tree) + len(state.sessions),
+        offset=running.node.applied,
+        leads=running.node.leads,
     )
 
 
@@ -134,50 +168,65 @@ async def running_member(config: MemberConfig, *, files: Files | None = None) ->
         StorageRefused, StorageFailed: see `open_directory`; the second one also from inside the block.
         CannotListen: a port is in use, or another process is this member.
     """
-    security, warnings = PeerSecurity(config), RateLimitedWarnings("ZOOKEEPER")
+    files = files or RealFiles()
+    security = PeerSecurity(config)
+    warnings = RateLimitedWarnings("ZOOKEEPER")
     ports = ClientPorts(config, warnings, reserved=0 if config.is_standalone else security.connections)
     async with contextlib.AsyncExitStack() as outer:
-        stack = await outer.enter_async_context(contextlib.AsyncExitStack())  # closed after the tasks
-        outer.enter_context(in_members_words())  # for the failures of its tasks
+        # This stack has the sockets and the log. It is entered first, so it closes after the tasks that use them.
+        stack = await outer.enter_async_context(contextlib.AsyncExitStack())
+        # These two reword the failures of the tasks, which speak of controllers.
+        outer.enter_context(in_members_words())
         outer.enter_context(explaining_set_back(config.directory, _REJOIN))
         nursery = await outer.enter_async_context(background_tasks())
         with in_members_words():
-            converted = await _prepare(config, files, security)
-            with _locked(config, files or RealFiles()) as cluster_id:
+            notes = await _prepare(config, files, security)
+            plan = None
+            rng = random.Random()
+            with _locked(config, files):
+                cluster_id = _read_cluster_id(config, files)
                 await _refuse_duplicate(config, security)
                 address = await _serve_clients(stack, nursery, config, ports)
-                metrics = await _bind(stack, config.metrics_address, "metricsProvider.httpPort")
-                plan, rng = None, random.Random()
+                metrics_sources = await _bind(stack, config.metrics_address, "metricsProvider.httpPort")
                 if cluster_id:
-                    await _yield_to_successor(stack, config, cluster_id, security, ports, metrics)
+                    await _yield_to_successor(stack, config, cluster_id, security, ports, metrics_sources)
                 else:
-                    async with _probes_while_waiting(config, metrics):
-                        sources = await _bind_for_peers(stack, config)
-                        config, plan = await wait_for_peers(config, "", sources, security, rng)
-                    remove_log(files or RealFiles(), config.directory)  # it is empty
+                    async with _probes_while_waiting(config, metrics_sources):
+                        peer_sources = await _bind_for_peers(stack, config)
+                        config, plan = await wait_for_peers(config, "", peer_sources, security, rng)
+                    remove_log(files, config.directory)  # an earlier start may have left an empty one
             if plan is not None:
                 format_directory(plan, rng, files)
             directory = stack.enter_context(contextlib.closing(_open(config, files)))
-            converted += leave_trace(config, files or RealFiles())
-        if is_wildcard(config.address(config.member_id).host):
-            async with _probes_while_waiting(config, metrics):
+            notes += leave_trace(config, files)
+        if config.has_wildcard_host:
+            async with _probes_while_waiting(config, metrics_sources):
                 config = await _with_own_name(stack, config, directory, security)
-        peers = await _bind_for_peers(stack, config)
+        peer_sources = await _bind_for_peers(stack, config)
         running = await _start(nursery, config, directory, security, warnings, ports, address)
-        listeners = await _serve_peers(nursery, config, running, security, peers)
-        if metrics:
-            await _serve_metrics(nursery, config, running, listeners, metrics)
-        yield attrs.evolve(running, notes=(*converted, *running.notes))
-        running.stopping.set()
-        if len(running.node.voters.last) > 1:
-            await running.node.hand_over()
-        await stop_listeners(listeners)
+        listeners = await _serve_peers(nursery, config, running, security, peer_sources)
+        if metrics_sources:
+            await _serve_metrics(nursery, config, running, listeners, metrics_sources)
+        yield attrs.evolve(running, notes=(*notes, *running.notes))
+        await _stop(running, listeners)
+
+
+async def _stop(running: Running, listeners: Sequence[Listener]) -> None:
+    """Lets a leader hand over, and only then closes the quorum port, on which its peers may still ask for its vote."""
+    running.stopping.set()
+    if len(running.node.voters.last) > 1:
+        await running.node.hand_over()
+    await stop_listeners(listeners)
 
 
 # ---- the directory -----------------------------------------------------------------------------------
 
 
-async def _prepare(config: MemberConfig, files: Files | None, security: PeerSecurity) -> tuple[str, ...]:
+async def _prepare(config: MemberConfig, files: Files, security: PeerSecurity) -> tuple[str, ...]:
+    """Prepares the directory, and returns lines for the operator.
+
+    A member whose log is missing is refused, unless a recovered or restored ensemble expects it to join empty.
+    """
     try:
         return prepare_directory(config, files)
     except LogMissing:
@@ -192,7 +241,7 @@ async def _yield_to_successor(
     cluster_id: str,
     security: PeerSecurity,
     ports: ClientPorts,
-    metrics: Sequence[trio.SocketListener],
+    metrics_sources: Sequence[trio.SocketListener],
 ) -> None:
     """Keeps the log closed while a successor has replaced this member's ensemble. All probes give the reason."""
     rivals = Rivals(config, cluster_id)
@@ -200,40 +249,48 @@ async def _yield_to_successor(
     if rivals.why_replaced is None:
         return
     ports.why_waiting = rivals.why_replaced
-    async with _probes_while_waiting(config, metrics, rivals.why_replaced):
+    async with _probes_while_waiting(config, metrics_sources, rivals.why_replaced):
         sources = await _bind_for_peers(stack, config)
         await wait_while_replaced(config, cluster_id, rivals, sources, security)
     ports.why_waiting = None
 
 
 @contextlib.contextmanager
-def _locked(config: MemberConfig, files: Files) -> Iterator[str]:
-    """Holds the directory, and gives the cluster id of its log; empty if it has none."""
+def _locked(config: MemberConfig, files: Files) -> Iterator[None]:
+    """Creates the directory, and keeps other processes out of it during the block."""
     with failing_storage("Creating the directory", config.directory):
         files.make_directory(config.directory)
     lock = DirectoryLock.take(files, config.directory)
     try:
-        try:
-            meta = read_meta(files, config.directory, ENSEMBLE_FORMAT)
-        except (NotFormatted, HalfFormatted):
-            meta = None
-        if meta is not None and meta.node_id != config.member_id:
-            raise IdentityMismatch(
-                f"This directory belongs to member {meta.node_id}, but it is started as member {config.member_id}",
-                where=config.directory / META_PROPERTIES,
-                why="a log keeps the id of its first start; without a file myid that is 1",
-                remedy=f"start it from a zoo.cfg, with {meta.node_id} in myid; or give this member another dataDir",
-            )
-        yield (
-            ""
-            if meta is None or (config.peers and has_empty_log(files, config.directory))
-            else meta.cluster_id
-        )
+        yield
     finally:
         lock.release()
 
 
-def _open(config: MemberConfig, files: Files | None) -> OpenDirectory:
+def _read_cluster_id(config: MemberConfig, files: Files) -> str:
+    """Returns the cluster id of the member's log, or an empty text if it has no log that ties it to an ensemble.
+
+    Raises:
+        IdentityMismatch: the log belongs to a member with another id.
+    """
+    try:
+        meta = read_meta(files, config.directory, ENSEMBLE_FORMAT)
+    except (NotFormatted, HalfFormatted):
+        return ""
+    if meta.node_id != config.member_id:
+        raise IdentityMismatch(
+            f"This directory belongs to member {meta.node_id}, but it is started as member {config.member_id}",
+            where=config.directory / META_PROPERTIES,
+            why="a log keeps the id of its first start; without a file myid that is 1",
+            remedy=f"start it from a zoo.cfg, with {meta.node_id} in myid; or give this member another dataDir",
+        )
+    if config.peers and has_empty_log(files, config.directory):
+        return ""  # it has fetched nothing, so it may still join whichever ensemble its peers have now
+    return meta.cluster_id
+
+
+def _open(config: MemberConfig, files: Files) -> OpenDirectory:
+    """Opens the log. A member without peers must be its only voter, or it would wait for an election for ever."""
     directory = open_directory(
         config.directory,
         node_id=config.member_id,
@@ -244,7 +301,10 @@ def _open(config: MemberConfig, files: Files | None) -> OpenDirectory:
     )
     for line in directory.report.lines():
         _log.info(line, directory=str(config.directory))
-    if not config.peers and list(voters := _voters(directory).ids) != [config.member_id]:
+    if config.peers:
+        return directory
+    voters = _voters(directory).ids
+    if voters != (config.member_id,):
         directory.close()
         raise IdentityMismatch(
             "This directory belongs to a member of an ensemble, but no other member is configured",
@@ -269,6 +329,12 @@ async def _bind(
     *,
     to_listen_everywhere: str = "listen on 0.0.0.0",
 ) -> list[trio.SocketListener]:
+    """Listens on an address, if there is one. `stack` closes the sockets.
+
+    Args:
+        setting: the key of zoo.cfg that an error tells the operator to change.
+        to_listen_everywhere: the advice if the address turns out to be reachable only from this machine.
+    """
     if address is None:
         return []
     try:
@@ -295,12 +361,16 @@ async def _bind_for_peers(
 
 
 async def _refuse_duplicate(config: MemberConfig, security: PeerSecurity) -> None:
-    """This process does not listen yet, so whoever answers at its address is another one."""
-    own_id, address = config.member_id, config.address(config.member_id)
-    if config.is_standalone or is_wildcard(address.host):
+    """Raises CannotListen if another process runs with this member's id.
+
+    This process does not listen yet, so whoever answers at its address is another one.
+    """
+    if config.is_standalone or config.has_wildcard_host:
         return
-    found = await ask(config, own_id, security.login, _DUPLICATE_MS)
-    if not isinstance(found, str) and found.member_id == own_id:
+    own_id = config.member_id
+    address = config.address(own_id)
+    answer = await ask(config, own_id, security.login, _DUPLICATE_MS)
+    if not isinstance(answer, str) and answer.member_id == own_id:
         raise CannotListen(
             f"Another process is member {own_id} already\n"
             f"  why: myid says {own_id}, and a member with that id answers at {address} (server.{own_id})\n"
@@ -311,15 +381,22 @@ async def _refuse_duplicate(config: MemberConfig, security: PeerSecurity) -> Non
 async def _with_own_name(
     stack: contextlib.AsyncExitStack, config: MemberConfig, directory: OpenDirectory, security: PeerSecurity
 ) -> MemberConfig:
-    """For a wildcard in its own line. A voter does not wait for its peers: the log has its last name."""
-    known = _voters(directory).endpoint(config.member_id)
-    if known is not None and known != NO_ENDPOINT and not is_wildcard(known.host):
-        config = with_reported_host(config, await ask_peers(config, security.login))
-        return (
-            config.with_own_host(known.host) if is_wildcard(config.address(config.member_id).host) else config
+    """Replaces the wildcard in the member's own line with the name under which its peers reach it.
+
+    A voter asks its peers only once, and falls back on its last name in the log. Any other member waits for a name.
+    """
+    in_log = _voters(directory).endpoint(config.member_id)
+    if in_log is None or in_log == NO_ENDPOINT or is_wildcard(in_log.host):
+        sources = await _bind_for_peers(stack, config)
+        config, _plan = await wait_for_peers(
+            config, directory.meta.cluster_id, sources, security, random.Random()
         )
-    sources = await _bind_for_peers(stack, config)
-    return (await wait_for_peers(config, directory.meta.cluster_id, sources, security, random.Random()))[0]
+        return config
+    answers = await ask_peers(config, security.login)
+    config = with_reported_host(config, answers)
+    if config.has_wildcard_host:
+        return config.with_own_host(in_log.host)
+    return config
 
 
 # ---- the running parts -------------------------------------------------------------------------------
@@ -328,13 +405,20 @@ async def _with_own_name(
 async def _serve_clients(
     stack: contextlib.AsyncExitStack, nursery: trio.Nursery, config: MemberConfig, ports: ClientPorts
 ) -> Address:
-    """Gives `Running.address`."""
+    """Opens the client ports, and returns `Running.address`."""
     plain = await _bind(stack, config.client_address, "clientPort")
     secure = await _bind(stack, config.secure_client_address, "secureClientPort")
     await nursery.start(ports.serve, plain)
     await nursery.start(ports.serve, secure, config.client_tls)
-    bound = config.client_address or config.secure_client_address
-    return Address(bound.host if bound else "", (plain or secure)[0].socket.getsockname()[1])
+    configured = config.client_address or config.secure_client_address
+    host = "" if configured is None else configured.host
+    return Address(host, _bound_address(plain or secure).port)  # the configured port may be 0
+
+
+def _bound_address(sources: Sequence[trio.SocketListener]) -> Address:
+    """Returns the address on which the first of these sockets listens."""
+    host, port, *_ = sources[0].socket.getsockname()
+    return Address(host, port)
 
 
 async def _start(
@@ -346,6 +430,8 @@ async def _start(
     ports: ClientPorts,
     address: Address,
 ) -> Running:
+    """Builds the member and its Raft node, starts their tasks, and connects the client ports to them."""
+    # The parts need each other, so two of them get a function that finds `parts` later.
     links = ForwardLinks(config, directory.meta.cluster_id, security.login, lambda: parts.node)
     member = Member(config.settings, send=links.send, warn=warnings.warn, rng=random.SystemRandom())
     parts: NodeParts = assemble(
@@ -368,26 +454,31 @@ async def _start(
     await nursery.start(parts.node.run)
     ports.attach(member, parts.node, findings.rivals)
     report = directory.report
+    snapshot_offset = max((snapshot.offset for snapshot in report.snapshots), default=0)
+    _summary, *repairs = report.lines()
     return Running(
         member=member,
         node=parts.node,
         ports=ports,
         findings=findings,
         address=address,
-        replayed=report.end.offset - max((one.offset for one in report.snapshots), default=0),
-        notes=report.lines()[1:],
+        replayed=report.end.offset - snapshot_offset,
+        notes=tuple(repairs),
     )
 
 
 @attrs.frozen
 class _ToPeers:
-    """A `Transport`. A starting voter asks its own address in the log, which a standalone server does not have."""
+    """The `Transport` of a member. It drops the requests that have no real address to go to.
+
+    A starting voter sends a request to its own address in the log. For a standalone server that is `NO_ENDPOINT`.
+    """
 
     _config: MemberConfig
     _links: Callable[[], Transport]
 
     def send(self, request: SendRequest) -> None:
-        """A request that is dropped times out."""
+        """Sends or drops a request. Raft treats a dropped one as any other that times out."""
         if not self._config.is_standalone and request.peer.endpoint != NO_ENDPOINT:
             self._links().send(request)
 
@@ -399,10 +490,12 @@ async def _serve_peers(
     security: PeerSecurity,
     sources: Sequence[trio.SocketListener],
 ) -> list[Listener]:
+    """Serves the quorum port, and starts to compare configurations with the peers. A standalone server has none."""
     if not sources:
         return []
     prepare_codecs(*[kind.api_key for kind in (*RAFT_REQUESTS, ForwardRequest)])
-    node, findings = running.node, running.findings
+    node = running.node
+    findings = running.findings
     listener = security.listener(PeerService(config, node, running.member, findings))
     await nursery.start(listener.serve, sources)
     asking = partial(
@@ -420,16 +513,20 @@ async def _serve_peers(
 async def _probes_while_waiting(
     config: MemberConfig, sources: Sequence[trio.SocketListener], why: str | None = None
 ) -> AsyncIterator[None]:
-    """A member that waits for its peers is alive. The sources stay open, so no probe is refused afterwards."""
+    """Answers probes during the block: a member that waits for its peers is alive, but not ready.
+
+    It serves on duplicates of the sockets. The originals stay open, so no probe is refused after the block.
+    """
     async with background_tasks() as nursery:
         if sources:
             from quorate.metadata.server.metrics.endpoint import Endpoint
 
             checks = {"quorum": why or f"member {config.member_id} waits for its peers"}
-            copies = [trio.SocketListener(one.socket.dup()) for one in sources]
-            await nursery.start(
-                Endpoint(bytes, readiness=lambda: checks, content_type="text/plain").serve, copies
-            )
+            copies = [trio.SocketListener(source.socket.dup()) for source in sources]
+            endpoint = Endpoint(
+                lambda: b"", readiness=lambda: checks, content_type="text/plain"
+            )  # no metrics yet
+            await nursery.start(endpoint.serve, copies)
         yield
 
 
@@ -440,14 +537,14 @@ async def _serve_metrics(
     listeners: Sequence[Listener],
     sources: Sequence[trio.SocketListener],
 ) -> None:
-    """Most members do without Prometheus' library, so it is imported here."""
+    """Serves /metrics and the probes. Prometheus' library is imported only here, because most members do without it."""
     from quorate.ensemble.metrics import member_samples, readiness
     from quorate.metadata.server.metrics.serving import serve_metrics
 
     await nursery.start(
         partial(
             serve_metrics,
-            BoundMetrics(address=Address(*sources[0].socket.getsockname()[:2]), sources=sources),
+            BoundMetrics(address=_bound_address(sources), sources=sources),
             node=running.node,
             image=lambda: None,
             listeners=lambda: listeners,
@@ -466,6 +563,8 @@ async def _serve_metrics(
 
 
 class _Certificates(NamedTuple):
+    """The member's certificates, in the form in which the metrics read those of a controller."""
+
     by_listener: Mapping[str, TlsContexts]
 
 
@@ -480,7 +579,10 @@ async def running_server(
     files: Files | None = None,
     limits: ServerLimits | None = None,
 ) -> AsyncIterator[Running]:
-    """A standalone server, which serves when the block begins. Port 0: any free one. Raises as `running_member`."""
+    """Runs a standalone server, which serves when the block begins. With port 0 it takes any free port.
+
+    It raises the errors of `running_member`.
+    """
     config = standalone_config(directory, Address(host, port), tick_ms, limits)
     if tls is not None:
         config = attrs.evolve(

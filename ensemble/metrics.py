@@ -1,4 +1,4 @@
-"""The metrics and the readiness of a member (shell)."""
+"""What a member adds to the pages /metrics and /readyz of a Raft node (shell)."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -32,7 +32,9 @@ WRITE_TIME: Final = counter(
 
 
 def member_samples(member: Member, ports: ClientPorts) -> Iterator[Sample]:
-    state, traffic = member.state, member.traffic
+    """Yields the current value of each metric above."""
+    state = member.state
+    traffic = member.traffic
     yield SERVING.of(ports.mode is not None)
     yield LEADER.of(member.leader is not None)
     yield ZNODES.of(len(state.tree))
@@ -49,15 +51,18 @@ def member_samples(member: Member, ports: ClientPorts) -> Iterator[Sample]:
 
 
 def readiness(node: RaftNode, member: Member, rivals: Rivals, *, is_observer: bool) -> Checks:
-    """A controller's checks. An observer by configuration is ready without a vote."""
+    """Returns a controller's checks, and one for clients. Each has the reason why it fails, or None."""
     checks = node.readiness()
     if is_observer:
-        del checks["voter"]
+        del checks["voter"]  # a member that is configured as an observer is ready without a vote
+    return {**checks, "clients": _why_not_serving(member, rivals)}
+
+
+def _why_not_serving(member: Member, rivals: Rivals) -> str | None:
     if member.is_serving:
-        return {**checks, "clients": None}
-    why = (
-        "it has no leader or no current tree"
-        if member.state.is_founded
-        else "not every member has joined yet"
-    )
-    return {**checks, "clients": rivals.why_not_serving or why}
+        return None
+    if rivals.why_not_serving is not None:
+        return rivals.why_not_serving
+    if not member.state.is_founded:
+        return "not every member has joined yet"
+    return "it has no leader or no current tree"

@@ -1,10 +1,18 @@
-"""The port on which members reach each other: Raft's requests, Forward, DescribeMember (shell).
+"""The quorum port, on which members reach each other, and the connections to the leader's (shell).
 
-It also answers what `quorate quorum` asks a controller.
+The port speaks Kafka's protocol, and serves four kinds of requests:
+
+    Raft's requests      replicate the log
+    Forward              brings the leader the handshakes, writes and signs of life of a member's clients (`forward`)
+    DescribeMember       tells a peer who this member is (`agreement`)
+    DescribeQuorum, …    let `quorate quorum` treat a member as it treats a controller
+
+`WaitingService` answers until the member has opened its log, and `PeerService` from then on. `ForwardLinks` is the
+sending side of Forward.
 """
 
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import attrs
 
@@ -27,7 +35,7 @@ from quorate.ensemble.settings import LISTENER
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
-from quorate.metadata.ids import Endpoint
+from quorate.metadata.ids import Endpoint, NodeId
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.accepting import RateLimitedWarnings, connection_budget
 from quorate.metadata.network.addresses import Address, SecurityProtocol
@@ -73,12 +81,12 @@ from quorate.metadata.server.quorum_service import QuorumService
 from quorate.metadata.zookeeper.lineage import is_successor
 
 MAX_CONNECTIONS: Final = 256
-"""Of the peers' listener. A member makes five to another."""
+"""The limit of connections to the quorum port. One member makes five to another."""
 _MAX_PASSWORD_BYTES: Final = 1024
-"""A client's whole first message is not longer."""
+"""No session's password can be longer, because a client's whole first message is not."""
 _MIB: Final = 1024 * 1024
 _MAX_FRAME_BYTES: Final = MAX_REQUEST_BYTES + _MIB
-"""A Forward: the largest request, after shorter ones."""
+"""The largest frame is a Forward that has the largest request after some shorter ones."""
 _FORWARD_REJECTED: Final = "a member's Forward was rejected"
 _REJECTED_BY_LEADER: Final = "the leader has rejected a Forward, so requests of this member's clients wait"
 _DESCRIBING: Final = (DescribeMemberRequest, DescribeQuorumRequest, MetadataRequest)
@@ -86,25 +94,27 @@ _OWN_REQUESTS: Final = (*_DESCRIBING, ForwardRequest, DescribeClusterRequest, De
 
 
 class PeerSecurity:
-    """Both sides of the connections between members: plain, or mutual TLS."""
+    """Secures and limits both sides of the connections between members, which are plain or use mutual TLS."""
 
     def __init__(self, config: MemberConfig) -> None:
         self._tls = config.certificates.get(LISTENER)
         protocol = SecurityProtocol.PLAINTEXT if self._tls is None else SecurityProtocol.SSL
         self.login: Final = ClientLogin(ClientSettings(protocol=protocol), self._tls)
+        """What this member presents when it connects to a peer."""
         budget = connection_budget()
         self.connections: Final = max(1, min(MAX_CONNECTIONS, budget.connections // 4))
-        """Its share of the process's connections."""
+        """The number of the process's connections that are reserved for the quorum port, so that clients leave room."""
         self._limits = Limits(
             connections=self.connections, spare_connections=budget.spare, frame_bytes=_MAX_FRAME_BYTES
         )
 
     def listener(self, service: Service) -> Listener:
+        """Returns a listener for the quorum port that passes its requests to `service`."""
         security = None
         if self._tls is not None:
             settings = ListenerSettings(name=LISTENER, protocol=SecurityProtocol.SSL)
-            nobody = CredentialStore(plain_users={}, image=lambda: MetadataImage.EMPTY, wall_ms=wall_ms)
-            security = ListenerSecurity(settings, nobody, wall_ms=wall_ms, tls=self._tls)
+            no_users = CredentialStore(plain_users={}, image=lambda: MetadataImage.EMPTY, wall_ms=wall_ms)
+            security = ListenerSecurity(settings, no_users, wall_ms=wall_ms, tls=self._tls)
         return Listener(
             LISTENER,
             service,
@@ -115,12 +125,16 @@ class PeerSecurity:
 
 
 class WaitingService:
-    """The `call.Service` of a member that waits for its peers. `cluster_id`: empty without a log."""
+    """The `call.Service` of a member that has not opened its log yet. It only says who it is, and why it waits."""
 
     def __init__(self, config: MemberConfig, cluster_id: str, rivals: Rivals) -> None:
+        """`cluster_id` is empty if the member has no log."""
         self.serves = frozenset(kind.api_key for kind in _DESCRIBING)
         self.why = "it asks its peers"
-        self._config, self._cluster_id, self._rivals = config, cluster_id, rivals
+        """The reason for waiting, which `quorate quorum status` shows. `founding` keeps it current."""
+        self._config = config
+        self._cluster_id = cluster_id
+        self._rivals = rivals
 
     def api_versions(
         self, listener_name: str, request: ApiVersionsRequest | None = None
@@ -142,11 +156,15 @@ class WaitingService:
 
 
 class PeerService:
-    """A `call.Service`. Whoever may connect is trusted, as in ZooKeeper."""
+    """The `call.Service` of a running member. Whoever may connect is trusted, as in ZooKeeper."""
 
     def __init__(self, config: MemberConfig, node: RaftNode, member: Member, findings: Findings) -> None:
-        self._config, self._node, self._member, self._findings = config, node, member, findings
-        self._quorum, self._warnings = QuorumService(node), RateLimitedWarnings(LISTENER)
+        self._config = config
+        self._node = node
+        self._member = member
+        self._findings = findings
+        self._quorum = QuorumService(node)
+        self._warnings = RateLimitedWarnings(LISTENER)
         self.serves = self._quorum.raft.serves | {kind.api_key for kind in _OWN_REQUESTS}
 
     def api_versions(
@@ -164,24 +182,33 @@ class PeerService:
         elif isinstance(request, DescribeMemberRequest):
             call.respond(self._describe_member(request))
         elif isinstance(request, DescribeQuorumRequest):
-            response = self._quorum.describe_quorum(request)
-            remarks = "\n".join([*response.remarks.splitlines(), *self._findings.problems, *self._low_disk()])
-            warnings = "\n".join([*response.warnings.splitlines(), *self._missing_votes()])
-            call.respond(attrs.evolve(response, remarks=remarks, warnings=warnings))
+            call.respond(self._describe_quorum(request))
         elif isinstance(request, DescribeConfigsRequest):
             call.respond(self._describe_disk(request))
         else:
             call.respond(self._describe_members(request))
 
     def _describe_member(self, request: DescribeMemberRequest) -> DescribeMemberResponse:
-        cluster_id, voters = self._node.config.cluster_id, self._node.voters.last.ids
-        # A member that does not vote yet may not know all voters.
-        is_missing = self._config.member_id in voters and request.member_id not in voters
+        cluster_id = self._node.config.cluster_id
+        voter_ids = self._node.voters.last.ids
+        # A member that does not vote yet may not know all voters, so it cannot tell who is missing.
+        knows_voters = self._config.member_id in voter_ids
+        is_sender_missing = knows_voters and request.member_id not in voter_ids
         response = describe_member(self._config, cluster_id, self._findings.rivals)
-        return attrs.evolve(response, awaits_sender=is_missing and is_successor(cluster_id))
+        return attrs.evolve(response, awaits_sender=is_sender_missing and is_successor(cluster_id))
+
+    def _describe_quorum(self, request: DescribeQuorumRequest) -> DescribeQuorumResponse:
+        """Returns a controller's response, with the problems and warnings that only an ensemble can have."""
+        response = self._quorum.describe_quorum(request)
+        remarks = [*response.remarks.splitlines(), *self._findings.problems, *self._low_disk()]
+        warnings = [*response.warnings.splitlines(), *self._missing_votes()]
+        return attrs.evolve(response, remarks="\n".join(remarks), warnings="\n".join(warnings))
 
     def _missing_votes(self) -> list[str]:
-        """It is only a warning, because it is also a step of adding or removing a member."""
+        """Returns the leader's warning if listed participants have no vote.
+
+        It is no problem, because adding or removing a member passes through this state.
+        """
         listed = self._config.settings.voters
         missing = sorted(listed - set(self._node.voters.last.ids))
         if not missing or not self._node.leads:
@@ -193,59 +220,77 @@ class PeerService:
         return [text]
 
     def _low_disk(self) -> list[str]:
+        """Returns a remark if this member's disk is nearly full."""
+        if not self._node.disk_low:
+            return []
         text = (
             f"The disk of member {self._config.member_id} is below quorate.free.space.floor.bytes. While it leads, "
             "the tree may only shrink. Free some space there."
         )
-        return [text] if self._node.disk_low else []
+        return [text]
 
-    def _describe_members(self, request: MetadataRequest | DescribeClusterRequest) -> Any:
-        """As controllers: the voters, and the members that have a server line."""
-        voters, leader_id = self._node.voters.last, self._node.active_controller.leader_id
-        found = {at: self._config.endpoint(at) for at in self._config.settings.servers}
-        for at in voters.ids:
-            if (endpoint := voters.endpoint(at)) is not None and endpoint != NO_ENDPOINT:
-                found[at] = endpoint
-        cluster_id, controller_id = self._node.config.cluster_id, -1 if leader_id is None else leader_id
+    def _describe_members(
+        self, request: MetadataRequest | DescribeClusterRequest
+    ) -> MetadataResponse | DescribeClusterResponse:
+        """Lists the members as if they were controllers, with the leader as the active one."""
+        endpoints = self._member_endpoints()
+        cluster_id = self._node.config.cluster_id
+        leader_id = self._node.active_controller.leader_id
+        controller_id = -1 if leader_id is None else leader_id
         if isinstance(request, MetadataRequest):
-            nodes = [
-                MetadataResponseBroker(node_id=at, host=one.host, port=one.port) for at, one in found.items()
-            ]
-            return MetadataResponse(brokers=tuple(nodes), cluster_id=cluster_id, controller_id=controller_id)
+            nodes = tuple(
+                MetadataResponseBroker(node_id=member_id, host=endpoint.host, port=endpoint.port)
+                for member_id, endpoint in endpoints.items()
+            )
+            return MetadataResponse(brokers=nodes, cluster_id=cluster_id, controller_id=controller_id)
+        if request.endpoint_type != CONTROLLERS:
+            endpoints = {}  # an ensemble has no brokers
         return DescribeClusterResponse(
             endpoint_type=request.endpoint_type,
             cluster_id=cluster_id,
             controller_id=controller_id,
             brokers=tuple(
-                DescribeClusterBroker(broker_id=at, host=one.host, port=one.port)
-                for at, one in found.items()
-                if request.endpoint_type == CONTROLLERS
+                DescribeClusterBroker(broker_id=member_id, host=endpoint.host, port=endpoint.port)
+                for member_id, endpoint in endpoints.items()
             ),
         )
 
+    def _member_endpoints(self) -> dict[NodeId, Endpoint]:
+        """Returns the addresses of the listed members and of the voters. The log overrides a server line."""
+        endpoints = {
+            member_id: self._config.endpoint(member_id) for member_id in self._config.settings.servers
+        }
+        voters = self._node.voters.last
+        for voter_id in voters.ids:
+            endpoint = voters.endpoint(voter_id)
+            if endpoint is not None and endpoint != NO_ENDPOINT:
+                endpoints[voter_id] = endpoint
+        return endpoints
+
     def _describe_disk(self, request: DescribeConfigsRequest) -> DescribeConfigsResponse:
-        """Its speed is the only config that a member has."""
-        seen = {SLOW_FLUSH: str(self._config.quorum.slow_flush_ms), **self._quorum.observed_disk()}
+        """Reports the speed of the member's disk, which `quorate quorum` reads as the configs of a node."""
+        values = {SLOW_FLUSH: str(self._config.quorum.slow_flush_ms), **self._quorum.observed_disk()}
         configs = tuple(
             DescribeConfigsResourceResult(name=name, value=value, read_only=True, is_sensitive=False)
-            for name, value in seen.items()
+            for name, value in values.items()
         )
-        own = (ResourceType.BROKER, str(self._config.member_id))
-        return DescribeConfigsResponse(
-            results=tuple(
-                DescribeConfigsResult(
-                    resource_type=one.resource_type,
-                    resource_name=one.resource_name,
-                    error_code=ErrorCode.none if is_own else ErrorCode.invalid_request,
-                    error_message=None if is_own else "This is a member of a ZooKeeper ensemble.",
-                    configs=configs if is_own else (),
-                )
-                for one in request.resources
-                for is_own in [(one.resource_type, one.resource_name) == own]
+        own_name = str(self._config.member_id)
+        results = []
+        for resource in request.resources:
+            is_own = resource.resource_type == ResourceType.BROKER and resource.resource_name == own_name
+            result = DescribeConfigsResult(
+                resource_type=resource.resource_type,
+                resource_name=resource.resource_name,
+                error_code=ErrorCode.none if is_own else ErrorCode.invalid_request,
+                error_message=None if is_own else "This is a member of a ZooKeeper ensemble.",
+                configs=configs if is_own else (),
             )
-        )
+            results.append(result)
+        return DescribeConfigsResponse(results=tuple(results))
 
     def _forward(self, call: Call, request: ForwardRequest) -> None:
+        """Passes a peer's Forward to the member, which responds when it has taken or refused it."""
+
         def respond(result: Result) -> None:
             if isinstance(result, Taken):
                 call.respond(ForwardResponse(data=write_taken(result)))
@@ -266,21 +311,34 @@ class PeerService:
 
 
 def _check_values(forward: Forward) -> None:
-    """Raises: RemoteProtocolError: no member would have sent it."""
-    for one in forward.handshakes:
-        if one.ticket <= 0 or one.timeout_ms <= 0 or len(one.password) > _MAX_PASSWORD_BYTES:
+    """Raises RemoteProtocolError for a Forward that no member would have sent."""
+    for handshake in forward.handshakes:
+        if (
+            handshake.ticket <= 0
+            or handshake.timeout_ms <= 0
+            or len(handshake.password) > _MAX_PASSWORD_BYTES
+        ):
             raise RemoteProtocolError("a handshake has an impossible ticket, timeout or password")
 
 
 class _Destination(NamedTuple):
+    """The key of a connection to the leader. Each kind of Forward has a connection of its own.
+
+    Responses on one connection keep their order. The leader holds back its response to touches (the signs of life of
+    sessions) until a majority confirms it, and that to writes until it has room. Neither may delay the other.
+    """
+
     endpoint: Endpoint
     has_touches: bool
     has_writes: bool
-    """Touches wait for a majority, writes for room, and responses keep their order: each kind has a connection."""
+
+
+_Pending = tuple[Forward, OnResult]
+"""A Forward that waits for its connection, and the function that gets its result."""
 
 
 class ForwardLinks:
-    """A member's connections to the leader. `send` is a `forward.Send`, once `pool` runs."""
+    """A member's connections to the leader. `send` is a `forward.Send`, and works while `pool` runs."""
 
     def __init__(
         self,
@@ -289,21 +347,27 @@ class ForwardLinks:
         security: ClientSecurity | None,
         node: Callable[[], RaftNode],
     ) -> None:
-        self._config, self._cluster_id, self._security, self._node = config, cluster_id, security, node
-        self._timeout_ms, self._warnings = config.quorum.request_timeout_ms, RateLimitedWarnings(LISTENER)
-        self.pool: Final = LinkPool(
-            self._connect, self._put, lambda sent, failure: _on_response(sent[1], failure)
-        )
+        """`node` is a function because the node is made later: it needs the member, which needs these links."""
+        self._config = config
+        self._cluster_id = cluster_id
+        self._security = security
+        self._node = node
+        self._timeout_ms = config.quorum.request_timeout_ms
+        self._warnings = RateLimitedWarnings(LISTENER)
+        self.pool: Final = LinkPool(self._connect, self._send_on, _fail)
 
     def send(self, leader: LeaderAndEpoch, forward: Forward, on_result: OnResult) -> None:
+        """Sends a Forward to the leader. `on_result` is called once, and at once if the leader has no address."""
         endpoint = leader.endpoint
         if endpoint is None and leader.leader_id is not None:
             endpoint = self._node().voters.last.endpoint(leader.leader_id)
         if endpoint is None:
             on_result(NotTaken.REFUSED)
-        else:
-            destination = _Destination(endpoint, bool(forward.touches), bool(forward.writes))
-            self.pool.send(destination, (forward, on_result))
+            return
+        destination = _Destination(
+            endpoint, has_touches=bool(forward.touches), has_writes=bool(forward.writes)
+        )
+        self.pool.send(destination, (forward, on_result))
 
     async def _connect(self, destination: _Destination) -> Connection:
         address = Address(destination.endpoint.host, destination.endpoint.port)
@@ -312,34 +376,39 @@ class ForwardLinks:
             address, timeout_ms=self._timeout_ms, client_id=client_id, security=self._security
         )
 
-    def _put(self, connection: Connection, sent: tuple[Forward, OnResult]) -> None:
-        forward, on_result = sent
+    def _send_on(self, connection: Connection, pending: _Pending) -> None:
+        forward, on_result = pending
         request = ForwardRequest(
             cluster_id=self._cluster_id, epoch=forward.epoch, data=write_forward(forward)
         )
 
-        def on_response(response: Any) -> None:
+        def on_response(response: ForwardResponse | Failure) -> None:
             if isinstance(response, Failure) or response.error_code is not ErrorCode.none:
-                connection.pass_over()
+                connection.pass_over()  # another address of the same name may lead to the leader
             if not isinstance(response, Failure) and response.error_code is ErrorCode.invalid_request:
                 self._warnings.warn(_REJECTED_BY_LEADER, why=f"{response.error_message!s:.300}")
-            _on_response(on_result, response)
+            on_result(_result_of(response))
 
         # A fixed timeout would end every attempt to send a large request over a slow link.
-        connection.send(request, on_response, timeout_ms=self._timeout_ms * (1 + len(request.data) // _MIB))
+        timeout_ms = self._timeout_ms * (1 + len(request.data) // _MIB)
+        connection.send(request, on_response, timeout_ms=timeout_ms)
 
 
-def _on_response(on_result: OnResult, response: Any) -> None:
-    result: Result
+def _fail(pending: _Pending, failure: Failure) -> None:
+    """Ends a Forward for which no connection could be made."""
+    _forward, on_result = pending
+    on_result(_result_of(failure))
+
+
+def _result_of(response: ForwardResponse | Failure) -> Result:
+    """Translates a response. The result is REFUSED only where it is certain that the leader has taken nothing."""
     if isinstance(response, Failure):
-        result = NotTaken.UNKNOWN if response.written else NotTaken.REFUSED
-    elif response.error_code is not ErrorCode.none:
-        result = (
-            NotTaken.REFUSED if response.error_code is ErrorCode.not_leader_or_follower else NotTaken.UNKNOWN
-        )
-    else:
-        try:
-            result = read_taken(response.data)
-        except RemoteProtocolError:
-            result = NotTaken.UNKNOWN
-    on_result(result)
+        return NotTaken.UNKNOWN if response.written else NotTaken.REFUSED
+    if response.error_code is ErrorCode.not_leader_or_follower:
+        return NotTaken.REFUSED
+    if response.error_code is not ErrorCode.none:
+        return NotTaken.UNKNOWN
+    try:
+        return read_taken(response.data)
+    except RemoteProtocolError:
+        return NotTaken.UNKNOWN

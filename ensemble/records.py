@@ -1,14 +1,21 @@
-"""The records of an ensemble's log, and the rows of its snapshots, in Jute (pure). This is a stored format.
+"""The records of an ensemble's log, and the znodes in its snapshots, as bytes (pure). This is a stored format.
+
+The encoding is Jute, ZooKeeper's own: big-endian numbers, and a length before each text or buffer.
 
     record       format u8 · origin i64 · number i64 · error i32 · failed op i32 · transaction
     transaction  zxid i64 · time i64 · session i64 · count i32 · (type u8 · fields) for each change
+    znode        path · data · ACL · owner, czxid, mzxid, pzxid, ctime, mtime i64 · version, aversion, creates i32
+                 · lifetime i64
 
 The journal of releases 0.1 had transactions in the same form.
 
 Members tell each other which formats they read (DescribeMember), and use a later one only where it is read:
 
     1  release 0.2
-    2  the same bytes, also above `FORMAT_1_BYTES` in a record or a row, and above 1 MiB in a forwarded request
+    2  the same bytes, also above `FORMAT_1_BYTES` in a record or a znode, and above 1 MiB in a forwarded request
+
+One multi can have so many changes that coding them at once would stall the member. So the functions for records
+return `Steps`: they are generators that pause after every `_STEP_BYTES`.
 """
 
 import enum
@@ -38,26 +45,37 @@ from quorate.metadata.zookeeper.znodes import ErrorCode
 FORMAT: Final = 1
 """The first byte of a record and of a Forward."""
 LARGE_FORMAT: Final = 2
-READ_FORMATS: Final = range(FORMAT, LARGE_FORMAT + 1)
+"""This format only raises the limits of size, so its records also begin with `FORMAT`."""
+OLDEST_FORMAT: Final = FORMAT
+NEWEST_FORMAT: Final = LARGE_FORMAT
+"""This release reads all formats from the oldest to the newest."""
 FORMAT_1_BYTES: Final = 7 * 1024 * 1024
-"""Release 0.2 reads batches of 8 MiB. A record or a row shares its batch with up to 512 KiB of others."""
+"""The size limit of a record or a znode in format 1. Release 0.2 reads batches of 8 MiB, and a record or a znode
+shares its batch with up to 512 KiB of others."""
 _STEP_BYTES: Final = 32 * STEP_ITEMS
 _ENTRY: Final = Struct("!Bqqii")
 _TRANSACTION: Final = Struct("!qqqi")
 _NODE_NUMBERS: Final = Struct("!qqqqqqiii")
+_ERRORS: Final = {code.value: code for code in ErrorCode}
 
 
 class Entry(NamedTuple):
-    """One record. A refusal and a `sync` are records too, without changes."""
+    """One record of the log: a transaction, and what a member needs to find the request that it answers.
+
+    A refused write and a `sync` are records too, without changes. So every response leaves in the order of the log.
+    """
 
     transaction: Transaction
     origin: int = 0
-    """Of a write: its session's attachment. Of a handshake: the ticket that its member drew. 0: the leader's own."""
+    """Says whose request this answers. For a write, it is the attachment of its session (`Session.attachment`).
+    For a handshake, it is the ticket: the random number that the client's member drew for it. It is 0 in a record
+    that the leader has made by itself, such as the expiry of a session."""
     number: int = 0
-    """Of a write within its attachment, from 1."""
+    """The position of the write among those of its attachment, counted from 1."""
     error: ErrorCode = ErrorCode.OK
+    """The reason why the leader has refused the request, or OK."""
     failed_op: int = -1
-    """The index of the op for which a multi was refused."""
+    """The index of the operation for which a multi was refused, or -1."""
 
 
 class _ChangeType(enum.IntEnum):
@@ -76,21 +94,25 @@ class _ChangeType(enum.IntEnum):
 
 
 def why_incompatible(oldest: int, newest: int) -> str | None:
-    """Of a member that has these formats, and this one."""
-    if oldest <= READ_FORMATS[-1] and newest >= READ_FORMATS[0]:
+    """Says why this member cannot work with one that has this range of formats, or returns None if it can."""
+    if oldest <= NEWEST_FORMAT and newest >= OLDEST_FORMAT:
         return None
     theirs = f"format {oldest}" if oldest == newest else f"formats {oldest} to {newest}"
     return (
-        f"one has {theirs}, and the other reads only formats {READ_FORMATS[0]} to {READ_FORMATS[-1]}: "
+        f"one has {theirs}, and the other reads only formats {OLDEST_FORMAT} to {NEWEST_FORMAT}: "
         "run the same release on both, and upgrade by one release at a time"
     )
 
 
 def write_entry(entry: Entry) -> Steps[bytes]:
-    one, writer, step_end = entry.transaction, Writer(), _STEP_BYTES
+    """Encodes a record, in steps."""
+    transaction = entry.transaction
+    changes = transaction.changes
+    writer = Writer()
     writer.raw(_ENTRY.pack(FORMAT, entry.origin, entry.number, entry.error, entry.failed_op))
-    writer.raw(_TRANSACTION.pack(one.zxid, one.time_ms, one.session, len(one.changes)))
-    for change in one.changes:
+    writer.raw(_TRANSACTION.pack(transaction.zxid, transaction.time_ms, transaction.session, len(changes)))
+    step_end = _STEP_BYTES
+    for change in changes:
         if len(writer) >= step_end:
             step_end = len(writer) + _STEP_BYTES
             yield
@@ -99,15 +121,16 @@ def write_entry(entry: Entry) -> Steps[bytes]:
 
 
 def read_entry(data: bytes) -> Steps[Entry]:
-    """
+    """Decodes a record, in steps.
+
     Raises:
-        RemoteProtocolError, InvariantViolated: invalid data, or that of a later release.
+        RemoteProtocolError, InvariantViolated: the data is invalid, or a later release wrote it.
     """
     reader = Reader(data)
-    form, origin, number, error, failed_op = reader.fields(_ENTRY)
-    if form != FORMAT or error not in _ERRORS:
+    record_format, origin, number, error, failed_op = reader.fields(_ENTRY)
+    if record_format != FORMAT or error not in _ERRORS:
         raise InvariantViolated(
-            f"a record has the format {form} and the error {error}: a later release wrote it"
+            f"a record has the format {record_format} and the error {error}: a later release wrote it"
         )
     transaction = yield from read_transaction(reader)
     if not reader.at_end():
@@ -115,13 +138,11 @@ def read_entry(data: bytes) -> Steps[Entry]:
     return Entry(transaction, origin, number, _ERRORS[error], failed_op)
 
 
-_ERRORS: Final = {code.value: code for code in ErrorCode}
-
-
 def read_transaction(reader: Reader) -> Steps[Transaction]:
-    """Raises as `read_entry`."""
+    """Decodes the transaction at the reader's position, in steps. It raises the errors of `read_entry`."""
     zxid, time_ms, session, count = reader.fields(_TRANSACTION)
-    changes, step_end = [], reader.position + _STEP_BYTES
+    changes = []
+    step_end = reader.position + _STEP_BYTES
     for _ in range(count):
         if reader.position >= step_end:
             step_end = reader.position + _STEP_BYTES
@@ -134,9 +155,9 @@ def _write_change(writer: Writer, change: Change) -> None:
     match change:
         case DataSet(path, data, version):
             writer.byte(_ChangeType.DATA_SET).text(path).buffer(data).i32(version)
-        case Created(path, data, acl, owner, 0):
+        case Created(path, data, acl, owner, lifetime=0):
             writer.byte(_ChangeType.CREATED).text(path).buffer(data).acl(acl).i64(owner)
-        case Created(path, data, acl, _, lifetime):
+        case Created(path, data, acl, lifetime=lifetime):  # a container or a TTL node, which has no owner
             writer.byte(_ChangeType.CREATED_WITH_LIFETIME).text(path).buffer(data).acl(acl).i64(lifetime)
         case Deleted(path):
             writer.byte(_ChangeType.DELETED).text(path)
@@ -155,6 +176,7 @@ def _write_change(writer: Writer, change: Change) -> None:
 
 
 def _read_change(reader: Reader) -> Change:
+    """Reads one change. Python evaluates arguments from left to right, so they stand in the order of the bytes."""
     match reader.byte():
         case _ChangeType.DATA_SET:
             return DataSet(reader.text(), reader.buffer(), reader.i32())
@@ -163,7 +185,7 @@ def _read_change(reader: Reader) -> Change:
         case _ChangeType.DELETED:
             return Deleted(reader.text())
         case _ChangeType.CREATED_WITH_LIFETIME:
-            return Created(reader.text(), reader.buffer(), reader.acl(), 0, reader.i64())
+            return Created(reader.text(), reader.buffer(), reader.acl(), owner=0, lifetime=reader.i64())
         case _ChangeType.ACL_SET:
             return AclSet(reader.text(), reader.acl(), reader.i32())
         case _ChangeType.CHECKED:
@@ -181,25 +203,40 @@ def _read_change(reader: Reader) -> Change:
 
 
 def write_node(writer: Writer, path: str, node: Node) -> None:
-    times = (node.czxid, node.mzxid, node.pzxid, node.ctime, node.mtime)
-    writer.text(path).buffer(node.data).acl(node.stored_acl)
-    writer.raw(_NODE_NUMBERS.pack(node.owner, *times, node.version, node.aversion, node.creates)).i64(
-        node.lifetime
+    """Appends a znode of a snapshot. Its children are not stored, because their paths name their parent."""
+    numbers = _NODE_NUMBERS.pack(
+        node.owner,
+        node.czxid,
+        node.mzxid,
+        node.pzxid,
+        node.ctime,
+        node.mtime,
+        node.version,
+        node.aversion,
+        node.creates,
     )
+    writer.text(path).buffer(node.data).acl(node.stored_acl).raw(numbers).i64(node.lifetime)
 
 
 def read_nodes(reader: Reader, *, with_lifetimes: bool = True) -> Iterator[tuple[str, Node]]:
-    """Reads to the end. Equal numbers share one object: they are most of a tree's memory.
-
-    The snapshots of releases 0.1 have no lifetimes.
-    """
+    """Yields each znode with its path, up to the reader's end. The snapshots of releases 0.1 have no lifetimes."""
     while not reader.at_end():
-        path, data, acl = reader.text(), reader.buffer(), reader.acl()
-        owner, czxid, mzxid, pzxid, ctime, mtime, *versions = reader.fields(_NODE_NUMBERS)
+        path = reader.text()
+        data = reader.buffer()
+        acl = reader.acl()
+        owner, czxid, mzxid, pzxid, ctime, mtime, version, aversion, creates = reader.fields(_NODE_NUMBERS)
         node = Node(data, acl, owner, czxid, ctime)
-        node.mzxid = czxid if mzxid == czxid else mzxid
-        node.pzxid = czxid if pzxid == czxid else pzxid
-        node.mtime = ctime if mtime == ctime else mtime
-        node.version, node.aversion, node.creates = versions
-        node.lifetime = reader.i64() if with_lifetimes else 0
+        # A new Node uses one object for its three zxids, and one for its two times. Numbers are most of a tree's
+        # memory, so only those that differ get an object of their own.
+        if mzxid != czxid:
+            node.mzxid = mzxid
+        if pzxid != czxid:
+            node.pzxid = pzxid
+        if mtime != ctime:
+            node.mtime = mtime
+        node.version = version
+        node.aversion = aversion
+        node.creates = creates
+        if with_lifetimes:
+            node.lifetime = reader.i64()
         yield path, node

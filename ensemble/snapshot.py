@@ -1,12 +1,15 @@
-"""The snapshots of an ensemble: exact, although the tree changes while they are written (pure). A stored format.
+"""Writes and loads the snapshots of an ensemble (pure). This is a stored format.
 
-Each record is a block, whose first byte is its kind:
+Each record of a snapshot is a block, whose first byte is its kind. The header comes first:
 
     H  format u8 · last zxid i64 · whether the ensemble is founded
     S  sessions: id i64 · timeout i32 · password · attachment i64 · number i64
     Z  znodes (`records.write_node`), each after its parent
 
-A znode that is about to change is copied first, without its data (`ZnodeTree.before_change`).
+A member goes on applying records while it writes a snapshot, block by block. Yet the snapshot is exact: it has the
+state at one zxid, and no later change. Otherwise a restart would apply such a change twice (ZOOKEEPER-3145).
+So the encoder lists the paths at its start, and the tree tells it of each znode that is about to change or go
+(`ZnodeTree.before_change`). The encoder then copies that znode, and later writes the copy.
 """
 
 import copy
@@ -25,54 +28,79 @@ from quorate.metadata.zookeeper.state import ServerState
 from quorate.metadata.zookeeper.tree import Node
 
 BLOCK_BYTES: Final = 32 * 1024
-"""A block ends with the row that reaches this size. Writing or loading it takes a few milliseconds."""
+"""A block ends with the session or znode that reaches this size. Writing or loading it takes a few milliseconds."""
 MAX_PATH_AND_ACL_BYTES: Final = 6 * 1024 * 1024
-"""Path and ACL of an imported znode. With data of `MAX_REQUEST_BYTES` its block fits `MAX_STORED_BATCH_BYTES`."""
+"""The limit for the path and the ACL of an imported znode together. With data of `MAX_REQUEST_BYTES`, its block
+then still fits `MAX_STORED_BATCH_BYTES`."""
 _HEADER: Final = b"H"
 _SESSIONS: Final = b"S"
 _ZNODES: Final = b"Z"
 
 
 class SnapshotEncoder:
-    """The state as it is now. The tree copies on write until `close`."""
+    """Encodes the state as it was when the encoder was made. The tree reports its changes to it until `close`."""
 
     def __init__(self, state: ServerState[Any], block_bytes: int = BLOCK_BYTES) -> None:
         check(state.tree.before_change is None, "another snapshot is in progress")
-        self._zxid, self._is_founded = state.last_zxid, state.is_founded
+        self._zxid = state.last_zxid
+        self._is_founded = state.is_founded
         self._block_bytes = block_bytes
         self._tree: Final = state.tree
         self._paths = list(state.tree.nodes)
+        """The paths at `_zxid`. The tree keeps them in the order of their creation, so parents come first."""
         self._originals: dict[str, Node] = {}
-        self._sessions = [(session, one, one.number) for session, one in state.sessions.items()]
+        """The znodes that have changed or gone since `_zxid`, as they were then."""
+        self._sessions = [
+            (session_id, session, session.number) for session_id, session in state.sessions.items()
+        ]
+        """Each session with its id and its `number` at `_zxid`. That is the only field that changes in place."""
         state.tree.before_change = self._keep_original
 
     def records(self) -> Iterator[OpaqueRecord]:
+        """Yields the blocks. The state may change between two of them."""
         header = Writer().raw(_HEADER).byte(FORMAT).i64(self._zxid).flag(self._is_founded)
         yield OpaqueRecord(data=header.done())
-        rows = Writer()
-        for session, one, number in self._sessions:
-            rows.i64(session).i32(one.timeout_ms).buffer(one.password).i64(one.attachment).i64(number)
-            if len(rows) >= self._block_bytes or session == self._sessions[-1][0]:
-                yield OpaqueRecord(data=_SESSIONS + rows.done())
-                rows = Writer()
-        for path in self._paths:
-            original = self._originals.pop(path, None)
-            write_node(rows, path, self._tree.nodes[path] if original is None else original)
-            if len(rows) >= self._block_bytes or path is self._paths[-1]:
-                yield OpaqueRecord(data=_ZNODES + rows.done())
-                rows = Writer()
+        yield from self._session_blocks()
+        yield from self._znode_blocks()
 
     def close(self) -> None:
+        """Ends the copying of znodes, so that another snapshot can begin."""
         self._tree.before_change = None
 
+    def _session_blocks(self) -> Iterator[OpaqueRecord]:
+        block = Writer()
+        for session_id, session, number in self._sessions:
+            block.i64(session_id).i32(session.timeout_ms).buffer(session.password)
+            block.i64(session.attachment).i64(number)
+            if len(block) >= self._block_bytes:
+                yield OpaqueRecord(data=_SESSIONS + block.done())
+                block = Writer()
+        if len(block) > 0:
+            yield OpaqueRecord(data=_SESSIONS + block.done())
+
+    def _znode_blocks(self) -> Iterator[OpaqueRecord]:
+        block = Writer()
+        for path in self._paths:
+            node = self._originals.pop(path, None)
+            if node is None:
+                node = self._tree.nodes[path]
+            write_node(block, path, node)
+            if len(block) >= self._block_bytes:
+                yield OpaqueRecord(data=_ZNODES + block.done())
+                block = Writer()
+        if len(block) > 0:
+            yield OpaqueRecord(data=_ZNODES + block.done())
+
     def _keep_original(self, path: str) -> None:
+        """Copies a znode before its first change. The copy is shallow, so it shares the znode's data."""
         node = self._tree.nodes[path]
-        if node.czxid <= self._zxid and path not in self._originals:
+        is_in_snapshot = node.czxid <= self._zxid
+        if is_in_snapshot and path not in self._originals:
             self._originals[path] = copy.copy(node)
 
 
 def load_state(batches: Iterable[RecordBatch]) -> Steps[ServerState[Any]]:
-    """A step for each block. A snapshot without blocks is a new tree.
+    """Builds the state from a snapshot, with one step for each block. A snapshot without blocks gives a new tree.
 
     Raises:
         InvariantViolated: it is not a snapshot of an ensemble, or a later release wrote it.
@@ -80,7 +108,10 @@ def load_state(batches: Iterable[RecordBatch]) -> Steps[ServerState[Any]]:
     state: ServerState[Any] = ServerState()
     is_first = True
     for batch in batches:
-        for record in () if batch.is_control else batch.records():
+        if batch.is_control:
+            continue
+        for record in batch.records():
+            # The first block must be the header, and no other block may be one.
             if not isinstance(record, OpaqueRecord) or is_first != record.data.startswith(_HEADER):
                 raise InvariantViolated("the snapshot is not one of a ZooKeeper ensemble")
             try:
@@ -94,10 +125,12 @@ def load_state(batches: Iterable[RecordBatch]) -> Steps[ServerState[Any]]:
 
 
 def read_block(block: bytes) -> list[tuple[str, Node]] | ServerState[Any]:
-    """One block alone: its znodes, or a state with only its sessions or its header.
+    """Decodes one block without the others, for tools that print it.
+
+    A block of znodes gives their list. Another block gives a state that has only its sessions, or only its header.
 
     Raises:
-        RemoteProtocolError, InvariantViolated: invalid data, or that of a later release.
+        RemoteProtocolError, InvariantViolated: the data is invalid, or a later release wrote it.
     """
     if block.startswith(_ZNODES):
         return list(read_nodes(Reader(block, 1)))
@@ -107,12 +140,13 @@ def read_block(block: bytes) -> list[tuple[str, Node]] | ServerState[Any]:
 
 
 def is_block(data: bytes) -> bool:
-    """A record of the log begins with its format instead."""
+    """Tells a block of a snapshot from a record of the log, whose first byte is its format."""
     return data[:1] in (_HEADER, _SESSIONS, _ZNODES)
 
 
 def _load_block(state: ServerState[Any], block: bytes) -> None:
-    kind, reader = block[:1], Reader(block, 1)
+    kind = block[:1]
+    reader = Reader(block, 1)
     if kind == _ZNODES:
         for path, node in read_nodes(reader):
             if path in state.tree.nodes:
@@ -120,13 +154,17 @@ def _load_block(state: ServerState[Any], block: bytes) -> None:
             state.tree.add(path, node)
     elif kind == _SESSIONS:
         while not reader.at_end():
-            session = reader.i64()
-            state.sessions[session] = Session(
-                reader.i32(), reader.buffer() or b"", reader.i64(), reader.i64()
+            session_id = reader.i64()
+            state.sessions[session_id] = Session(
+                timeout_ms=reader.i32(),
+                password=reader.buffer() or b"",
+                attachment=reader.i64(),
+                number=reader.i64(),
             )
     elif kind == _HEADER and reader.byte() == FORMAT:
-        state.last_zxid, state.is_founded = reader.i64(), reader.flag()
-        state.tree.clear()
+        state.last_zxid = reader.i64()
+        state.is_founded = reader.flag()
+        state.tree.clear()  # a new tree has the root and /zookeeper, which the snapshot brings too
     else:
         raise InvariantViolated(
             f"the snapshot has a block that begins with {block[:2]!r}: a later release wrote it"

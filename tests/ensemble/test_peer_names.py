@@ -45,7 +45,7 @@ async def test_a_peer_that_is_down_is_not_mistaken_for_the_member_at_another_add
     answers = await agreement.ask_peers(CONFIG, None)
 
     assert list(agreement.responses(answers)) == [3]
-    assert list(agreement.strangers(CONFIG, "", answers)) == []
+    assert list(agreement.identity_conflicts(CONFIG, "", answers)) == []
 
 
 async def test_a_forward_that_is_refused_is_repeated_at_another_address(names, autojump_clock, nursery):
