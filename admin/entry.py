@@ -10,7 +10,7 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
-from quorate.admin.errors import INTERRUPTED, REFUSED
+from quorate.admin.cli.exit_codes import EXIT_CODES, INTERRUPTED, REFUSED
 
 VERSION: Final = "--version"
 DEBUG: Final = "--debug"
@@ -22,7 +22,7 @@ _OTHER_SERVERS: Final = (["dev"], ["console"], ["lab"], ["kafka", "up"])
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Runs one command line and returns its exit code; `errors` lists the codes."""
+    """Runs one command line and returns its exit code; `cli.exit_codes` lists the codes."""
     words = list(sys.argv[1:] if arguments is None else arguments)
     if words in ([VERSION], ["version"]):
         return _print_version()
@@ -126,4 +126,4 @@ def _end_with(error: BaseException, *, debug: bool) -> int:
     failure = translate(error)
     if failure.what:
         sys.stderr.write(f"{failure.text()}\n")
-    return failure.exit_code
+    return EXIT_CODES[failure.kind]

@@ -1,31 +1,16 @@
-"""How a command fails: four kinds of errors, four exit codes, one text format.
+"""How an operation fails. The text of each error says what, where, why, and what to do.
 
-    0   success
-    1   refused or failed        `Refused`
-    2   usage error              `WrongUsage`, and the parser's errors
-    3   timeout                  `TimedOut`
-    10  unhealthy                `Unhealthy`
-
-The text says what, where, why, and what to do. Only `explain` translates errors of other packages.
+`error_translation` turns the errors of other packages into these. The command line gives each kind its exit code.
 """
 
 import contextlib
 from collections.abc import Iterator
-from typing import Any, ClassVar, Final
-
-DONE: Final = 0
-REFUSED: Final = 1
-USAGE: Final = 2
-TIMED_OUT: Final = 3
-UNHEALTHY: Final = 10
-INTERRUPTED: Final = 130
-"""128 plus the signal's number, as in shells."""
+from typing import Any, ClassVar
 
 
 class CommandError(Exception):
     """What happened, where, why, and what to do about it. Parts without new information are omitted."""
 
-    exit_code: ClassVar[int] = REFUSED
     kind: ClassVar[str] = "refused"
 
     def __init__(
@@ -68,28 +53,24 @@ class Fault(CommandError):
 class WrongUsage(CommandError):
     """The command line is contradictory or invalid."""
 
-    exit_code = USAGE
     kind = "usage"
 
 
 class TimedOut(CommandError):
     """There was no response in time. Whether the request took effect is unknown unless the text says so."""
 
-    exit_code = TIMED_OUT
     kind = "no-answer"
 
 
 class Interrupted(CommandError):
     """Ctrl-C where nothing had to be shut down. Prints no message."""
 
-    exit_code = INTERRUPTED
     kind = "interrupted"
 
 
 class Unhealthy(CommandError):
     """The result was printed, and it reports a problem."""
 
-    exit_code = UNHEALTHY
     kind = "unhealthy"
 
 

@@ -7,8 +7,15 @@ from typing import Protocol
 Warn = Callable[[Iterable[str]], None]
 """Receives warnings about probable mistakes. They do not change the result."""
 
+Announce = Callable[[str], None]
+"""Receives a sentence that a waiting person should see at once."""
+
 Advance = Callable[[int], None]
 """Receives how much of a long step is done, in the unit of its total."""
+
+
+def ignore(_told: object) -> None:
+    """Serves as the `Warn` or `Announce` of a caller that has nobody to tell."""
 
 
 class Reporter(Protocol):

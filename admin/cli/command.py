@@ -9,6 +9,7 @@ latter. Commands without a cluster are made by `make_command.offline_command`.
 """
 
 import contextlib
+import pathlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any, Concatenate, Final, ParamSpec
 
@@ -17,13 +18,12 @@ import trio
 
 from quorate.admin.cli import options
 from quorate.admin.cli.make_command import OUTPUT, Common, make_command
-from quorate.admin.cli.output import Printer
-from quorate.admin.client.client_settings import load_client_settings
-from quorate.admin.client.session import Session
+from quorate.admin.cli.output import Printer, warn
+from quorate.admin.client.session import ClientSettings, Session, open_session
 from quorate.admin.errors import WrongUsage, option_value
-from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.admin.timeouts import timeout_ms
 from quorate.metadata.network.addresses import Address, parse_server, parse_servers
-from quorate.metadata.network.cluster_client import open_client
+from quorate.metadata.network.connection import ClientSecurity
 
 P = ParamSpec("P")
 
@@ -49,7 +49,7 @@ def cluster_command(
 
     def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
         async def main() -> None:
-            async with open_session(printer, common) as session:
+            async with command_session(printer, common) as session:
                 await function(session, **own)  # type: ignore[call-arg]  # the parser passes the parameters of P
 
         trio.run(main)
@@ -58,31 +58,35 @@ def cluster_command(
 
 
 @contextlib.asynccontextmanager
-async def open_session(printer: Printer, common: dict[str, Any]) -> AsyncIterator[CommandSession]:
-    """A session from the values of `CLUSTER_OPTIONS`.
+async def command_session(printer: Printer, common: dict[str, Any]) -> AsyncIterator[CommandSession]:
+    """Opens a session with the values of `CLUSTER_OPTIONS`.
 
     Raises:
         WrongUsage: no cluster is given, or its address is invalid.
     """
-    settings = load_client_settings(common["command_config"])
-    servers = _servers(common["bootstrap"], settings.servers)
-    security = settings.login()
-    async with open_client(servers, client_id=settings.client_id, security=security) as client:
-        session = CommandSession(
-            servers=servers,
-            timeout_ms=options.timeout_ms(common["timeout"], settings.timeout_ms),
-            client_id=settings.client_id,
-            security=security,
-            client=client,
-            reporter=printer,
-            printer=printer,
-        )
-        try:
-            yield session
-        except RequestRejected as error:
-            if error.code is ErrorCode.unsupported_version:
-                await session.refuse_ensemble()
-            raise
+    settings = _client_settings(common["command_config"])
+    async with open_session(
+        _servers(common["bootstrap"], settings.servers),
+        reporter=printer,
+        timeout_ms=timeout_ms(common["timeout"], settings.timeout_ms),
+        client_id=settings.client_id,
+        security=settings.login(printer.warn),
+    ) as session:
+        yield CommandSession(**attrs.asdict(session, recurse=False), printer=printer)
+
+
+def login_from(command_config: pathlib.Path | None) -> ClientSecurity:
+    """Returns the credentials in a file of client settings, and prints its warnings."""
+    return _client_settings(command_config).login(warn)
+
+
+def _client_settings(command_config: pathlib.Path | None) -> ClientSettings:
+    if command_config is None:
+        return ClientSettings()
+    # The reader imports all of Kafka's keys, which would slow the start of every command.
+    from quorate.admin.client.client_settings import load_client_settings
+
+    return load_client_settings(command_config, warn)
 
 
 def _servers(text: str | None, configured: tuple[Address, ...] | None) -> tuple[Address, ...]:

@@ -47,9 +47,14 @@ def make_command(
     function: Callable[..., Any],
     common: tuple[Common, ...],
     run: Callable[[Printer, dict[str, Any], dict[str, Any]], None],
+    *,
+    supplied: int = 1,
 ) -> Callable[..., None]:
-    """A function with the signature for the parser: the command's own options, then the common ones."""
-    _, *declared = inspect.signature(function, eval_str=True).parameters.values()
+    """A function with the signature for the parser: the command's own options, then the common ones.
+
+    The first `supplied` parameters of `function` are no options: `run` supplies them.
+    """
+    declared = list(inspect.signature(function, eval_str=True).parameters.values())[supplied:]
     groups = {one.name: one.annotation for one in declared if one.annotation in OptionGroup.__subclasses__()}
     fields = {name: inspect.signature(group).parameters for name, group in groups.items()}
     own = [part for one in declared for part in (fields[one.name].values() if one.name in groups else [one])]

@@ -7,9 +7,9 @@ import typer
 
 from quorate.admin.cli.alias_group import AliasGroup
 from quorate.admin.cli.output import Form
+from quorate.admin.timeouts import DEFAULT_TIMEOUT_S
 
 BOOTSTRAP_VARIABLE: Final = "QUORATE_BOOTSTRAP"
-_DEFAULT_TIMEOUT_S: Final = 10
 
 
 def command_group(help: str) -> typer.Typer:
@@ -17,13 +17,6 @@ def command_group(help: str) -> typer.Typer:
     return typer.Typer(
         cls=AliasGroup, no_args_is_help=True, rich_markup_mode=None, add_completion=False, help=help
     )
-
-
-def timeout_ms(given_s: float | None, configured_ms: int | None) -> int:
-    """The timeout of a command: that of --timeout, else that of its settings file, else the default."""
-    if given_s is not None:
-        return int(given_s * 1000)
-    return _DEFAULT_TIMEOUT_S * 1000 if configured_ms is None else configured_ms
 
 
 def _check_timeout(seconds: float | None) -> float | None:
@@ -59,7 +52,7 @@ TimeoutOption = Annotated[
         "--timeout",
         metavar="SECONDS",
         callback=_check_timeout,
-        help=f"Give up after this time, with exit code 3. Default: as in the settings file, or {_DEFAULT_TIMEOUT_S}.",
+        help=f"Give up after this time, with exit code 3. Default: as in the settings file, or {DEFAULT_TIMEOUT_S}.",
     ),
 ]
 CommandConfigOption = Annotated[

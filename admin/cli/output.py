@@ -102,3 +102,8 @@ def warn(warnings: Iterable[object]) -> None:
     """Prints warnings to stderr, each once."""
     for warning in dict.fromkeys(map(str, warnings)):
         sys.stderr.write(f"warning: {warning}\n")
+
+
+def announce(sentence: str) -> None:
+    """Prints a sentence to stderr, since stdout is for the result."""
+    sys.stderr.write(f"{sentence}\n")

@@ -1,56 +1,126 @@
-"""Client settings from `--command-config FILE` (`command_config`), or the defaults."""
+"""The keys of `--command-config FILE`: Kafka's client configuration.
 
+The same file can be given to Kafka's own tools, and to producers and consumers, so their other keys are known and
+ignored. Unknown keys get a warning. Unsupported security settings are errors.
+"""
+
+import os
 import pathlib
-from typing import TYPE_CHECKING
+from typing import Any, Final
 
-import attrs
-
-from quorate.admin.cli.output import warn
 from quorate.admin.client.node_client import CLIENT_ID
-from quorate.metadata.clock import wall_ms
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import ClientSecurity, Plaintext
+from quorate.admin.client.session import ClientSettings
+from quorate.admin.reporting import Warn, ignore
+from quorate.metadata.configs.codes import ConfigType, ResourceType
+from quorate.metadata.configs.keys import ConfigKey, is_sensitive
+from quorate.metadata.network.addresses import SecurityProtocol, parse_servers
+from quorate.metadata.network.security.settings import REFUSED, client_settings
+from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
+from quorate.metadata.server.config import providers as config_providers
+from quorate.metadata.server.config.files import read
+from quorate.metadata.server.config.settings import Reader, Setting, at_least
+from quorate.metadata.server.config.unused_keys import check_unknown, check_unsupported, security_keys
 
-if TYPE_CHECKING:
-    from quorate.metadata.network.security.settings import ClientSettings as SecuritySettings
-
-
-@attrs.frozen(kw_only=True)
-class ClientSettings:
-    """None: not set in the file."""
-
-    servers: tuple[Address, ...] | None = None
-    timeout_ms: int | None = None
-    client_id: str = CLIENT_ID
-    security: "SecuritySettings | None" = None
-
-    def login(self) -> ClientSecurity:
-        """Warns of a client certificate that has expired or is not yet valid.
-
-        Raises:
-            TlsConfigError: its certificates are unusable.
-        """
-        if self.security is None:
-            return Plaintext()
-        # Imports TLS and SCRAM only where they are used.
-        from quorate.metadata.network.security.client_login import ClientLogin
-
-        login = ClientLogin(self.security)
-        if login.tls is not None and self.security.tls is not None and self.security.tls.identity is not None:
-            warn(fault.why for fault in login.tls.faults(wall_ms() / 1000))
-        return login
+_MAX_TIMEOUT_MS: Final = 3_600_000
 
 
-def load_client_settings(path: pathlib.Path | None) -> ClientSettings:
-    """Reads the file, if there is one.
+def _bounded(timeout_ms: int) -> int:
+    return min(timeout_ms, _MAX_TIMEOUT_MS)
+
+
+def _field(key: str, type: ConfigType, **more: Any) -> Setting:
+    return Setting(key=key, own=ConfigKey(name=key, type=type, default=None), **more)
+
+
+_FIELDS: Final = {
+    one.key: one
+    for one in (
+        _field("bootstrap.servers", ConfigType.LIST, convert=parse_servers),
+        _field("bootstrap.controllers", ConfigType.LIST, convert=parse_servers),
+        _field("default.api.timeout.ms", ConfigType.INT, narrowed=at_least(1), unit="ms", convert=_bounded),
+        _field("client.id", ConfigType.STRING),
+    )
+}
+_USED: Final = frozenset({*_FIELDS, "sasl.mechanism", "security.protocol"})
+_IGNORED: Final = frozenset({
+    # of all clients
+    "auto.include.jmx.reporter", "client.dns.lookup", "connections.max.idle.ms", "enable.metrics.push",
+    "metadata.max.age.ms", "metadata.recovery.rebootstrap.trigger.ms", "metadata.recovery.strategy",
+    "metric.reporters", "metrics.num.samples", "metrics.recording.level", "metrics.sample.window.ms",
+    "receive.buffer.bytes", "reconnect.backoff.max.ms", "reconnect.backoff.ms", "request.timeout.ms", "retries",
+    "retry.backoff.max.ms", "retry.backoff.ms", "security.providers", "send.buffer.bytes",
+    "socket.connection.setup.timeout.max.ms", "socket.connection.setup.timeout.ms",
+    # of producers
+    "acks", "batch.size", "buffer.memory", "compression.gzip.level", "compression.lz4.level", "compression.type",
+    "compression.zstd.level", "delivery.timeout.ms", "enable.idempotence", "key.serializer", "linger.ms",
+    "max.block.ms", "max.in.flight.requests.per.connection", "max.request.size", "metadata.max.idle.ms",
+    "partitioner.adaptive.partitioning.enable", "partitioner.availability.timeout.ms", "partitioner.class",
+    "partitioner.ignore.keys", "transaction.timeout.ms", "transaction.two.phase.commit.enable", "transactional.id",
+    "value.serializer",
+    # of consumers
+    "allow.auto.create.topics", "auto.commit.interval.ms", "auto.offset.reset", "check.crcs", "client.rack",
+    "enable.auto.commit", "exclude.internal.topics", "fetch.max.bytes", "fetch.max.wait.ms", "fetch.min.bytes",
+    "group.id", "group.instance.id", "group.protocol", "group.remote.assignor", "heartbeat.interval.ms",
+    "interceptor.classes", "isolation.level", "key.deserializer", "max.partition.fetch.bytes",
+    "max.poll.interval.ms", "max.poll.records", "partition.assignment.strategy", "session.timeout.ms",
+    "share.acknowledgement.mode", "share.acquire.mode", "value.deserializer",
+    # of Java's TLS
+    "ssl.keymanager.algorithm", "ssl.provider", "ssl.secure.random.implementation",
+    "ssl.trustmanager.algorithm",
+})  # fmt: skip
+"""Keys of Kafka's clients that have no effect here: each command has one deadline."""
+
+_KNOWN: Final = _USED | _IGNORED | SECURITY_KEYS | REFUSED.keys()
+_ALSO_KNOWN: Final = ("config.providers", "sasl.oauthbearer.", "sasl.kerberos.", "sasl.login.")
+_OF_SERVERS: Final = frozenset({"principal.builder.class", "sasl.server.callback.handler.class"})
+
+
+def load_client_settings(path: pathlib.Path | None, warn: Warn = ignore) -> ClientSettings:
+    """Reads the file. Without one, it returns the defaults.
 
     Raises:
         InvalidSettings: lists all errors in the file.
     """
     if path is None:
         return ClientSettings()
-    from quorate.admin.client.command_config import (
-        read_command_config,  # imports all of Kafka's keys; needed only with a file
+    raw = config_providers.resolved(read(path), os.environ).cleaned(_forbids_quotes)
+    reader = Reader(raw)
+    for key in _FIELDS.keys() & raw.texts.keys():
+        reader.read(_FIELDS[key])
+    texts = {key: text.value.strip() for key, text in raw.texts.items()}
+    dropped: dict[str, str] = {}
+    security = client_settings(
+        texts, lambda key, why: reader.problem(key, why, hide=_may_be_secret(key)), dropped.__setitem__
+    )
+    for key in raw.texts:
+        _check_unused(reader, key, security.protocol)
+    reader.check()
+    warn(str(one) for one in reader.warnings if one.key not in _KNOWN - REFUSED.keys())
+    warn(f"{raw.texts[key].origin}: {key}: {why}" for key, why in dropped.items())
+    warn(str(one) for one in config_providers.unresolved(raw) if one.key in _USED | SECURITY_KEYS)
+    if (why := security.password_warning()) is not None:
+        warn([f"{raw.file}: sasl.jaas.config: {why}"])
+    return ClientSettings(
+        servers=reader.values.get("bootstrap.servers") or reader.values.get("bootstrap.controllers") or None,
+        timeout_ms=reader.values.get("default.api.timeout.ms"),
+        client_id=reader.values.get("client.id") or CLIENT_ID,
+        security=security,
     )
 
-    return read_command_config(path)
+
+def _check_unused(reader: Reader, key: str, protocol: SecurityProtocol) -> None:
+    if key in REFUSED:
+        check_unsupported(reader, key, () if key in _OF_SERVERS else (protocol,))
+    elif key not in _KNOWN and not key.startswith(_ALSO_KNOWN):
+        protective = security_keys([protocol]) | {"security.protocol", "sasl.mechanism"}
+        check_unknown(reader, key, _KNOWN, protective, "client")
+
+
+def _forbids_quotes(key: str) -> bool:
+    """Whether ` #` or quotation marks in a key's value must be a mistake; in passwords they may be intended."""
+    return (key in _USED and key != "client.id") or (key in SECURITY_KEYS and not _may_be_secret(key))
+
+
+def _may_be_secret(key: str) -> bool:
+    """Passwords are not shown in error messages about other keys."""
+    return key.startswith(("sasl.", "ssl.")) and is_sensitive(ResourceType.BROKER, key)

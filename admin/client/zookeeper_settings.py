@@ -9,8 +9,10 @@ import pathlib
 
 import attrs
 
-from quorate.admin.cli.options import timeout_ms
-from quorate.admin.cli.output import warn
+from quorate.admin.errors import WrongUsage
+from quorate.admin.reporting import Warn
+from quorate.admin.timeouts import timeout_ms
+from quorate.metadata.network.addresses import parse_server
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config.files import read
 from quorate.metadata.server.config.settings import InvalidSettings, Problem, Reader
@@ -18,6 +20,8 @@ from quorate.metadata.server.config.unused_keys import check_unknown
 from quorate.metadata.zookeeper.connect_settings import IGNORED, KEYS, SECRET, SET_ACL, connect_settings
 from quorate.metadata.zookeeper.interface import ConnectSettings
 
+_PORT = 2181
+"""The default port."""
 _CONNECTION_TIMEOUT = "zookeeper.connection.timeout.ms"
 _NOT_USED = frozenset({"zookeeper.connect", "zookeeper.metadata.migration.enable"})
 """Keys that the command line replaces, or that apply only to brokers."""
@@ -29,9 +33,9 @@ _PROTECTIVE = frozenset({SET_ACL, *_UNSUPPORTED, *(key for key in KEYS if key.st
 
 
 def load_zookeeper_settings(
-    hosts: str, path: pathlib.Path | None, timeout_s: float | None = None
+    hosts: str, path: pathlib.Path | None, timeout_s: float | None = None, *, warn: Warn
 ) -> ConnectSettings:
-    """The settings of the file, if there is one. `timeout_s` is the value of --timeout, which takes precedence.
+    """The settings of the file, if there is one. `timeout_s` takes precedence over the file's timeout.
 
     Raises:
         InvalidSettings: lists all errors in the file.
@@ -39,7 +43,7 @@ def load_zookeeper_settings(
     if path is None:
         return ConnectSettings(hosts=hosts, connect_timeout_ms=timeout_ms(timeout_s, None))
     raw = config_providers.resolved(read(path), os.environ).cleaned(lambda key: key in KEYS - SECRET)
-    warn(one for one in config_providers.unresolved(raw) if one.key in KEYS)
+    warn(str(one) for one in config_providers.unresolved(raw) if one.key in KEYS)
     texts = {key: text.value.strip() for key, text in raw.texts.items()}
     reader = Reader(raw)
     problems: list[Problem] = []
@@ -61,6 +65,28 @@ def load_zookeeper_settings(
     found = connect_settings(hosts, texts, reject, reader.warn)
     if problems or reader.problems:
         raise InvalidSettings([*reader.problems, *problems])
-    warn(one for one in reader.warnings if one not in raw.warnings)
+    warn(str(one) for one in reader.warnings if one not in raw.warnings)
     configured_ms = found.connect_timeout_ms if _CONNECTION_TIMEOUT in texts else None
     return attrs.evolve(found, connect_timeout_ms=timeout_ms(timeout_s, configured_ms))
+
+
+def check_hosts(hosts: str) -> None:
+    """Checks the form of a connection string.
+
+    Raises:
+        WrongUsage: it is not of the form HOST:PORT,…/CHROOT.
+    """
+    servers, slash, chroot = hosts.partition("/")
+    try:
+        for one in servers.split(","):
+            _check_server(one)
+    except ValueError as error:
+        raise WrongUsage("Invalid --zookeeper.", where=hosts, why=str(error)) from None
+    if slash and (not chroot or chroot.endswith("/") or "//" in chroot):
+        raise WrongUsage("Invalid --zookeeper.", where=hosts, why="the chroot must be a path such as /kafka")
+
+
+def _check_server(text: str) -> None:
+    server = parse_server(text if ":" in text else f"{text}:{_PORT}")
+    if "[" in text and ":" not in server.host:
+        raise ValueError(f"{text} has {server.host} in brackets, which is not an IPv6 address")

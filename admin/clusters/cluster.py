@@ -29,6 +29,7 @@ from quorate.admin.clusters.child_process import AnyFiles, ChildProcess
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
 from quorate.admin.clusters.readiness import Readiness, poll_readiness, wait_until_ready
 from quorate.admin.errors import Refused
+from quorate.admin.reporting import Announce
 from quorate.metadata.ids import NodeId
 
 QUORATE: Final = (sys.executable, "-P", "-m", "quorate.admin")
@@ -228,12 +229,14 @@ async def stop_on_signals(
         stopping.cancel()
 
 
-async def report_exits(nodes: Iterable[Launched], message: Callable[[Launched, int], Refused]) -> None:
+async def report_exits(
+    nodes: Iterable[Launched], message: Callable[[Launched, int], Refused], announce: Announce
+) -> None:
     """Reports nodes that exit; the others keep running. Never returns."""
 
     async def watch(node: Launched) -> None:
         code = await node.wait()
-        sys.stderr.write(message(node, code).text() + "\n")
+        announce(message(node, code).text())
 
     async with trio.open_nursery() as nursery:
         for node in nodes:

@@ -11,9 +11,8 @@ import shutil
 import subprocess
 from typing import Final
 
-import typer
-
 from quorate.admin.errors import Refused, TimedOut
+from quorate.admin.reporting import Announce, ignore
 
 DEFAULT_VERSION: Final = "4.3.1"
 """The newest release that was tested with every feature of the quorum."""
@@ -112,8 +111,8 @@ def from_home(home: pathlib.Path) -> str:
     return str(libraries / "*")
 
 
-def from_maven(version: str) -> str:
-    """The class path of a release. Maven downloads it if necessary.
+def from_maven(version: str, announce: Announce = ignore) -> str:
+    """The class path of a release. Maven downloads it if necessary, which is announced because it is slow.
 
     Raises:
         Refused: Maven is missing, or it does not find the release. TimedOut: timeout.
@@ -136,7 +135,7 @@ def from_maven(version: str) -> str:
     unfinished = cached.with_suffix(f".{os.getpid()}")
     command = ["mvn", "-q", "-B", "-f", str(pom), f"-Dkafka={version}"]
     command += ["dependency:build-classpath", f"-Dmdep.outputFile={unfinished}"]
-    typer.echo(f"Maven downloads Apache Kafka {version}. This happens once, and can take minutes.", err=True)
+    announce(f"Maven downloads Apache Kafka {version}. This happens once, and can take minutes.")
     _run_maven(command, version)
     unfinished.rename(cached)
     return cached.read_text().strip()

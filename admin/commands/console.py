@@ -8,14 +8,14 @@ import trio
 import typer
 
 from quorate.admin.cli import options
-from quorate.admin.cli.command import open_session
-from quorate.admin.cli.output import Form, Printer
+from quorate.admin.cli.command import command_session
+from quorate.admin.cli.output import Form, Printer, warn
+from quorate.admin.cli.page_options import NoBrowserOption, PortOption
+from quorate.admin.cli.show_page import show
 from quorate.admin.console.actions import Actions
 from quorate.admin.console.site import console_site
 from quorate.admin.console.sources import LiveSource, Source, stored_sources
 from quorate.admin.errors import WrongUsage
-from quorate.admin.web.options import NoBrowserOption, PortOption
-from quorate.admin.web.server import show
 
 Directories = Annotated[
     list[pathlib.Path] | None,
@@ -72,12 +72,12 @@ def console(
         common = {"bootstrap": bootstrap, "timeout": timeout, "command_config": command_config}
         given = {name: value for name, value in common.items() if value is not None}
         actions = Actions([f"--{name.replace('_', '-')}={value}" for name, value in given.items()])
-        async with open_session(Printer(Form.TABLE), common) as session:
+        async with command_session(Printer(Form.TABLE), common) as session:
             with trio.move_on_after(3):  # the console also starts before its cluster
                 await session.refuse_ensemble()
             await serve([LiveSource(session, history_mb << 20)], actions if allow_changes else None)
 
     if paths:
-        trio.run(serve, stored_sources(paths, history_mb << 20), None)
+        trio.run(serve, stored_sources(paths, history_mb << 20, warn), None)
     else:
         trio.run(serve_cluster)

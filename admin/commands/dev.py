@@ -13,7 +13,7 @@ import trio
 import typer
 
 from quorate.admin.cli.make_command import offline_command
-from quorate.admin.cli.output import Printer
+from quorate.admin.cli.output import Printer, announce
 from quorate.admin.clusters import zookeeper_cluster
 from quorate.admin.clusters.cluster import Cluster, exit_error, report_exits, running, stop_on_signals
 from quorate.admin.clusters.cluster_files import (
@@ -172,7 +172,7 @@ async def _run(
                         ready_document(files, cluster, zookeeper, members),
                         _ready_text(files, found, time.monotonic() - began, zookeeper),
                     )
-                    await report_exits([*cluster.nodes.values(), *members], exit_error)
+                    await report_exits([*cluster.nodes.values(), *members], exit_error, announce)
 
 
 def ready_document(

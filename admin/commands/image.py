@@ -5,8 +5,10 @@ from typing import Annotated, Any
 
 import typer
 
+from quorate.admin.cli.log_command import log_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.directories.log_source import LogSource, log_command
+from quorate.admin.cli.output import Printer
+from quorate.admin.directories.log_source import LogSource
 from quorate.admin.errors import Refused
 from quorate.admin.text.wording import plural
 from quorate.metadata.configs.keys import is_sensitive
@@ -30,38 +32,43 @@ OffsetOption = Annotated[
 
 @app.command("ls")
 @log_command
-async def ls(source: LogSource, path: PathsArgument = None, offset: OffsetOption = None) -> None:
+async def ls(
+    printer: Printer, source: LogSource, path: PathsArgument = None, offset: OffsetOption = None
+) -> None:
     """Lists the children of a path. Directories end with a slash."""
-    image, found = await _find(source, path, offset)
+    image, found = await _find(printer, source, path, offset)
     lines: list[str] = []
     for where, node in found:
         if len(found) > 1:
             lines.append(f"{where}:")
         lines += tree.ls(node) if isinstance(node, tree.Directory) else [where.rpartition("/")[2]]
     entries = [{"path": where, "names": tree.ls(node)} for where, node in found]
-    source.printer.show({"offset": image.offset, "entries": entries}, *lines)
+    printer.show({"offset": image.offset, "entries": entries}, *lines)
 
 
 @app.command("cat")
 @log_command
-async def cat(source: LogSource, path: PathsArgument = None, offset: OffsetOption = None) -> None:
+async def cat(
+    printer: Printer, source: LogSource, path: PathsArgument = None, offset: OffsetOption = None
+) -> None:
     """Prints values. A directory is printed whole, as one JSON object."""
-    image, found = await _find(source, path, offset)
+    image, found = await _find(printer, source, path, offset)
     entries = [{"path": where, "value": tree.cat(node)} for where, node in found]
     lines = [_value_text(entry["value"]) for entry in entries]
-    source.printer.show({"offset": image.offset, "entries": entries}, *lines)
+    printer.show({"offset": image.offset, "entries": entries}, *lines)
 
 
 @app.command("tree")
 @log_command
 async def show_tree(
+    printer: Printer,
     source: LogSource,
     path: PathsArgument = None,
     offset: OffsetOption = None,
     depth: Annotated[int | None, typer.Option(metavar="N", min=1, help="How many levels to show.")] = None,
 ) -> None:
     """Prints the tree below a path, indented."""
-    image, found = await _find(source, path, offset)
+    image, found = await _find(printer, source, path, offset)
     lines: list[str] = []
     entries: list[dict[str, Any]] = []
     for where, node in found:
@@ -76,13 +83,13 @@ async def show_tree(
         )
     shown = sum(len(entry["nodes"]) for entry in entries)
     lines.append(f"{plural(shown, 'name')}, image at offset {image.offset}")
-    source.printer.show({"offset": image.offset, "entries": entries}, *lines)
+    printer.show({"offset": image.offset, "entries": entries}, *lines)
 
 
 async def _find(
-    source: LogSource, paths: list[str] | None, offset: int | None
+    printer: Printer, source: LogSource, paths: list[str] | None, offset: int | None
 ) -> tuple[MetadataImage, list[tuple[str, tree.Node]]]:
-    with source.printer.progress("Reading the log"):
+    with printer.progress("Reading the log"):
         image = await source.image(None if offset is None else Offset(offset))
     root = tree.browse(image, is_sensitive)
     found: list[tuple[str, tree.Node]] = []

@@ -13,6 +13,7 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
+from quorate.admin.cli.output import announce
 from quorate.admin.client.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
 from quorate.admin.client.results import check_response
 from quorate.admin.clusters import kafka_distribution
@@ -107,7 +108,11 @@ async def up(
 
 
 def _class_path(version: str, home: pathlib.Path | None) -> str:
-    return kafka_distribution.from_maven(version) if home is None else kafka_distribution.from_home(home)
+    return (
+        kafka_distribution.from_maven(version, announce)
+        if home is None
+        else kafka_distribution.from_home(home)
+    )
 
 
 @attrs.frozen
@@ -183,7 +188,7 @@ async def _run(session: CommandSession, quorum: _Quorum, processes: Sequence[Kaf
                     took_s = time.monotonic() - began
                     session.printer.line(_document(quorum, processes), _text(quorum, processes, took_s))
                     session.printer.warn(warnings)
-                    await report_exits(processes, _exit_error)
+                    await report_exits(processes, _exit_error, announce)
             finally:
                 with trio.CancelScope(shield=True):
                     await _stop(processes)

@@ -10,9 +10,9 @@ import typer
 from quorate.admin.cli.alias_group import AliasGroup
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Printer
+from quorate.admin.cli.page_options import NoBrowserOption, PortOption
 from quorate.admin.errors import Refused
 from quorate.admin.text.wording import plural
-from quorate.admin.web.options import NoBrowserOption, PortOption
 
 app = typer.Typer(cls=AliasGroup, rich_markup_mode=None, add_completion=False)
 
@@ -43,9 +43,9 @@ def lab(
         return
     import trio
 
+    from quorate.admin.cli.show_page import show
     from quorate.admin.lab_page.scenario_file import load_scenario
     from quorate.admin.lab_page.site import as_usage_error, lab_site
-    from quorate.admin.web.server import show
     from quorate.lab.lessons.menu import lessons
     from quorate.lab.replay import find_step, version_notice
     from quorate.lab.state import from_text

@@ -11,15 +11,17 @@ import typer
 
 from quorate.admin.cli import completion
 from quorate.admin.cli.explain import translate
+from quorate.admin.cli.log_command import log_command
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.options import PathArgument, command_group
 from quorate.admin.cli.output import Form, Printer
+from quorate.admin.cli.running_note import note_running
 from quorate.admin.directories.backup_file import is_backup, read_backup_file
 from quorate.admin.directories.diff import Divergence, compare
 from quorate.admin.directories.export import exported
 from quorate.admin.directories.log_format import Piece, UnreadableTail
-from quorate.admin.directories.log_source import LogSource, log_command, newest
-from quorate.admin.directories.offline_log import KeptChanging, LogFiles, described_either, note_running
+from quorate.admin.directories.log_source import LogSource, newest
+from quorate.admin.directories.offline_log import KeptChanging, LogFiles, described_either
 from quorate.admin.directories.verify import Verified, verify_directory
 from quorate.admin.errors import CommandError, Refused, Unhealthy, WrongUsage
 from quorate.admin.text.parsing import names
@@ -169,6 +171,7 @@ def _types(texts: list[str] | None) -> frozenset[str]:
 @app.command("tail")
 @log_command
 async def tail(
+    printer: Printer,
     source: LogSource,
     lines: Annotated[
         int,
@@ -188,18 +191,18 @@ async def tail(
         batches = await newest(source, lines, lambda batch: len(list(wanted.of(batch))))
         records = [(batch, *found) for batch in batches for found in wanted.of(batch)]
         for found in records[len(records) - min(lines, len(records)) :]:
-            _tail_record(source, *found, show_data)
+            _tail_record(printer, *found, show_data)
         if not follow:
             return
     else:
         source.rewind()
     while (batch := await source.next(wait=follow)) is not None:
         for offset, record in wanted.of(batch):
-            _tail_record(source, batch, offset, record, show_data)
+            _tail_record(printer, batch, offset, record, show_data)
 
 
-def _tail_record(source: LogSource, batch: RecordBatch, offset: int, record: AnyRecord, reveal: bool) -> None:
-    source.printer.line(
+def _tail_record(printer: Printer, batch: RecordBatch, offset: int, record: AnyRecord, reveal: bool) -> None:
+    printer.line(
         placed_record_document(batch, offset, record, reveal=reveal),
         _tail_line(batch, offset, record, reveal),
     )

@@ -9,11 +9,10 @@ import attrs
 import trio
 import typer
 
-from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.command import CommandSession, cluster_command, login_from
 from quorate.admin.cli.explain import translate
 from quorate.admin.cli.options import command_group
 from quorate.admin.client import quorum_voters as voters
-from quorate.admin.client.client_settings import load_client_settings
 from quorate.admin.client.quorum_health import SHOWN_WORDS, QuorumView, Replica
 from quorate.admin.client.quorum_view import describe_quorum, quorum_view, recovery_id, replicas_of
 from quorate.admin.client.quorum_voters import check_stopped
@@ -132,7 +131,7 @@ async def check_recovery(
         disks = Disks(inventories=read_inventories(inventory, view.cluster_id))
     at_brokers = session.request_options
     if broker_config is not None:
-        at_brokers = attrs.evolve(at_brokers, security=load_client_settings(broker_config).login())
+        at_brokers = attrs.evolve(at_brokers, security=login_from(broker_config))
     problems = await recovery_problems(session, view, voters=voter_count, disks=disks, at_brokers=at_brokers)
     lines = [_headline(view)]
     if not problems:

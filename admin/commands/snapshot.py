@@ -7,13 +7,14 @@ from typing import Annotated, Any
 import trio
 import typer
 
-from quorate.admin.cli.command import CLUSTER_OPTIONS, open_session
-from quorate.admin.cli.first_voters import LostClusterIdOption, check_cluster_id
+from quorate.admin.cli.command import CLUSTER_OPTIONS, command_session
+from quorate.admin.cli.first_voters import LostClusterIdOption
 from quorate.admin.cli.make_command import make_command, offline_command
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Printer
 from quorate.admin.directories.backup import Backup, replay_backup
 from quorate.admin.directories.backup_file import check_is_new, read_backup_file
+from quorate.admin.directories.identity import check_cluster_id
 from quorate.admin.errors import WrongUsage
 from quorate.admin.recovery.member_backup import TreeBackup, replay_tree_backup
 from quorate.admin.recovery.rotation import Rotation
@@ -63,7 +64,7 @@ def save(
     if cluster_id is not None:
         if directory is None:
             raise WrongUsage("--cluster-id needs --directory.", why="a running cluster tells its own id")
-        check_cluster_id(cluster_id)
+        check_cluster_id(cluster_id, printer.warn)
     with printer.progress("Reading the log"):
         state = _read_cluster(printer, common) if directory is None else read_directory(directory, cluster_id)
         written = state.write(path)
@@ -126,7 +127,7 @@ def rotate(
 
 def _read_cluster(printer: Printer, common: dict[str, Any]) -> ReadState:
     async def read() -> ReadState:
-        async with open_session(printer, common) as session:
+        async with command_session(printer, common) as session:
             return await read_from_leader(session)
 
     try:

@@ -2,7 +2,6 @@
 
 import abc
 import pathlib
-import sys
 from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import Final
@@ -10,7 +9,6 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.cli.explain import translate
 from quorate.admin.client.quorum_view import quorum_view
 from quorate.admin.client.session import Session
 from quorate.admin.console.history import History
@@ -19,7 +17,9 @@ from quorate.admin.directories.image import LoadedSnapshot
 from quorate.admin.directories.live_log import LiveLog
 from quorate.admin.directories.offline_log import names_of, node_directories
 from quorate.admin.directories.stored_log import StoredLog
+from quorate.admin.error_translation import as_command_error
 from quorate.admin.errors import CommandError, Refused
+from quorate.admin.reporting import Warn, ignore
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records.batch import RecordBatch
@@ -36,7 +36,7 @@ _BYTES_OF_A_REPLAY: Final = 256 * 1024
 class Source(abc.ABC):
     """A history and the status of its reader. After an error, what was read stays on the page."""
 
-    def __init__(self, name: str, budget_bytes: int) -> None:
+    def __init__(self, name: str, budget_bytes: int, warn: Warn) -> None:
         self.name = name
         self.history = History(budget_bytes)
         self.loading = True
@@ -45,6 +45,7 @@ class Source(abc.ABC):
         self._changed = trio.Event()
         self._error: CommandError | None = None
         self._bytes_read = 0
+        self._warn = warn
 
     @abc.abstractmethod
     async def _read(self) -> None: ...
@@ -85,9 +86,9 @@ class Source(abc.ABC):
         self._changed = trio.Event()
 
     def _report(self, error: Exception) -> None:
-        known, self._error = self._error, translate(error)
+        known, self._error = self._error, as_command_error(error)
         if known is None:
-            sys.stderr.write(f"warning: {self._error.text()}\n")
+            self._warn([self._error.text()])
         self._announce()
 
     def _replay(self, pieces: Iterable[LoadedSnapshot | RecordBatch]) -> None:
@@ -115,8 +116,8 @@ class Source(abc.ABC):
 
 
 class StoredSource(Source):
-    def __init__(self, path: pathlib.Path, budget_bytes: int) -> None:
-        super().__init__(str(path), budget_bytes)
+    def __init__(self, path: pathlib.Path, budget_bytes: int, warn: Warn = ignore) -> None:
+        super().__init__(str(path), budget_bytes, warn)
         self._log = StoredLog.at(path)
         self._facts = {"live": False, "kafka": self._log.is_kafka, "cluster_id": self._log.cluster_id}
         self._size = max(1, self._log.size)
@@ -128,7 +129,9 @@ class StoredSource(Source):
         return {**self._facts, "progress": self._bytes_read / self._size}
 
 
-def stored_sources(paths: Iterable[pathlib.Path], budget_bytes: int) -> list[StoredSource]:
+def stored_sources(
+    paths: Iterable[pathlib.Path], budget_bytes: int, warn: Warn = ignore
+) -> list[StoredSource]:
     """A directory of nodes, such as that of `quorate dev`, stands for its nodes.
 
     Raises:
@@ -144,13 +147,13 @@ def stored_sources(paths: Iterable[pathlib.Path], budget_bytes: int) -> list[Sto
                 why="it keeps the history of each in memory",
                 remedy=f"name those that you need: {names_of(nodes)}",
             )
-        sources += (StoredSource(one, budget_bytes) for one in nodes or [path])
+        sources += (StoredSource(node, budget_bytes, warn) for node in nodes or [path])
     return sources
 
 
 class LiveSource(Source):
     def __init__(self, session: Session, budget_bytes: int) -> None:
-        super().__init__(",".join(map(str, session.servers)), budget_bytes)
+        super().__init__(",".join(map(str, session.servers)), budget_bytes, session.reporter.warn)
         self._session = session
         self._log = LiveLog(session, oldest=True)
         self._quorum: Document = {}
@@ -211,7 +214,7 @@ class LiveSource(Source):
                 view = await quorum_view(session)
                 self._quorum = {**view.document(), "remedy": view.remedy}
             except Exception as error:  # noqa: BLE001 - the page shows it
-                self._quorum = {"nodes": [], "problems": [translate(error).text()]}
+                self._quorum = {"nodes": [], "problems": [as_command_error(error).text()]}
             voters = {
                 node["id"]: {key: node[key] for key in ("state", "lag", "flush_median_ms")}
                 for node in self._quorum["nodes"]

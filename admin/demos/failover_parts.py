@@ -15,7 +15,7 @@ import trio
 from quorate.admin.cli.output import Form, Printer
 from quorate.admin.client.node_client import RequestOptions, call_node, connected_node, failure_text
 from quorate.admin.client.quorum_view import describe_quorum
-from quorate.admin.client.session import Session
+from quorate.admin.client.session import Session, open_session
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
 from quorate.admin.directories.image import LoadedSnapshot
 from quorate.admin.directories.live_log import LiveLog
@@ -283,16 +283,10 @@ def _seconds(timestamp: str) -> float:
 @contextlib.asynccontextmanager
 async def controller_session(files: ClusterFiles, timeout_ms: int = _TIMEOUT_MS) -> AsyncIterator[Session]:
     servers = parse_servers(files.bootstrap_controllers.split(","))
-    security = files.login()
-    async with open_client(servers, security=security) as client:
-        yield Session(
-            servers=servers,
-            timeout_ms=timeout_ms,
-            client_id="quorate-demo",
-            security=security,
-            client=client,
-            reporter=Printer(Form.JSON),
-        )
+    async with open_session(
+        servers, reporter=Printer(Form.JSON), timeout_ms=timeout_ms, security=files.login()
+    ) as session:
+        yield session
 
 
 async def replicated_to(files: ClusterFiles, ids: Sequence[NodeId], *, within_s: float) -> int:

@@ -16,6 +16,7 @@ import attrs
 import trio
 import typer
 
+from quorate.admin.cli.output import announce
 from quorate.admin.clusters import kafka_distribution, moving_kafka
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.moving_kafka import MovingKafka, Release, initial_controllers, output_of
@@ -54,7 +55,7 @@ def kafka_demo(version: str) -> None:
             param_hint="--kafka",
         )
     kafka_distribution.java()
-    old, new = (Release(one, kafka_distribution.from_maven(one)) for one in (version, NEW_RELEASE))
+    old, new = (Release(one, kafka_distribution.from_maven(one, announce)) for one in (version, NEW_RELEASE))
 
     async def run() -> None:
         with scratch_directory("quorate-migrate-") as directory, HeldPorts() as ports:

@@ -10,7 +10,6 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.cli.output import Form, Printer
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterSpec, NodeFiles, lay_out
 from quorate.admin.clusters.ensemble import Ensemble
@@ -96,7 +95,7 @@ class Deployment:
         """The committed metadata up to an offset."""
         assert self.controllers is not None
         async with controller_session(self.controllers.files, _TIMEOUT_MS) as session:
-            return await ClusterSource(session, Printer(Form.JSON)).image(last)
+            return await ClusterSource(session).image(last)
 
     async def compare_metadata(self) -> Verification:
         """Compares as `quorate migrate verify` does. Repeated if something was written while both were read."""

@@ -5,12 +5,12 @@ Equals `kafka-storage format` for a broker, without the bootstrap snapshot, whic
 
 import pathlib
 import random
-from typing import Any, Final
+from typing import Final
 
-from quorate.admin.cli.output import Printer
+import attrs
+
 from quorate.admin.directories.kafka_broker_files import META, read_properties, write_meta
 from quorate.admin.errors import Refused
-from quorate.admin.text.wording import plural
 from quorate.metadata.network.security.file_names import parse_path
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.server.config.files import read
@@ -19,9 +19,26 @@ _KEYS_OF_DIRECTORIES: Final = ("log.dirs", "log.dir")
 _KEYS: Final = ("process.roles", "node.id", "metadata.log.dir", *_KEYS_OF_DIRECTORIES)
 
 
+@attrs.frozen(kw_only=True)
+class LogDirectory:
+    """One log directory of a formatted broker."""
+
+    path: pathlib.Path
+    id: str
+    already_formatted: bool
+
+
+@attrs.frozen(kw_only=True)
+class FormattedBroker:
+    """A broker whose log directories all have their meta.properties."""
+
+    id: int
+    directories: tuple[LogDirectory, ...]
+
+
 def format_kafka_broker(
-    printer: Printer, config: pathlib.Path, cluster_id: str, *, ignore_formatted: bool, rng: random.Random
-) -> None:
+    config: pathlib.Path, cluster_id: str, *, ignore_formatted: bool, rng: random.Random
+) -> FormattedBroker:
     """Writes meta.properties into every log directory that the configuration names.
 
     Raises:
@@ -36,27 +53,14 @@ def format_kafka_broker(
     known = {directory: read_properties(directory / META) for directory in directories}
     for directory, identity in known.items():
         _check(directory, identity, cluster_id, broker_id, ignore_formatted=ignore_formatted)
-    documents: list[dict[str, Any]] = []
+    formatted = []
     for directory, identity in known.items():
         directory_id = identity.get("directory.id")
         if directory_id is None:
             RealFiles().make_directory(directory)
             directory_id = write_meta(directory, cluster_id=cluster_id, broker_id=broker_id, rng=rng)
-        documents.append({
-            "directory": str(directory),
-            "role": "kafka-broker",
-            "node_id": broker_id,
-            "cluster_id": cluster_id,
-            "directory_id": directory_id,
-            "already_formatted": bool(identity),
-        })  # fmt: skip
-    fresh = [one["directory"] for one in documents if not one["already_formatted"]]
-    printer.show(
-        {"directories": documents},
-        f"Formatted {plural(len(fresh), 'log directory', 'log directories')} for Kafka's broker {broker_id}."
-        if fresh
-        else f"All directories of Kafka's broker {broker_id} are already formatted; nothing was changed.",
-    )
+        formatted.append(LogDirectory(path=directory, id=directory_id, already_formatted=bool(identity)))
+    return FormattedBroker(id=broker_id, directories=tuple(formatted))
 
 
 def _broker_id(config: pathlib.Path, values: dict[str, str]) -> int:

@@ -1,43 +1,27 @@
-"""Log sources: a directory, or a running cluster; and commands that accept either.
-
-    @app.command("ls")
-    @log_command
-    async def ls(source: LogSource, path: ... = "/") -> None:
-
-The command gets --directory besides the options of a cluster. --directory takes precedence, because QUORATE_BOOTSTRAP
-may be set in every shell.
-"""
+"""Log sources: a directory, or a running cluster."""
 
 import pathlib
 from collections import deque
-from collections.abc import Awaitable, Callable
-from typing import Any, Concatenate, Final, ParamSpec, Protocol
+from collections.abc import Callable
+from typing import Final, Protocol
 
 import trio
 
-from quorate.admin.cli.command import CLUSTER_OPTIONS, open_session
-from quorate.admin.cli.make_command import make_command
-from quorate.admin.cli.options import DirectoryOption
-from quorate.admin.cli.output import Printer
 from quorate.admin.client.session import Session
 from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
 from quorate.admin.directories.live_log import LiveLog
 from quorate.admin.directories.log_format import Piece
-from quorate.admin.directories.offline_log import LogFiles, note_running
+from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.errors import Refused
 from quorate.metadata.ids import LOG_START, Offset
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.batch import RecordBatch
-
-P = ParamSpec("P")
 
 _POLL_INTERVAL_S: Final = 0.2
 
 
 class LogSource(Protocol):
     """A source of batches and images."""
-
-    printer: Printer
 
     def rewind(self) -> None:
         """Starts again with the oldest batch that is still there."""
@@ -62,10 +46,8 @@ class LogSource(Protocol):
 class DirectorySource:
     """A directory, or one file, on this machine's disk."""
 
-    def __init__(self, printer: Printer, path: pathlib.Path) -> None:
-        self.printer = printer
+    def __init__(self, path: pathlib.Path) -> None:
         self._files = LogFiles.at(path)
-        note_running(path)
         self._start = (self._files.snapshots or (LOG_START,))[-1].offset
         self._pieces = self._files.pieces(self._start)
         self._last: Piece | None = None
@@ -91,8 +73,7 @@ class DirectorySource:
 class ClusterSource:
     """The committed log of a running cluster, read from its leader."""
 
-    def __init__(self, session: Session, printer: Printer) -> None:
-        self.printer = printer
+    def __init__(self, session: Session) -> None:
         self._session = session
         self._log = LiveLog(session)
 
@@ -135,24 +116,6 @@ class ClusterSource:
                 remedy="name the last offset of a batch; `quorate log tail` shows them",
             )
         return builder.image()
-
-
-def log_command(function: Callable[Concatenate[LogSource, P], Awaitable[None]]) -> Callable[..., None]:
-    """Makes a command of an async function that reads a log from either source."""
-
-    def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
-        directory = common.pop("directory")
-
-        async def main() -> None:
-            if directory is not None:
-                await function(DirectorySource(printer, directory), **own)  # type: ignore[call-arg]
-                return
-            async with open_session(printer, common) as session:
-                await function(ClusterSource(session, printer), **own)  # type: ignore[call-arg]  # as in cluster_command
-
-        trio.run(main)
-
-    return make_command(function, (("directory", DirectoryOption, None), *CLUSTER_OPTIONS), run)
 
 
 async def newest(source: LogSource, wanted: int, count: Callable[[RecordBatch], int]) -> list[RecordBatch]:

@@ -7,7 +7,6 @@ read: see `read_consistently`.
 
 import contextlib
 import pathlib
-import sys
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from typing import Final, Self, TypeVar
@@ -125,15 +124,6 @@ def running_on(path: pathlib.Path) -> str | None:
     """The process that uses a directory, or a file's directory."""
     format, path = locate(path)
     return format.running_on(path if path.is_dir() else path.parent)
-
-
-def note_running(*paths: pathlib.Path) -> None:
-    """Prints a note to stderr for each path whose node is running."""
-    for path in paths:
-        if process := running_on(path):
-            sys.stderr.write(
-                f"note: process {process} is using {path}; its log is read up to the last complete batch\n"
-            )
 
 
 def described(directory: pathlib.Path) -> DirectoryInfo:

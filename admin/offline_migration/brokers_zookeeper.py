@@ -8,13 +8,12 @@ from typing import Final, TypeVar
 import attrs
 import trio
 
-from quorate.admin.cli.output import Printer
-from quorate.admin.cli.zookeeper_option import check_hosts
-from quorate.admin.client.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
 from quorate.admin.directories.zookeeper_trees import encoder_secrets
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.offline_migration import log_dirs
 from quorate.admin.offline_migration.host_blockers import Blocked
+from quorate.admin.reporting import Warn
 from quorate.metadata.server.config.settings import InvalidSettings
 from quorate.metadata.zookeeper.client import CannotConnect, connected
 from quorate.metadata.zookeeper.interface import ZooKeeper
@@ -26,7 +25,7 @@ _T = TypeVar("_T")
 
 @attrs.frozen
 class BrokersZooKeeper:
-    printer: Printer
+    warn: Warn
     config: pathlib.Path | None
     """The broker's server.properties."""
     hosts: str | None
@@ -50,7 +49,7 @@ class BrokersZooKeeper:
         except Blocked:
             raise
         except (CannotConnect, ZooKeeperError, InvalidSettings, Refused, WrongUsage) as error:
-            self.printer.warn([f"{otherwise}: {error}"])
+            self.warn([f"{otherwise}: {error}"])
             return None
 
     async def _in_session(self, work: Callable[[ZooKeeper], Awaitable[_T]]) -> _T:
@@ -60,12 +59,14 @@ class BrokersZooKeeper:
         if not hosts:
             raise Refused("Neither --zookeeper nor zookeeper.connect is given.")
         check_hosts(hosts)
-        settings = load_zookeeper_settings(hosts, self.login or self.config, self.timeout_s or _CONNECT_S)
+        settings = load_zookeeper_settings(
+            hosts, self.login or self.config, self.timeout_s or _CONNECT_S, warn=self.warn
+        )
         async with connected(settings) as session:
             return await work(session)
 
 
-def secrets_of(config: pathlib.Path) -> tuple[str, ...]:
+def secrets_of(config: pathlib.Path, warn: Warn) -> tuple[str, ...]:
     """The secrets of a broker's passwords, the current one first. They may differ between the brokers.
 
     Raises:
@@ -78,5 +79,5 @@ def secrets_of(config: pathlib.Path) -> tuple[str, ...]:
     if not any("${" in one for one in found):
         return found
     with contextlib.suppress(InvalidSettings):  # a config provider that only Kafka has
-        return encoder_secrets(config)
+        return encoder_secrets(config, warn)
     return ()

@@ -13,7 +13,6 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.cli.first_voters import check_cluster_id
 from quorate.admin.client.node_client import ACCEPTED_CONNECTION, RequestOptions, failure_text
 from quorate.admin.client.quorum_view import IDENTITY_REQUEST, call_nodes
 from quorate.admin.directories.diff import (
@@ -23,6 +22,7 @@ from quorate.admin.directories.diff import (
     log_range_text,
     topic_changes,
 )
+from quorate.admin.directories.identity import check_cluster_id
 from quorate.admin.directories.kraft_import import check_levels
 from quorate.admin.directories.member_log import salvaged_tree
 from quorate.admin.directories.offline_log import (
@@ -39,6 +39,7 @@ from quorate.admin.directories.salvage import (
 )
 from quorate.admin.directories.verify import verify_directory
 from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.reporting import Warn, ignore
 from quorate.ensemble.config import NO_ENDPOINT
 from quorate.ensemble.storage.new_ensemble import first_zxid, source_of_recovery
 from quorate.metadata.clock import wall_ms
@@ -221,7 +222,7 @@ class Choice:
 
 
 def read_directories(
-    directories: Sequence[pathlib.Path], cluster_id: str | None = None
+    directories: Sequence[pathlib.Path], cluster_id: str | None = None, warn: Warn = ignore
 ) -> tuple[GivenDirectory, ...]:
     """Reads every directory. Unreadable ones are reported. `cluster_id` is for those that have lost their identity.
 
@@ -234,7 +235,7 @@ def read_directories(
         if one.salvage is not None:
             one.salvage.check_cluster(cluster_id)
     if cluster_id is not None:
-        check_cluster_id(cluster_id)
+        check_cluster_id(cluster_id, warn)
         clusters.add(cluster_id)
     if len({one.is_member for one in shown if one.may_be_chosen}) > 1:
         raise Refused(

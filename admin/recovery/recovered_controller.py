@@ -12,7 +12,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.first_voters import controller_endpoint
+from quorate.admin.directories.identity import controller_endpoint
 from quorate.admin.directories.new_directory import check_is_empty
 from quorate.admin.directories.salvage import UNKNOWN_NODE, salvage
 from quorate.admin.errors import Refused, WrongUsage

@@ -5,10 +5,7 @@ import os
 import pathlib
 import secrets
 import socket
-import sys
 import tempfile
-import threading
-import webbrowser
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
@@ -19,10 +16,9 @@ import trio
 
 from quorate.admin.errors import Refused
 from quorate.admin.ports import LOOPBACK
-from quorate.admin.process import stop_signals
+from quorate.admin.reporting import Warn, ignore
 from quorate.admin.web.pages import render
 from quorate.admin.web.site import Site, application
-from quorate.metadata import system
 
 
 @attrs.frozen
@@ -42,28 +38,6 @@ class Served:
         return f"{self.url}#token={self.token}&{fragment}"
 
 
-async def show(site: Site, *, port: int = 0, browser: bool = True, fragment: str = "") -> None:
-    """Serves the site and opens it. Returns at Ctrl-C, SIGTERM or, without nohup, SIGHUP."""
-    with trio.open_signal_receiver(*stop_signals()) as signals:
-        async with serving(site, port) as served:
-            with entry_files(site, served, fragment) as (page, token):
-                sys.stdout.write(
-                    f"The {site.name} runs at {served.url} until Ctrl-C.\n"
-                    f"  on this machine, open: {page.as_uri()}\n"
-                    f"  if the page asks for its token: cat {token}\n"
-                )
-                sys.stdout.flush()
-                if browser and _has_browser():
-                    # Some browsers return only when their window is closed.
-                    threading.Thread(target=webbrowser.open, args=[page.as_uri()], daemon=True).start()
-                await anext(signals)
-
-
-def _has_browser() -> bool:
-    """Without a display, `webbrowser` would start a text browser in the terminal."""
-    return system.has_display() or bool(os.environ.get("BROWSER"))
-
-
 @contextlib.contextmanager
 def entry_files(site: Site, served: Served, fragment: str) -> Iterator[tuple[pathlib.Path, pathlib.Path]]:
     """A page that leads to the site, and the token. Every user could read a browser's command line."""
@@ -77,7 +51,7 @@ def entry_files(site: Site, served: Served, fragment: str) -> Iterator[tuple[pat
 
 
 @contextlib.asynccontextmanager
-async def serving(site: Site, port: int = 0) -> AsyncIterator[Served]:
+async def serving(site: Site, port: int = 0, warn: Warn = ignore) -> AsyncIterator[Served]:
     """Serves the site during the block.
 
     Raises:
@@ -87,7 +61,7 @@ async def serving(site: Site, port: int = 0) -> AsyncIterator[Served]:
         host, port = listener.getsockname()
         served = Served(host, port, secrets.token_urlsafe(32))
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(_serve, application(site, port, served.token), listener)
+            nursery.start_soon(_serve, application(site, port, served.token), listener, warn)
             yield served
             nursery.cancel_scope.cancel()
 
@@ -104,7 +78,7 @@ def _listen(port: int) -> socket.socket:
         ) from error
 
 
-async def _serve(app: Any, listener: socket.socket) -> None:
+async def _serve(app: Any, listener: socket.socket, warn: Warn) -> None:
     """Hypercorn ends when one connection raises, as some malformed headers make it do. It is started again."""
     while True:
         config = hypercorn.Config()
@@ -114,5 +88,5 @@ async def _serve(app: Any, listener: socket.socket) -> None:
         try:
             await hypercorn.trio.serve(app, config)
         except* Exception:  # noqa: BLE001
-            sys.stderr.write("warning: a request could not be read; the page's connections were reset\n")
+            warn(["a request could not be read; the page's connections were reset"])
         await trio.sleep(0.1)

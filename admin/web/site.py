@@ -13,6 +13,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import ASGIApp
 
+from quorate.admin.error_translation import as_command_error
 from quorate.admin.errors import CommandError, Fault, WrongUsage
 from quorate.admin.web.guards import Guarded
 from quorate.admin.web.pages import MEDIA_TYPES, render, static_files
@@ -65,9 +66,7 @@ def _api_route(method: str, name: str, handler: Handler) -> Route:
         except CommandError as error:
             return _json({"error": error.document()}, 400)
         except Exception as error:  # noqa: BLE001 - it fails one request, not the server
-            from quorate.admin.cli.explain import translate  # imports every other package's errors
-
-            explained = translate(error)
+            explained = as_command_error(error)
             return _json({"error": explained.document()}, 500 if isinstance(explained, Fault) else 400)
 
     return Route(f"/api/{name}", endpoint, methods=[method])

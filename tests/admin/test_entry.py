@@ -4,7 +4,7 @@ import pytest
 
 from quorate.admin import app, entry
 from quorate.admin.cli import explain
-from quorate.admin.errors import INTERRUPTED
+from quorate.admin.cli.exit_codes import INTERRUPTED
 
 
 def interrupt(*_: object) -> int:

@@ -10,6 +10,8 @@ from typing import Annotated
 import attrs
 import typer
 
+from quorate.admin.cli.output import Printer
+from quorate.admin.cli.tree_command import tree_command
 from quorate.admin.commands.migrate.claim import ReplaceOption, claim_named
 from quorate.admin.commands.migrate.offline_options import (
     ControllerSecurityOption,
@@ -19,7 +21,7 @@ from quorate.admin.commands.migrate.offline_options import (
     controller_choices,
     is_java_store,
 )
-from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes, tree_command
+from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.admin.errors import WrongUsage
 from quorate.admin.offline_migration import log_dirs, server_properties
 from quorate.admin.offline_migration.broker_rules import check_settings
@@ -71,6 +73,7 @@ _ControllersOption = Annotated[
 
 @tree_command
 def plan(
+    printer: Printer,
     found: LoadedTree,
     controllers: _ControllersOption = None,
     quorum_epoch: Annotated[
@@ -97,7 +100,14 @@ def plan(
             raise WrongUsage("--lenient, --replace and --quorum-epoch do not apply with --to.")
         choices = controller_choices(controller_security, controller_set)
         _plan_offline(
-            found, target, controllers or (), configs or (), frozenset(lost or ()), controllers_of, choices
+            printer,
+            found,
+            target,
+            controllers or (),
+            configs or (),
+            frozenset(lost or ()),
+            controllers_of,
+            choices,
         )
         return
     if configs or lost or controller_security or controller_set or controllers_of is ControllersOf.KAFKA:
@@ -112,7 +122,7 @@ def plan(
         is_live=found.seconds is not None,
         entropy=os.urandom,
     )
-    with found.printer.progress("Planning"):
+    with printer.progress("Planning"):
         started = time.perf_counter()
         reading = read(found.tree, options.reading)
         took = time.perf_counter() - started
@@ -123,11 +133,12 @@ def plan(
         "changed_while_read": list(found.changed_znodes),
         **made.document(estimate),
     }
-    found.printer.show(document, *changed_tree_notes(found), *_as_text(made, estimate, found))
+    printer.show(document, *changed_tree_notes(found), *_as_text(made, estimate, found))
     raise_blockers(made.issues)
 
 
 def _plan_offline(
+    printer: Printer,
     found: LoadedTree,
     target: Target,
     controllers: Sequence[int],
@@ -137,8 +148,8 @@ def _plan_offline(
     choices: ControllerChoices,
 ) -> None:
     files = {str(config): _read_file(config) for config in configs}
-    secrets = (*found.secrets, *(one for config in configs for one in secrets_of(config)))
-    with found.printer.progress("Planning"):
+    secrets = (*found.secrets, *(one for config in configs for one in secrets_of(config, printer.warn)))
+    with printer.progress("Planning"):
         surveyed = survey(found.tree, target, secrets, controllers)
     reading = surveyed.reading
     foreseen = _foreseen(surveyed, files, target, len(controllers), lost, of, choices)
@@ -163,7 +174,7 @@ def _plan_offline(
         "Next: stop the clients, then all brokers, and keep ZooKeeper running. Then, on each broker host:",
         "  quorate migrate offline inspect SERVER_PROPERTIES --out FILE",
     )
-    found.printer.show(
+    printer.show(
         document,
         *changed_tree_notes(found),
         f"Cluster {reading.cluster_id or '(unknown)'}, from {found.source}, to Kafka {target} in one stop",

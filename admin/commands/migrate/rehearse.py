@@ -6,9 +6,11 @@ from typing import Annotated
 import trio
 import typer
 
+from quorate.admin.cli.output import Printer
+from quorate.admin.cli.tree_command import tree_command
 from quorate.admin.clusters.migrate_rehearsal import Rehearsal, rehearse_migration
 from quorate.admin.commands.migrate.claim import ReplaceOption, claim_named
-from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes, tree_command
+from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.admin.errors import Unhealthy
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
@@ -19,6 +21,7 @@ _SHOWN = 20
 
 @tree_command
 def rehearse(
+    printer: Printer,
     found: LoadedTree,
     within: Annotated[
         float, typer.Option("--within", metavar="SECONDS", min=1, help="Give up after this time.")
@@ -32,7 +35,7 @@ def rehearse(
     """
 
     def report(words: str) -> None:
-        if found.printer.for_people:
+        if printer.for_people:
             typer.echo(words, err=True)
 
     secret = next(iter(found.secrets), None)
@@ -41,10 +44,10 @@ def rehearse(
         partial(rehearse_migration, found.tree, secret=secret, replaces=claim, report=report, within_s=within)
     )
     document = {"source": found.source, "changed_while_read": list(found.changed_znodes), **result.document()}
-    found.printer.show(document, *changed_tree_notes(found), *_as_text(result))
+    printer.show(document, *changed_tree_notes(found), *_as_text(result))
     if result.succeeded and (ids := kafka_znodes(found.tree)):
         named = ", ".join(map(str, sorted(ids)))
-        found.printer.warn([f"`migrate run` refuses Apache Kafka's brokers, and this tree has some: {named}"])
+        printer.warn([f"`migrate run` refuses Apache Kafka's brokers, and this tree has some: {named}"])
     if not result.succeeded:
         raise _failure(result)
 

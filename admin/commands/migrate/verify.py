@@ -10,18 +10,15 @@ import attrs
 import trio
 import typer
 
-from quorate.admin.cli.command import CLUSTER_OPTIONS, open_session
+from quorate.admin.cli.command import CLUSTER_OPTIONS, command_session
+from quorate.admin.cli.log_command import directory_source
 from quorate.admin.cli.make_command import make_command
 from quorate.admin.cli.options import DirectoryOption
 from quorate.admin.cli.output import Printer
+from quorate.admin.cli.tree_command import TREE_OPTIONS, load_tree_from_options
 from quorate.admin.commands.migrate.plan import LenientOption
-from quorate.admin.directories.log_source import ClusterSource, DirectorySource
-from quorate.admin.directories.zookeeper_trees import (
-    TREE_OPTIONS,
-    LoadedTree,
-    changed_tree_notes,
-    load_tree_from_options,
-)
+from quorate.admin.directories.log_source import ClusterSource
+from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.admin.errors import Unhealthy
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
@@ -140,11 +137,11 @@ async def _read_log(printer: Printer, common: dict[str, Any]) -> tuple[MetadataI
     directory: pathlib.Path | None = common["directory"]
     with printer.progress("Reading the log"):
         if directory is not None:
-            image = await DirectorySource(printer, directory).image(None)
+            image = await directory_source(directory).image(None)
             return image, _cluster_of(directory)
-        async with open_session(printer, common) as session:
+        async with command_session(printer, common) as session:
             cluster_id = await session.cluster_id()
-            return await ClusterSource(session, session.printer).image(None), cluster_id
+            return await ClusterSource(session).image(None), cluster_id
 
 
 def _cluster_of(directory: pathlib.Path) -> str | None:

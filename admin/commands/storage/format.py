@@ -5,17 +5,13 @@ from typing import Annotated
 
 import typer
 
-from quorate.admin.cli.first_voters import (
-    InitialControllersOption,
-    check_cluster_id,
-    controller_endpoint,
-    initial_voters,
-    warn_about_voters,
-)
+from quorate.admin.cli.first_voters import InitialControllersOption, initial_voters, warn_about_voters
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_either
 from quorate.admin.cli.options import ConfigArgument
 from quorate.admin.cli.output import Printer, warn
+from quorate.admin.commands.storage.kafka_broker import show_formatted_broker
+from quorate.admin.directories.identity import check_cluster_id, controller_endpoint
 from quorate.admin.directories.kafka_storage import format_kafka_broker
 from quorate.admin.errors import WrongUsage, option_value
 from quorate.admin.text import parsing
@@ -113,13 +109,14 @@ def format_storage(
     vote without its old votes and log: committed records could be lost. Format it with --no-initial-controllers: it
     then starts as an observer. Then use `quorate quorum replace-controller`.
     """
-    check_cluster_id(cluster_id)
+    check_cluster_id(cluster_id, printer.warn)
     if kafka_broker:
         _check_alone(
             standalone, initial_controllers, no_initial_controllers, release_version, feature, add_scram
         )
         rng = random.SystemRandom()
-        format_kafka_broker(printer, config, cluster_id, ignore_formatted=ignore_formatted, rng=rng)
+        broker = format_kafka_broker(config, cluster_id, ignore_formatted=ignore_formatted, rng=rng)
+        show_formatted_broker(printer, broker, cluster_id)
         return
     node = load_either(config)
     _check_same_cluster(node, cluster_id)

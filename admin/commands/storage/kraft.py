@@ -6,16 +6,12 @@ from typing import Annotated
 
 import typer
 
-from quorate.admin.cli.first_voters import (
-    InitialControllersOption,
-    controller_endpoint,
-    initial_voters,
-    warn_about_voters,
-)
+from quorate.admin.cli.first_voters import InitialControllersOption, initial_voters, warn_about_voters
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_controller
 from quorate.admin.cli.output import Printer
 from quorate.admin.directories import kraft_export, kraft_import
+from quorate.admin.directories.identity import controller_endpoint
 from quorate.admin.errors import WrongUsage
 from quorate.metadata.ids import NodeId
 

@@ -7,11 +7,10 @@ from typing import Annotated, Any
 
 import typer
 
+from quorate.admin.cli.command import login_from
 from quorate.admin.cli.first_voters import (
     InitialControllersOption,
     LostClusterIdOption,
-    check_cluster_id,
-    controller_endpoint,
     initial_voters,
     warn_about_voters,
 )
@@ -20,7 +19,6 @@ from quorate.admin.cli.node_files import load_controller
 from quorate.admin.cli.options import YesOption
 from quorate.admin.cli.output import Printer
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption
-from quorate.admin.client.client_settings import load_client_settings
 from quorate.admin.commands.storage.disk_options import (
     InventoryOption,
     LostBrokerOption,
@@ -30,6 +28,7 @@ from quorate.admin.commands.storage.disk_options import (
 )
 from quorate.admin.directories.backup import Backup, replay_backup
 from quorate.admin.directories.backup_file import BackupFile, read_backup_file
+from quorate.admin.directories.identity import check_cluster_id, controller_endpoint
 from quorate.admin.directories.kraft_import import check_levels
 from quorate.admin.errors import WrongUsage
 from quorate.admin.recovery import recover, recovered_controller, restore
@@ -138,7 +137,7 @@ def recover_storage(
     others. Give it an --inventory of each of Kafka's brokers. Old logs are kept unchanged. See docs/recovery.md.
     """
     node = None if config is None else load_controller(config)
-    shown = recover.read_directories(directories, cluster_id)
+    shown = recover.read_directories(directories, cluster_id, printer.warn)
     printer.warn(recover.missing_paths(shown))
     with printer.progress("Reading"):
         choice = recover.choose(shown, chosen, epoch_above)
@@ -147,7 +146,7 @@ def recover_storage(
         """Returns what the operator has not seen yet."""
         recover.check_all_stopped(shown)
         if not (ignore_live_voters or although_voters_answer):
-            recover.check_no_voter_responds(shown, load_client_settings(command_config).login())
+            recover.check_no_voter_responds(shown, login_from(command_config))
         if yes:
             return report
         confirm(report, f"Create a new quorum from {choice.chosen.directory}?")
@@ -245,7 +244,7 @@ def restore_storage(
         _restore_member(printer, backup, file, config, epoch_above)
         return
     if cluster_id is not None:
-        check_cluster_id(cluster_id)
+        check_cluster_id(cluster_id, printer.warn)
     node, initial = load_controller(config), initial_voters(initial_controllers)
     found = replay_backup(backup, file)
     check_levels(backup, found.image)  # the backup may be one of Kafka's quorum
@@ -341,6 +340,6 @@ def _require_current(printer: Printer, zookeeper: str, backup: Backup) -> None:
 
     unsure = "ZooKeeper cannot tell whether the backup is of the last attempt"
     if backup.is_converted and (
-        tree := BrokersZooKeeper(printer, None, zookeeper, None).ask(unsure, read_claim)
+        tree := BrokersZooKeeper(printer.warn, None, zookeeper, None).ask(unsure, read_claim)
     ):
         require_current(tree, backup)

@@ -21,6 +21,7 @@ import attrs
 import trio
 import typer
 
+from quorate.admin.cli.exit_codes import INTERRUPTED
 from quorate.admin.cli.options import CommandConfigOption
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption
 from quorate.admin.commands.zookeeper import guard
@@ -29,7 +30,7 @@ from quorate.admin.commands.zookeeper.guarded import Guarded, guarded
 from quorate.admin.commands.zookeeper.lock_check import LockCheck, SessionReplaced
 from quorate.admin.commands.zookeeper.lock_queue import Contender, Held
 from quorate.admin.commands.zookeeper.tree import ConnectTimeoutOption, ensemble_settings
-from quorate.admin.errors import INTERRUPTED, Refused, TimedOut, WrongUsage
+from quorate.admin.errors import Refused, TimedOut, WrongUsage
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.zookeeper.client import KazooZooKeeper, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings

@@ -13,12 +13,12 @@ import typer
 
 from quorate.admin.cli.make_command import make_command
 from quorate.admin.cli.options import CommandConfigOption, OutputOption
-from quorate.admin.cli.output import Form, Printer
-from quorate.admin.cli.zookeeper_option import ZooKeeperOption, check_hosts
-from quorate.admin.client.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.cli.output import Form, Printer, warn
+from quorate.admin.cli.running_note import note_running
+from quorate.admin.cli.zookeeper_option import ZooKeeperOption
+from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
 from quorate.admin.commands.zookeeper.losses import BACKUP, Loss, dump_losses, load_losses, masked_acls, some
 from quorate.admin.directories.member_log import read_state
-from quorate.admin.directories.offline_log import note_running
 from quorate.admin.directories.zookeeper_trees import read_dump_file
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text.table import Table
@@ -118,7 +118,7 @@ def ensemble_settings(
             "No ZooKeeper ensemble is given.", remedy="add --zookeeper HOST:PORT or set QUORATE_ZOOKEEPER"
         )
     check_hosts(hosts)
-    return load_zookeeper_settings(hosts, command_config, timeout_s)
+    return load_zookeeper_settings(hosts, command_config, timeout_s, warn=warn)
 
 
 def zookeeper_command(

@@ -10,6 +10,7 @@ import pytest
 
 from quorate.admin import app
 from quorate.admin.cli.alias_group import COMMON
+from quorate.admin.cli.exit_codes import EXIT_CODES
 from quorate.admin.cli.explain import translate
 from quorate.admin.entry import main
 
@@ -149,7 +150,7 @@ def test_unsupported_command_lines_get_a_usage_error_with_a_remedy(line, what_to
         parsed(line)
 
     ending = translate(caught.value)
-    assert ending.exit_code == 2
+    assert EXIT_CODES[ending.kind] == 2
     assert what_to_type in (ending.remedy or "")
 
 

@@ -4,9 +4,10 @@ import pathlib
 
 import pytest
 
-from quorate.admin.cli.zookeeper_option import check_hosts
-from quorate.admin.client.client_settings import ClientSettings, load_client_settings
-from quorate.admin.client.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.cli.output import warn
+from quorate.admin.client.client_settings import load_client_settings
+from quorate.admin.client.session import ClientSettings
+from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
 from quorate.admin.errors import WrongUsage
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.security.settings import ClientSettings as SecuritySettings
@@ -23,7 +24,7 @@ sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule require
 def load(directory: pathlib.Path, content: str, name: str = "client.properties") -> ClientSettings:
     path = directory / name
     path.write_text(content)
-    return load_client_settings(path)
+    return load_client_settings(path, warn)
 
 
 @pytest.mark.parametrize(
@@ -137,10 +138,10 @@ def test_unknown_zookeeper_key_is_an_error_only_if_it_asks_for_security(tmp_path
 
     if is_error:
         with pytest.raises(InvalidSettings) as caught:
-            load_zookeeper_settings("one:1", path)
+            load_zookeeper_settings("one:1", path, warn=warn)
         assert [one.key for one in caught.value.problems] == [key]
     else:
-        assert load_zookeeper_settings("one:1", path).hosts == "one:1"
+        assert load_zookeeper_settings("one:1", path, warn=warn).hosts == "one:1"
         assert key in capsys.readouterr().err
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.admin.cli import command
+from quorate.admin.client.session import Session
 from quorate.admin.console.actions import Actions
 from quorate.admin.errors import Refused
 from quorate.metadata.network.addresses import Address
@@ -22,7 +22,7 @@ def first_session(run, monkeypatch, *words):
         sessions.append(session)
         raise Refused("stopped")
 
-    monkeypatch.setattr(command.Session, "read", stop)
+    monkeypatch.setattr(Session, "read", stop)
     assert run("topics", "list", *words).err == "stopped\n"
     return sessions[0]
 

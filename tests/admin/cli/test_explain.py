@@ -6,7 +6,9 @@ import pkgutil
 import pytest
 
 from quorate.admin import errors
-from quorate.admin.cli.explain import TRANSLATIONS, translate
+from quorate.admin.cli.exit_codes import EXIT_CODES
+from quorate.admin.cli.explain import translate
+from quorate.admin.error_translation import TRANSLATIONS
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NoResponse
@@ -46,7 +48,7 @@ _SILENT = NoResponse(
 def test_translate_gives_each_exception_its_exit_code_and_text(error, code, words):
     ending = translate(error)
 
-    assert ending.exit_code == code
+    assert EXIT_CODES[ending.kind] == code
     assert words in ending.text()
     assert "Traceback" not in ending.text()
 
@@ -69,7 +71,7 @@ def test_an_exception_group_is_translated_as_its_first_cause():
 def test_ctrl_c_takes_precedence_in_an_exception_group():
     group = BaseExceptionGroup("g", [ValueError("x"), BaseExceptionGroup("h", [KeyboardInterrupt()])])
 
-    assert translate(group).exit_code == errors.INTERRUPTED
+    assert EXIT_CODES[translate(group).kind] == 130
 
 
 def test_continuation_lines_of_an_error_are_indented():
@@ -86,3 +88,9 @@ def test_the_error_document_has_a_member_for_each_part():
         "why": "why",
         "what_to_do": "do",
     }
+
+
+def test_every_kind_of_error_has_an_exit_code():
+    kinds = {error.kind for error in errors.CommandError.__subclasses__()}
+
+    assert kinds == EXIT_CODES.keys()

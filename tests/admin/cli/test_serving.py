@@ -8,9 +8,9 @@ import pytest
 import structlog
 import trio
 
+from quorate.admin.cli.exit_codes import EXIT_CODES, INTERRUPTED
 from quorate.admin.cli.explain import translate
 from quorate.admin.cli.serving import serve
-from quorate.admin.errors import INTERRUPTED
 from quorate.metadata.errors import InvariantViolated
 
 
@@ -49,7 +49,7 @@ def test_the_second_signal_stops_the_node_at_once():
     with pytest.raises(BaseExceptionGroup) as ended:
         serve(run, stop_at_eof=False)
 
-    assert translate(ended.value).exit_code == INTERRUPTED
+    assert EXIT_CODES[translate(ended.value).kind] == INTERRUPTED
 
 
 def test_eof_on_stdin_starts_a_controlled_shutdown(monkeypatch):

@@ -60,7 +60,7 @@ def test_missing_maven_suggests_kafka_home(path):
     assert "--kafka-home DIR" in caught.value.text()
 
 
-def test_the_class_path_from_maven_is_cached_while_its_files_exist(path, tmp_path, capsys):
+def test_the_class_path_from_maven_is_cached_while_its_files_exist(path, tmp_path):
     jar = tmp_path / "kafka.jar"
     jar.touch()
     said = tmp_path / "asked"
@@ -69,9 +69,11 @@ def test_the_class_path_from_maven_is_cached_while_its_files_exist(path, tmp_pat
         f'echo "$*" >> {said}\nfor word; do case "$word" in -Dmdep.outputFile=*) '
         f'echo {jar} > "${{word#*=}}";; esac; done',
     )
-    assert kafka_distribution.from_maven("4.3.1") == str(jar)
-    assert kafka_distribution.from_maven("4.3.1") == str(jar)
-    assert capsys.readouterr().err.count("Maven downloads Apache Kafka 4.3.1") == 1
+    announced = []
+    assert kafka_distribution.from_maven("4.3.1", announced.append) == str(jar)
+    assert kafka_distribution.from_maven("4.3.1", announced.append) == str(jar)
+    (sentence,) = announced
+    assert sentence.startswith("Maven downloads Apache Kafka 4.3.1")
     (asked,) = said.read_text().splitlines()
     assert "-Dkafka=4.3.1" in asked
     assert "http" not in asked  # the user's settings name the repository

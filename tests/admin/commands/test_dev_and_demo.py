@@ -10,6 +10,7 @@ import sys
 import pytest
 import trio
 
+from quorate.admin.cli.exit_codes import EXIT_CODES
 from quorate.admin.demos.runs import demo_failure
 from quorate.admin.errors import TimedOut
 from tests.admin.command import Ran, environment, quorate
@@ -272,7 +273,7 @@ def test_after_dev_stops_every_directory_verifies_and_has_the_acknowledged_write
 def test_any_failure_of_the_demo_has_exit_code_1(failure):
     result = demo_failure(failure, 60.0)
 
-    assert result.exit_code == 1
+    assert EXIT_CODES[result.kind] == 1
     assert result.text().startswith(("The demo failed.", "The demo timed out."))
 
 

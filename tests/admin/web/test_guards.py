@@ -6,8 +6,9 @@ import webbrowser
 import pytest
 import trio
 
+from quorate.admin.cli.show_page import show
 from quorate.admin.errors import Refused
-from quorate.admin.web.server import Served, entry_files, serving, show
+from quorate.admin.web.server import Served, entry_files, serving
 from quorate.admin.web.site import MAX_BODY_BYTES, Site
 from tests.browser import served_site
 

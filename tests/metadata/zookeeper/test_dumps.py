@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from quorate.admin.cli.output import Form, Printer
-from quorate.admin.directories.zookeeper_trees import load_tree_from_options
+from quorate.admin.cli.tree_command import load_tree_from_options
 from quorate.admin.errors import Refused
 from quorate.metadata.zookeeper.acls import OPEN, READ_ONLY, Acl
 from quorate.metadata.zookeeper.embedded import EmbeddedServer, EmbeddedZooKeeper

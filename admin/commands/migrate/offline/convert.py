@@ -14,8 +14,9 @@ import typer
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.options import TimeoutOption
 from quorate.admin.cli.output import Printer
-from quorate.admin.cli.zookeeper_option import ZooKeeperOption, check_hosts
-from quorate.admin.client.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.cli.tree_command import ZooKeeperConfigOption
+from quorate.admin.cli.zookeeper_option import ZooKeeperOption
+from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
 from quorate.admin.commands.migrate.offline_options import (
     ControllerSecurityOption,
     ControllerSetOption,
@@ -25,11 +26,7 @@ from quorate.admin.commands.migrate.offline_options import (
     controller_choices,
     is_java_store,
 )
-from quorate.admin.directories.zookeeper_trees import (
-    ZooKeeperConfigOption,
-    encoder_secrets,
-    read_with_progress,
-)
+from quorate.admin.directories.zookeeper_trees import encoder_secrets, read_with_progress
 from quorate.admin.errors import WrongUsage, option_value
 from quorate.admin.offline_migration import controller_config, log_dirs
 from quorate.admin.offline_migration.brokers_zookeeper import secrets_of
@@ -132,12 +129,15 @@ def convert(
         inventories=taken,
         lost=frozenset(lost or ()),
         zookeeper=zookeeper,
-        secrets=(*encoder_secrets(zookeeper_config), *(one for path in files for one in secrets_of(path))),
+        secrets=(
+            *encoder_secrets(zookeeper_config, printer.warn),
+            *(one for path in files for one in secrets_of(path, printer.warn)),
+        ),
         files=list(files.values()),
         is_java_store=is_java_store,
         choices=controller_choices(controller_security, controller_settings),
     )
-    settings = load_zookeeper_settings(zookeeper, zookeeper_config, timeout)
+    settings = load_zookeeper_settings(zookeeper, zookeeper_config, timeout, warn=printer.warn)
     done = trio.run(_run, printer, settings, order, out, os.path.abspath(metadata_dir), dry_run)
     document = {"dry_run": dry_run, "can_run": done.manifest is not None, **issues_document(done.issues)}
     if done.manifest is None:

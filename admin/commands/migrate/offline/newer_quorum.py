@@ -10,7 +10,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.cli.command import open_session
+from quorate.admin.cli.command import command_session
 from quorate.admin.cli.explain import translate
 from quorate.admin.cli.output import Printer
 from quorate.admin.client.node_client import ACCEPTED_CONNECTION, RequestOptions
@@ -101,7 +101,7 @@ async def _live_image(
 ) -> MetadataImage | None:
     options = {"bootstrap": servers, "command_config": access.client_config, "timeout": access.timeout_s}
     try:
-        async with open_session(printer, options) as session:
+        async with command_session(printer, options) as session:
             if await session.cluster_id() == manifest.cluster_id:
                 return await committed_image(session)
     except Exception as error:

@@ -12,13 +12,14 @@ import typer
 
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Document, Printer
+from quorate.admin.cli.tree_command import ZooKeeperConfigOption
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption
 from quorate.admin.commands.migrate.offline_options import (
     ControllerSecurityOption,
     DryRunOption,
     ManifestOption,
 )
-from quorate.admin.directories.zookeeper_trees import ZooKeeperConfigOption, encoder_secrets
+from quorate.admin.directories.zookeeper_trees import encoder_secrets
 from quorate.admin.errors import WrongUsage
 from quorate.admin.offline_migration.brokers_zookeeper import BrokersZooKeeper, secrets_of
 from quorate.admin.offline_migration.effective import Configs
@@ -77,7 +78,7 @@ def prepare(
     if fixed := [key for key in FIXED_KEYS if key in choices.settings]:
         raise WrongUsage(f"--set cannot change {fixed[0]}.", why="the prepared directories depend on it")
     config, decided = pathlib.Path(os.path.abspath(server_properties)), read_manifest(manifest)
-    ensemble = BrokersZooKeeper(printer, config, zookeeper, zookeeper_config)
+    ensemble = BrokersZooKeeper(printer.warn, config, zookeeper, zookeeper_config)
     unsure = "ZooKeeper cannot tell whether the manifest is of the last attempt"
     tree = ensemble.ask(unsure, read_claim)
     if tree is not None and zookeeper:  # the copy of a file may name the original's ZooKeeper
@@ -111,7 +112,7 @@ def _passwords(
 ) -> Configs | None:
     if backup is not None:
         return passwords_in_backup(backup, manifest, broker_id)
-    secrets = (*secrets_of(config), *encoder_secrets(ensemble.login))
+    secrets = (*secrets_of(config, ensemble.warn), *encoder_secrets(ensemble.login, ensemble.warn))
     return ensemble.ask(
         "The dynamic passwords cannot be read from ZooKeeper",
         lambda session: passwords_in_zookeeper(session, manifest, broker_id, secrets),

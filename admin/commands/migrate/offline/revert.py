@@ -9,6 +9,7 @@ import typer
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.options import TimeoutOption
 from quorate.admin.cli.output import Printer
+from quorate.admin.cli.tree_command import ZooKeeperConfigOption
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption
 from quorate.admin.commands.migrate.offline.revert_disks import (
     ReleaseOption,
@@ -17,7 +18,6 @@ from quorate.admin.commands.migrate.offline.revert_disks import (
 )
 from quorate.admin.commands.migrate.offline.revert_zookeeper import revert_zookeeper
 from quorate.admin.commands.migrate.offline_options import DryRunOption, LostBrokerOption
-from quorate.admin.directories.zookeeper_trees import ZooKeeperConfigOption
 from quorate.admin.errors import WrongUsage, option_value
 from quorate.admin.offline_migration.brokers_zookeeper import BrokersZooKeeper
 from quorate.admin.offline_migration.disk_revert import parse_release
@@ -90,7 +90,7 @@ def revert(
         (manifest, backup, inventories, configs, lost, controller_config)
     ):
         config = pathlib.Path(os.path.abspath(server_properties))
-        ensemble = BrokersZooKeeper(printer, config, zookeeper, zookeeper_config, timeout)
+        ensemble = BrokersZooKeeper(printer.warn, config, zookeeper, zookeeper_config, timeout)
         revert_disks(printer, config, ensemble, parsed, dry_run=dry_run)
         return
     if server_properties is not None or manifest is None or not zookeeper:

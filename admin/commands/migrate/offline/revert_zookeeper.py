@@ -10,9 +10,8 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.cli.output import Printer
-from quorate.admin.cli.zookeeper_option import check_hosts
-from quorate.admin.client.zookeeper_settings import load_zookeeper_settings
+from quorate.admin.cli.output import Printer, warn
+from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
 from quorate.admin.commands.migrate.offline.newer_quorum import (
     QuorumAccess,
     require_newest,
@@ -63,13 +62,18 @@ def revert_zookeeper(
         disks=_disks(printer, decided, inventories, lost),
         backup=None if backup is None else read_backup(backup),
         release=release,
-        secrets=(*encoder_secrets(zookeeper_config), *(one for _, each in of_files for one in each)),
+        secrets=(*encoder_secrets(zookeeper_config, warn), *(one for _, each in of_files for one in each)),
         own_secrets={id: each[0] for id, each in of_files if id is not None and each},
         entropy=os.urandom,
     )
     access = QuorumAccess(folder=manifest.parent, client_config=controller_config, timeout_s=timeout)
     way, waits_for = trio.run(
-        _run, printer, load_zookeeper_settings(zookeeper, zookeeper_config, timeout), asked, access, dry_run
+        _run,
+        printer,
+        load_zookeeper_settings(zookeeper, zookeeper_config, timeout, warn=warn),
+        asked,
+        access,
+        dry_run,
     )
     document = {
         "dry_run": dry_run,
@@ -92,9 +96,9 @@ def _secrets(
 ) -> Iterator[tuple[int | None, tuple[str, ...]]]:
     """Of the given files and of those on this host, with the broker's id."""
     for config in configs:
-        yield log_dirs.configured_id(log_dirs.read_settings(config)), secrets_of(config)
+        yield log_dirs.configured_id(log_dirs.read_settings(config)), secrets_of(config, warn)
     for broker in local_brokers(manifest, socket.gethostname()):
-        yield broker.id, secrets_of(broker.config)
+        yield broker.id, secrets_of(broker.config, warn)
 
 
 def _disks(printer: Printer, manifest: Manifest, paths: Sequence[pathlib.Path], lost: Sequence[int]) -> Disks:

@@ -10,8 +10,7 @@ import attrs
 import trio
 import typer
 
-from quorate.admin.cli.command import CommandSession, cluster_command
-from quorate.admin.client.client_settings import load_client_settings
+from quorate.admin.cli.command import CommandSession, cluster_command, login_from
 from quorate.admin.client.node_client import RequestOptions
 from quorate.admin.commands.migrate.offline_options import ManifestOption
 from quorate.admin.errors import Refused, Unhealthy
@@ -140,7 +139,7 @@ async def verify(
 def _ways_to_controllers(session: CommandSession, config: pathlib.Path | None) -> list[RequestOptions]:
     own = session.request_options
     if config is not None:
-        return [attrs.evolve(own, security=load_client_settings(config).login())]
+        return [attrs.evolve(own, security=login_from(config))]
     return [own, attrs.evolve(own, security=None)]
 
 

@@ -1,0 +1,51 @@
+"""Commands that read a log from a directory or from a running cluster.
+
+    @app.command("ls")
+    @log_command
+    async def ls(printer: Printer, source: LogSource, path: ... = "/") -> None:
+
+The command gets --directory besides the options of a cluster. --directory takes precedence, because QUORATE_BOOTSTRAP
+may be set in every shell.
+"""
+
+import pathlib
+from collections.abc import Awaitable, Callable
+from typing import Any, Concatenate, ParamSpec
+
+import trio
+
+from quorate.admin.cli.command import CLUSTER_OPTIONS, command_session
+from quorate.admin.cli.make_command import make_command
+from quorate.admin.cli.options import DirectoryOption
+from quorate.admin.cli.output import Printer
+from quorate.admin.cli.running_note import note_running
+from quorate.admin.directories.log_source import ClusterSource, DirectorySource, LogSource
+
+P = ParamSpec("P")
+
+
+def log_command(
+    function: Callable[Concatenate[Printer, LogSource, P], Awaitable[None]],
+) -> Callable[..., None]:
+    """Makes a command of an async function that reads a log from either source."""
+
+    def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
+        directory = common.pop("directory")
+
+        async def main() -> None:
+            if directory is not None:
+                await function(printer, directory_source(directory), **own)  # type: ignore[call-arg]
+                return
+            async with command_session(printer, common) as session:
+                await function(printer, ClusterSource(session), **own)  # type: ignore[call-arg]  # as in cluster_command
+
+        trio.run(main)
+
+    return make_command(function, (("directory", DirectoryOption, None), *CLUSTER_OPTIONS), run, supplied=2)
+
+
+def directory_source(path: pathlib.Path) -> DirectorySource:
+    """Opens the log of a directory or a file, and prints a note if its node is running."""
+    source = DirectorySource(path)
+    note_running(path)
+    return source

@@ -1,0 +1,16 @@
+"""The note of commands that read the directory of a running node."""
+
+import pathlib
+
+from quorate.admin.cli.output import announce
+from quorate.admin.directories.offline_log import running_on
+
+
+def note_running(*paths: pathlib.Path) -> None:
+    """Prints a note to stderr for each path whose node is running."""
+    for path in paths:
+        process = running_on(path)
+        if process:
+            announce(
+                f"note: process {process} is using {path}; its log is read up to the last complete batch"
+            )

@@ -1,0 +1,90 @@
+"""Commands that read Kafka's znodes, from --dump FILE or from --zookeeper HOST:PORT,…/CHROOT.
+
+    @tree_command
+    def plan(printer: Printer, found: LoadedTree, ...) -> None:
+
+--zookeeper-config FILE has the logins and secrets.
+"""
+
+import pathlib
+from collections.abc import Callable, Mapping
+from typing import Annotated, Any, Concatenate, Final, ParamSpec
+
+import trio
+import typer
+
+from quorate.admin.cli.make_command import make_command
+from quorate.admin.cli.options import OutputOption, TimeoutOption
+from quorate.admin.cli.output import Form, Printer
+from quorate.admin.cli.zookeeper_option import ZooKeeperOption
+from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
+from quorate.admin.directories.zookeeper_trees import (
+    LoadedTree,
+    encoder_secrets,
+    load_dumped_tree,
+    load_live_tree,
+)
+from quorate.admin.errors import WrongUsage
+
+P = ParamSpec("P")
+
+DumpOption = Annotated[
+    pathlib.Path | None,
+    typer.Option(
+        "--dump",
+        metavar="FILE",
+        help="A file written by `quorate zookeeper dump`, plain or compressed (.gz).",
+    ),
+]
+ZooKeeperConfigOption = Annotated[
+    pathlib.Path | None,
+    typer.Option(
+        "--zookeeper-config",
+        metavar="FILE",
+        help="File with Kafka's zookeeper.* keys and password.encoder.secret, such as a broker's configuration.",
+    ),
+]
+TREE_OPTIONS: Final[tuple[tuple[str, Any, Any], ...]] = (
+    ("dump", DumpOption, None),
+    ("zookeeper", ZooKeeperOption, None),
+    ("zookeeper_config", ZooKeeperConfigOption, None),
+)
+_ALONE: Final[tuple[tuple[str, Any, Any], ...]] = (
+    *TREE_OPTIONS,
+    ("output", OutputOption, Form.TABLE),
+    ("timeout", TimeoutOption, None),
+)
+
+
+def tree_command(function: Callable[Concatenate[Printer, LoadedTree, P], None]) -> Callable[..., None]:
+    """Makes a command of a function that only reads a tree."""
+
+    def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
+        given = trio.run(load_tree_from_options, printer, common)
+        function(printer, given, **own)  # type: ignore[call-arg]  # as in cluster_command
+
+    return make_command(function, _ALONE, run, supplied=2)
+
+
+async def load_tree_from_options(printer: Printer, common: Mapping[str, Any]) -> LoadedTree:
+    """Reads the tree that the options name. --dump takes precedence, since QUORATE_ZOOKEEPER may be set in every shell.
+
+    Raises:
+        WrongUsage: no tree was given.
+        Refused: there is no tree of Kafka.
+        InvalidSettings: the settings file is invalid.
+    """
+    secrets = encoder_secrets(common["zookeeper_config"], printer.warn)
+    if common["dump"] is not None:
+        return load_dumped_tree(common["dump"], secrets)
+    hosts = common["zookeeper"]
+    if not hosts:
+        raise WrongUsage(
+            "No ZooKeeper tree given.",
+            remedy="add --zookeeper HOST:PORT, or --dump FILE of an earlier `quorate zookeeper dump`",
+        )
+    check_hosts(hosts)
+    settings = load_zookeeper_settings(
+        hosts, common["zookeeper_config"], common["timeout"], warn=printer.warn
+    )
+    return await load_live_tree(settings, secrets, printer)

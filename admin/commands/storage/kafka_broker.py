@@ -1,0 +1,26 @@
+"""The output of `quorate storage format` for a broker of Apache Kafka."""
+
+from quorate.admin.cli.output import Printer
+from quorate.admin.directories.kafka_storage import FormattedBroker
+from quorate.admin.text.wording import plural
+
+
+def show_formatted_broker(printer: Printer, broker: FormattedBroker, cluster_id: str) -> None:
+    """Prints which of the broker's log directories were formatted."""
+    documents = [
+        {
+            "directory": str(directory.path),
+            "role": "kafka-broker",
+            "node_id": broker.id,
+            "cluster_id": cluster_id,
+            "directory_id": directory.id,
+            "already_formatted": directory.already_formatted,
+        }
+        for directory in broker.directories
+    ]
+    fresh = [directory for directory in broker.directories if not directory.already_formatted]
+    if fresh:
+        text = f"Formatted {plural(len(fresh), 'log directory', 'log directories')} for Kafka's broker {broker.id}."
+    else:
+        text = f"All directories of Kafka's broker {broker.id} are already formatted; nothing was changed."
+    printer.show({"directories": documents}, text)

@@ -1,0 +1,34 @@
+"""What a new directory says about its cluster and its node: the cluster id, and a controller's endpoint."""
+
+import re
+from typing import Final
+
+from quorate.admin.errors import WrongUsage, option_value
+from quorate.admin.reporting import Warn
+from quorate.metadata.ids import Endpoint, is_uuid_text, parse_cluster_id
+from quorate.metadata.server.config.node import NodeConfig
+
+_OPTION: Final = re.compile(r"-[A-Za-z]|--[a-z][a-z-]+(=.*)?")
+
+
+def check_cluster_id(text: str, warn: Warn) -> None:
+    """Accepts any text that is no mistake of the command line."""
+    if is_uuid_text(text):
+        return
+    if _OPTION.fullmatch(text) or text.startswith("="):
+        raise WrongUsage(
+            "Invalid --cluster-id.",
+            why=f"{text!r} is a part of an option, not a cluster id",
+            remedy="write --cluster-id ID; if the id comes from a variable, check that it is set",
+        )
+    with option_value(
+        "--cluster-id", remedy="generate one with `quorate storage random-uuid`, and use it for every node"
+    ):
+        parse_cluster_id(text)
+    warn([f"the cluster id {text!r} does not have the form of a UUID; every node needs exactly this text"])
+
+
+def controller_endpoint(node: NodeConfig) -> Endpoint | None:
+    """This controller's advertised endpoint on the first controller listener."""
+    first = node.controller_listener_names[0]
+    return next((one for one in node.advertised_listeners if one.name == first), None)

@@ -1,0 +1,12 @@
+"""How long a client waits for a cluster or an ensemble."""
+
+from typing import Final
+
+DEFAULT_TIMEOUT_S: Final = 10
+
+
+def timeout_ms(given_s: float | None, configured_ms: int | None) -> int:
+    """Returns the timeout that the caller gave, else that of its settings file, else the default."""
+    if given_s is not None:
+        return int(given_s * 1000)
+    return DEFAULT_TIMEOUT_S * 1000 if configured_ms is None else configured_ms
