@@ -108,6 +108,37 @@ class Call:
         "verdicts",
     )
 
+    raft_message: Any
+    """The request as a message of `raft.core.messages`, if the decoder created it; otherwise None."""
+    elements: int
+    """The size of the request in list elements (`protocol.sizes`)."""
+    frame: bytes
+    """The received request, header and body, without its length prefix: a broker forwards it."""
+    principal: str
+    """The client's identity, such as `User:alice`."""
+    by_token: bool
+    """Whether the client authenticated with a delegation token."""
+    client_host: str
+    """The client's address as text."""
+    connected: Callable[[], bool]
+    """Tells whether the client's connection is open. It may be called at any time."""
+    received_ms: int
+    """When the request arrived, by the monotonic clock."""
+    forwarded: bool
+    """Whether a broker forwarded the request."""
+    forwarded_by: "ForwardingBroker | None"
+    """The forwarding broker, if it has no image."""
+    uses_workers: bool
+    """Whether large responses are encoded in a thread, and so sent later."""
+    own_tags: bool
+    """Whether the response may have Quorate's own tagged fields (`protocol.own_tags`)."""
+    verdicts: Verdicts | None
+    """The decisions of an operator's authorizer, once it has made them."""
+    unsent_error: ErrorCode
+    """Why the call was abandoned. The sink reads it."""
+    data: bytes | None
+    """The sink keeps the response here while it waits for earlier ones."""
+
     def __init__(
         self,
         sink: Sink,
@@ -126,7 +157,7 @@ class Call:
         uses_workers: bool = False,
         own_tags: bool = True,
     ) -> None:
-        """Decodes the frame. `uses_workers`: whether large responses are encoded in a thread, and so sent later.
+        """Decodes the frame.
 
         Raises:
             UnsupportedRequest: an unsupported API or version.
@@ -138,38 +169,27 @@ class Call:
         self.correlation_id: int = decoded.correlation_id
         self.client_id: str | None = decoded.client_id
         self.request: Any = decoded.body
-        self.raft_message: Any = decoded.raft_message
-        """The request as a message of `raft.core.messages`, if the decoder created it; otherwise None."""
-        self.elements: int = decoded.elements
-        """The size of the request in list elements (`protocol.sizes`)."""
-        self.uses_workers: bool = uses_workers
-        self.own_tags: bool = own_tags
-        """Whether the response may have Quorate's own tagged fields (`protocol.own_tags`)."""
-        self.frame: bytes = frame
-        """The received request, header and body, without its length prefix: a broker forwards it."""
-        self.principal: str = principal
-        """`User:alice`."""
-        self.by_token: bool = by_token
-        """Whether the client authenticated with a delegation token."""
-        self.client_host: str = client_host
-        """The client's address as text."""
+        self.raft_message = decoded.raft_message
+        self.elements = decoded.elements
+        self.frame = frame
+
+        self.principal = principal
+        self.by_token = by_token
+        self.client_host = client_host
         self.listener_name: str = listener_name
-        self.forwarded: bool = forwarded
-        """Whether a broker forwarded it."""
-        self.forwarded_by: ForwardingBroker | None = forwarded_by
-        """The forwarding broker, if it has no image."""
         self.connection_id: int = connection_id
-        self.connected: Callable[[], bool] = connected
-        """Whether the client's connection is open; callable at any time."""
-        self.received_ms: int = received_ms
-        """Monotonic."""
+        self.connected = connected
+        self.received_ms = received_ms
+        self.forwarded = forwarded
+        self.forwarded_by = forwarded_by
+
+        self.uses_workers = uses_workers
+        self.own_tags = own_tags
         self.on_gone: Callable[[], None] | None = None
-        self.verdicts: Verdicts | None = None
-        """Set once an operator's authorizer has decided."""
+        self.verdicts = None
         self.responded: bool = False
-        self.unsent_error: ErrorCode = ErrorCode.unknown_server_error
-        """For the sink: why the call was abandoned."""
-        self.data: bytes | None = None  # for the sink: the response while it waits for earlier ones
+        self.unsent_error = ErrorCode.unknown_server_error
+        self.data = None
         self._sink = sink
         self._failed = False
 
