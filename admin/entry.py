@@ -75,7 +75,10 @@ def _block_hypothesis_import() -> None:
 
 
 def _collect_garbage_less_often() -> None:
-    """At Python's default, collections take a quarter of a start; without any, imports leave megabytes of garbage."""
+    """At Python's default, collections take a quarter of a start; without any, imports leave megabytes of garbage.
+
+    With the defaults, a controller takes 1.2 times as long to start, although its large changes are no slower.
+    """
     gc.set_threshold(_YOUNG_OBJECTS)
     atexit.register(gc.freeze)
 

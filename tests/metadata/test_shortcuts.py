@@ -5,7 +5,9 @@ The docstring of each shortcut states its gain. Three more are compared with pla
 """
 
 import gc
+import random
 import ssl
+import sys
 from contextlib import ExitStack, closing, contextmanager
 from unittest.mock import patch
 
@@ -14,11 +16,18 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from quorate.admin.client.node_client import RequestOptions, call_node
+from quorate.admin.clusters import cluster as clusters
+from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
+from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Offset
 from quorate.metadata.memo import Memo
+from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.direct_socket import DirectSocket
 from quorate.metadata.network.poller import Poller
 from quorate.metadata.network.security.tls_stream import TlsStream
+from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.convert import message_plan
 from quorate.metadata.protocol.reading import read_message
 from quorate.metadata.protocol.sizes import ElementCount
@@ -31,7 +40,8 @@ from quorate.metadata.raft.log.segments import LogConfig, SegmentedLog
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records.cbor_rows import FORMS
 from quorate.metadata.server.kafka_brokers.fetch import KafkaBatches, in_kafkas_form
-from tests.controller.stepped_controller import SteppedController, create, set_config
+from tests import ROOT
+from tests.controller.stepped_controller import SteppedController, codes, create, set_config
 from tests.metadata import plain_codecs
 from tests.metadata.network.streams import socket_pair
 from tests.metadata.protocol.messages import MESSAGES, values
@@ -247,3 +257,48 @@ async def test_tls_carries_the_same_bytes_as_an_ordinary_stream(tmp_path):
         plain = await carried(*await tls_pair(certificates))
 
     assert await carried(*await tls_pair(certificates)) == plain == b"".join(PAYLOADS)
+
+
+# --- shortcuts of a whole process
+
+
+async def ask(node, request):
+    return await call_node(Address(LOOPBACK, node.files.port), request, RequestOptions(timeout_ms=60_000))
+
+
+async def topics_at(broker, count):
+    """Returns the broker's topics as soon as it has so many."""
+    with trio.fail_after(60):
+        while True:
+            topics = (await ask(broker, MetadataRequest(topics=None))).topics
+            if len(topics) >= count:
+                return topics
+
+
+@pytest.mark.e2e
+@pytest.mark.full
+@pytest.mark.parametrize(
+    "command",
+    [clusters.QUORATE, (sys.executable, "-P", str(ROOT / "tests/metadata/without_shortcuts.py"))],
+    ids=["shipped", "plain"],
+)
+async def test_brokers_serve_the_same_topics_without_the_shortcuts_of_a_process(
+    tmp_path, monkeypatch, command
+):
+    monkeypatch.setattr(clusters, "QUORATE", command)
+    with HeldPorts() as ports:
+        files = lay_out(tmp_path / "cluster", ports, random.Random(), ClusterSpec(controllers=1, brokers=3))
+    expected = {}
+    async with clusters.running(files) as cluster:
+        await cluster.ready(within_s=60)
+        # The commits are frequent enough for pacing, and the topics many enough to be frozen.
+        for request in range(600):
+            names = [f"r{request}-{number}" for number in range(5)]
+            response = await ask(cluster.controllers[0], create(*names, partitions=2, factor=3))
+            assert set(codes(response)) == {ErrorCode.none}
+            expected |= dict.fromkeys(names, 2)
+
+        first, *others = [await topics_at(broker, len(expected)) for broker in cluster.brokers]
+
+    assert {topic.name: len(topic.partitions) for topic in first} == expected
+    assert others == [first, first]
