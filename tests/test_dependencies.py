@@ -34,9 +34,18 @@ def test_the_oldest_allowed_dependency_has_the_feature_that_we_use(
     assert FLOORS[package] >= release, f"{what} came with {package} {release}"
 
 
+def capped(requirements: list[str]) -> list[str]:
+    """Returns the requirements that are anything but a lower bound."""
+    return [line for line in requirements if not re.fullmatch(r"[\w-]+(\[\w+\])?>=[\d.]+", line)]
+
+
+def test_an_upper_bound_and_a_pin_count_as_caps() -> None:
+    assert capped(["a>=1", "b[extra]>=1.2", "c>=1,<2", "d==1"]) == ["c>=1,<2", "d==1"]
+
+
 def test_only_the_test_extra_has_caps() -> None:
     project = PROJECT["project"]
     extras = [lines for name, lines in project["optional-dependencies"].items() if name != "test"]
     lines = [*project["dependencies"], *itertools.chain(*extras), f"python{project['requires-python']}"]
 
-    assert [line for line in lines if not re.fullmatch(r"[\w-]+(\[\w+\])?>=[\d.]+", line)] == []
+    assert capped(lines) == []
