@@ -3,6 +3,9 @@
 Containers often format at every start, the first controller with --standalone. If that one loses its volume, it comes
 back as the only voter of an empty quorum with the cluster's id, and would acknowledge writes that nobody else sees. So
 an only voter asks its other bootstrap servers before it serves, and again for as long as it is alone.
+
+The real quorum may have no leader, and its log does not grow meanwhile. So the age of the two logs decides, wherever
+the other one has a former directory of this node.
 """
 
 import contextlib
@@ -22,6 +25,7 @@ from quorate.metadata.network.connection import CallFailed
 from quorate.metadata.network.lookups import addresses_of_all
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.own_tags import SOFTWARE_NAME
+from quorate.metadata.raft.core.election_state import BEGAN_UNKNOWN, ElectionState
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM, ReportedQuorum
 from quorate.metadata.server.startup import NodeParts
@@ -78,12 +82,40 @@ class FounderCheck:
         other = ReportedQuorum.from_response(response)
         if other is None or not is_quorum_of(identity.quorum_name, self._parts.cluster_id):
             return
+        if not self._applies():
+            return
+        # If a process with this node id responds, no directory was lost. `warn_of_other_quorums` reports that case.
+        is_peer = identity.replica_id != self._key.id
+        if is_peer and has_lost_its_log(self._key, self._parts.node.election, other, identity.log_began_ms):
+            raise FoundedTwice(
+                f"it is the only voter of its log. {address} has an older log with the same cluster id, in which "
+                f"controller {self._key.id} votes with another directory: {other}"
+            )
         log_end = self._parts.directory.log.summary().end.offset
-        if self._applies() and other.supersedes(self._key, log_end):
+        if other.supersedes(self._key, log_end):
             raise FoundedTwice(
                 f"it is the only voter of its log, which ends at offset {log_end}. {address} belongs to a quorum with "
                 f"the same cluster id at offset {other.high_watermark}: {other}"
             )
+
+
+def has_lost_its_log(
+    founder: ReplicaKey, election: ElectionState, other: ReportedQuorum, other_began_ms: int
+) -> bool:
+    """Tells whether the other quorum has the log that this node had before its directory was formatted again.
+
+    A younger log is the mistake itself, and one of the same age is this log with outdated voters.
+    """
+    if election.origin is None:
+        return (
+            False  # it joined this log, as after `replace-controller`, and a stale peer lists its former disk
+        )
+    if not other.has_other_directory_of(founder):
+        return False
+    if other_began_ms == BEGAN_UNKNOWN:
+        # Earlier releases report no age. Theirs counts if it has had a leader, and cannot be a second founder's.
+        return other.epoch > 0 and len(other.voters) > 1
+    return other_began_ms < election.log_began_ms
 
 
 async def is_own_address(address: Address, own: Collection[Address], patience_ms: int) -> bool:

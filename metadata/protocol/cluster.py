@@ -73,6 +73,8 @@ class ApiVersionsResponse:
     """The log that it is a replica of (`ids.quorum_name`)."""
     incarnation_id: uuid.UUID = own_tag(10_002, "uuid", default=ZERO_UUID)
     """Random, for each start of its process."""
+    log_began_ms: int = own_tag(10_004, "int64", default=-1)
+    """The age of its log (`ElectionState.log_began_ms`)."""
 
 
 @attrs.frozen(kw_only=True)

@@ -413,6 +413,10 @@ class Replica(ABC):
         return self._core.leads
 
     @property
+    def election(self) -> ElectionState:
+        return self._core.election
+
+    @property
     def was_removed(self) -> bool:
         """It was a voter, and does not ask to become one again."""
         return self._core.election.was_voter and not self._core.is_voter

@@ -51,6 +51,7 @@ class RaftService:
             replica_directory_id=self._config.replica.directory_id or ZERO_UUID,
             incarnation_id=self._config.incarnation_id or ZERO_UUID,
             quorum_name=self._quorum_name,
+            log_began_ms=self._node.election.log_began_ms,
         )
 
     def handle(self, call: Call) -> None:

@@ -42,17 +42,18 @@ class ReportedQuorum:
     leads: bool
     """Whether the leader itself reported it. The voters that another server knows may be outdated."""
     leader_id: int
+    """-1 if the server knows no leader."""
     epoch: int
     voters: frozenset[ReplicaKey]
     high_watermark: int = attrs.field(default=-1, eq=False)
 
     @classmethod
     def from_response(cls, response: DescribeQuorumResponse) -> "ReportedQuorum | None":
-        """None if the response names no leader or no voters."""
+        """None if the response names no voters."""
         if not response.topics or not response.topics[0].partitions:
             return None
         partition = response.topics[0].partitions[0]
-        if partition.leader_id < 0 or not partition.current_voters:
+        if not partition.current_voters:
             return None
         return cls(
             leads=response.error_code is ErrorCode.none,
@@ -83,11 +84,20 @@ class ReportedQuorum:
         """
         return only_voter not in self.voters and len(self.voters) > 1 and self.high_watermark > log_end
 
+    def has_other_directory_of(self, replica: ReplicaKey) -> bool:
+        """Tells whether the replica's node id votes here with another directory."""
+        return any(
+            voter.id == replica.id and voter.directory_id not in (None, replica.directory_id)
+            for voter in self.voters
+        )
+
     def __str__(self) -> str:
         voters = ", ".join(
             str(one.id) if one.directory_id is None else f"{one.id} on {uuid_to_text(one.directory_id)}"
             for one in sorted(self.voters, key=lambda one: one.id)
         )
+        if self.leader_id < 0:
+            return f"no leader in epoch {self.epoch}; voters: {voters}"
         return f"controller {self.leader_id} leads epoch {self.epoch}; voters: {voters}"
 
 
@@ -99,7 +109,7 @@ def group_by_quorum(
     found: dict[ReportedQuorum, tuple[Address, ...]] = {}
     # Leaders first: their reports are current, and every other report only has to match one.
     for address, quorum in sorted(reports, key=lambda one: one[1] is None or not one[1].leads):
-        if quorum is not None:
+        if quorum is not None and quorum.leader_id >= 0:
             known = next((one for one in found if one.is_consistent_with(quorum)), quorum)
             found[known] = (*found.get(known, ()), address)
     return found

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.controller.founder_check import is_own_address
+from quorate.controller.founder_check import has_lost_its_log, is_own_address
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.ids import ReplicaKey, random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import Address
@@ -18,6 +18,7 @@ from quorate.metadata.protocol.configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResource,
 )
+from quorate.metadata.raft.core.election_state import BEGAN_UNKNOWN, ElectionState
 from quorate.metadata.server.reported_quorums import ReportedQuorum
 from tests.admin.command import quorate
 from tests.e2e.conftest import WITHIN_S, MakeCluster
@@ -44,6 +45,37 @@ def test_only_a_larger_quorum_with_a_longer_log_supersedes(voters, high_watermar
         leads=True, leader_id=2, epoch=3, voters=frozenset(voters), high_watermark=high_watermark
     )
     assert other.supersedes(FOUNDER, 10) is expected
+
+
+FORMATTED = ElectionState(0, origin=0)
+FOUNDED = ElectionState(1, origin=0, history_id=5_000)
+JOINED = ElectionState(4, history_id=5_000)
+THREE = {FORMER, SECOND, THIRD}
+
+
+@pytest.mark.parametrize(
+    ("election", "voters", "epoch", "began_ms", "expected"),
+    [
+        pytest.param(FORMATTED, THREE, 1, 9_000, True, id="the founder has no commit yet"),
+        pytest.param(FOUNDED, THREE, 1, 4_000, True, id="the other log is older"),
+        pytest.param(FOUNDED, {FORMER}, 1, 4_000, True, id="an observer has the older log"),
+        pytest.param(FOUNDED, THREE, 1, BEGAN_UNKNOWN, True, id="an earlier release"),
+        pytest.param(FOUNDED, THREE, 9, 6_000, False, id="the other log is younger"),
+        pytest.param(FOUNDED, THREE, 1, FORMATTED.log_began_ms, False, id="the other log has no commit"),
+        pytest.param(FOUNDED, THREE, 1, 5_000, False, id="it is the same log"),
+        pytest.param(FOUNDED, THREE, 0, BEGAN_UNKNOWN, False, id="an earlier release was only formatted"),
+        pytest.param(FOUNDED, {FORMER}, 1, BEGAN_UNKNOWN, False, id="an earlier release is alone too"),
+        pytest.param(JOINED, THREE, 1, BEGAN_UNKNOWN, False, id="it replaced the lost disk"),
+        pytest.param(FOUNDED, {FOUNDER, SECOND}, 1, 4_000, False, id="it lists this directory"),
+        pytest.param(FOUNDED, {ReplicaKey(1), SECOND}, 1, 4_000, False, id="it lists no directory"),
+        pytest.param(FOUNDED, {SECOND, THIRD}, 1, 4_000, False, id="it does not list this node"),
+    ],
+)
+def test_a_founder_gives_way_to_an_older_log_with_its_former_directory(
+    election, voters, epoch, began_ms, expected
+) -> None:
+    other = ReportedQuorum(leads=False, leader_id=-1, epoch=epoch, voters=frozenset(voters))
+    assert has_lost_its_log(FOUNDER, election, other, began_ms) is expected
 
 
 @pytest.mark.parametrize(
@@ -131,6 +163,29 @@ async def test_an_empty_founder_stops_unless_it_was_recovered_or_is_of_another_c
         await found_again(founder, uuid_to_text(random_uuid(random.Random(1))))
         await founder.start()
         await until_listening(founder)
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("in_the_clear")
+async def test_an_empty_founder_does_not_serve_beside_a_peer_without_a_leader(
+    make_cluster: MakeCluster,
+) -> None:
+    async with make_cluster(controllers=3, brokers=0) as cluster:
+        founder, peer = cluster.node(1), cluster.node(2)
+        for node in (cluster.node(3), peer):
+            node.kill()
+            await node.wait()
+        await found_again(founder, cluster.files.cluster_id)
+        peer.files.log.write_text("")
+        await peer.start()
+        await until_listening(peer)
+
+        await founder.start()
+        with trio.fail_after(WITHIN_S):
+            assert await founder.wait() != 0
+
+        assert "has an older log" in founder.files.log.read_text()
+        assert "listening" not in founder.files.log.read_text()
 
 
 async def until_listening(node: NodeProcess) -> None:

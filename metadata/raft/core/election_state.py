@@ -1,8 +1,15 @@
 """The persistent election state: the content of the quorum-state file (pure)."""
 
+from typing import Final
+
 import attrs
 
 from quorate.metadata.ids import Epoch, NodeId, Offset, ReplicaKey
+
+BEGAN_UNKNOWN: Final = -1
+"""A log from before history ids is older than all that have one."""
+NOT_BEGUN: Final = 2**63 - 1
+"""A log without a commit is younger than all that have one."""
 
 
 @attrs.frozen
@@ -22,6 +29,13 @@ class ElectionState:
     origin: Offset | None = attrs.field(default=None, eq=False)
     """Where the log of a first voter ended when its directory was created (`history_ids`)."""
     history_id: int | None = attrs.field(default=None, eq=False)
+
+    @property
+    def log_began_ms(self) -> int:
+        """Orders logs by their age. The history id is the time of a log's first commit."""
+        if self.history_id is not None:
+            return self.history_id
+        return BEGAN_UNKNOWN if self.origin is None else NOT_BEGUN
 
     @classmethod
     def primordial(cls) -> "ElectionState":

@@ -183,6 +183,7 @@ class ReplicaQueries:
     quorum_name = property(lambda self: self.core.quorum_name)
     active_controller = Replica.active_controller
     disk_low = Replica.disk_low
+    election = Replica.election
     leads = Replica.leads
     live_observers = Replica.live_observers
     quorum_status = Replica.quorum_status
