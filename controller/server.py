@@ -67,7 +67,7 @@ _NAMING_NO_CONTROLLER: Final = (
 
 
 def _would_report_absence(request: object) -> bool:
-    """Whether a response from the empty image would say that something does not exist.
+    """Whether a response from an incomplete image would say that something does not exist.
 
     Clients look for the active controller with Metadata for no topics, or with DescribeCluster for controllers. Those
     are served, and name no active controller.
@@ -268,12 +268,25 @@ class ControllerServer:
             self._read_now(call)
 
     def _read_now(self, call: Call) -> None:
-        image = self._machine.image
-        knows_nothing = image.offset < 0 and self._machine.caught_up_image is None
-        if knows_nothing and _would_report_absence(call.request):
-            call.reject_for_now("this controller has not loaded any metadata yet")
+        why = self._why_incomplete(call)
+        if why is not None and _would_report_absence(call.request):
+            call.reject_for_now(why)
         else:
-            self._reads.serve(call, image)
+            self._reads.serve(call, self._machine.image)
+
+    def _why_incomplete(self, call: Call) -> str | None:
+        """Returns why this client must not take the image for the cluster's metadata, or None if it may.
+
+        Operators need the last snapshot in an outage. Quorate's commands get it, because they notice that this
+        controller names no leader, and warn. Behind a broker they could not notice it.
+        """
+        if self._machine.caught_up_image is not None:
+            return None
+        if self._machine.image.offset < 0:
+            return "this controller has not loaded any metadata yet"
+        if call.own_tags and not call.forwarded:
+            return None
+        return "this controller has not caught up with the quorum since its start"
 
     def _viewpoint(self, call: Call) -> Viewpoint:
         if call.forwarded_by is not None:

@@ -24,6 +24,7 @@ from quorate.metadata.raft.core.roles import Follower
 from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire, response_to_wire
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
+from tests.controller.cluster_state import ClusterState
 from tests.controller.server_rig import CLUSTER, NOW_MS, FakeBackend, Sent, leads, serving
 from tests.metadata.protocol.messages import values
 from tests.paper.rig import KEYS
@@ -463,6 +464,29 @@ def test_a_controller_without_metadata_does_not_call_a_topic_unknown(
     server.handle(sent.call)
 
     assert [one.error_code for one in sent.response.results] == [ErrorCode.request_timed_out]
+
+
+@pytest.mark.parametrize(
+    ("is_quorate", "is_forwarded", "expected"),
+    [
+        pytest.param(False, False, ErrorCode.request_timed_out, id="another client"),
+        pytest.param(True, True, ErrorCode.request_timed_out, id="behind a broker"),
+        pytest.param(True, False, ErrorCode.unknown_topic_or_partition, id="a command, which warns"),
+    ],
+)
+def test_a_restarted_controller_shows_its_snapshot_only_to_commands(
+    server: ControllerServer, backend: FakeBackend, is_quorate: bool, is_forwarded: bool, expected: ErrorCode
+) -> None:
+    backend.image = ClusterState().image
+    backend.caught_up_image = None
+    sent, discovery = Sent(DESCRIBE_CONFIGS), Sent(METADATA)
+    for call in (sent.call, discovery.call):
+        call.own_tags = is_quorate
+        call.forwarded = is_forwarded
+        server.handle(call)
+
+    assert [one.error_code for one in sent.response.results] == [expected]
+    assert (discovery.response.error_code, discovery.response.controller_id) == (ErrorCode.none, -1)
 
 
 @pytest.mark.parametrize(("hears_until_ms", "named"), [(NOW_MS + 1, 2), (NOW_MS, -1)])
