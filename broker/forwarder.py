@@ -4,7 +4,7 @@ All clients of this broker share one forwarder.
 """
 
 import itertools
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, Final, assert_never
 
 from quorate.broker.controller_links import Sender
@@ -25,10 +25,10 @@ from quorate.broker.forwarding import (
     ResponseReceived,
     Send,
     Submitted,
-    Ticket,
     TimePassed,
     unsent_timeout_ms,
 )
+from quorate.broker.forwarding_lanes import Ticket
 from quorate.broker.loader import Publication
 from quorate.broker.step_driver import StepDriver
 from quorate.metadata.clock import now_ms
@@ -50,20 +50,21 @@ class Forwarder:
 
     def __init__(
         self,
-        sender: Sender,
+        senders: Sequence[Sender],
         forwarded_by: Callable[[Call], ForwardingBroker | None] = lambda _: None,
         *,
         await_commit: Callable[[], None] = lambda: None,
         max_frame_bytes: int = Limits().frame_bytes,
     ) -> None:
-        """`forwarded_by`: what the controller needs to serve reads for this broker, if this broker has no image.
+        """`senders`: one for each lane (`forwarding_lanes`).
+        `forwarded_by`: what the controller needs to serve reads for this broker, if this broker has no image.
         `await_commit` is called for each write: its response will wait for this broker's image.
         `max_frame_bytes`: the controllers' limit, taken to be this broker's."""
         self._max_frame_bytes = max_frame_bytes
         self._await_commit = await_commit
-        self._sender = sender
+        self._senders = senders
         self._forwarded_by = forwarded_by
-        forwarder = Forwarding()
+        forwarder = Forwarding(len(senders))
         self._driver: StepDriver[Event, Effect] = StepDriver(
             step=forwarder.step,
             next_deadline=forwarder.next_deadline,
@@ -135,7 +136,7 @@ class Forwarder:
     def _carry_out(self, effect: Effect) -> None:
         match effect:
             case Send():
-                self._sender.send(
+                self._senders[effect.lane].send(
                     effect.controller.endpoint,
                     effect.envelope,
                     self._outcome_of(effect.attempt),

@@ -2,7 +2,8 @@
 
 Pure: `Forwarding.step(event, now_ms) -> effects`, `next_deadline()`. An Envelope carries the client's unchanged
 request with its principal and address (KIP-590); the response comes back unchanged. One connection has many envelopes
-in flight; the controller starts them in the order in which they arrive. The shell is `forwarder`.
+in flight; the controller starts them in the order in which they arrive. `forwarding_lanes` shares the connections
+among principals. The shell is `forwarder`.
 
 - A controller that responds with NOT_CONTROLLER has not appended the request, or knows that its records were replaced.
   The request is retried at the next controller. So is a request that was never written to a socket.
@@ -20,6 +21,7 @@ from typing import Final, NewType, assert_never
 
 import attrs
 
+from quorate.broker.forwarding_lanes import Lanes, Principal, Ticket
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset
 from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse
@@ -31,20 +33,12 @@ UNSENT_TIMEOUT_MS: Final = 27_000
 would not get the reason."""
 MIN_UNSENT_TIMEOUT_MS: Final = 5_000
 """Even a request with a short timeout should survive a failover."""
-MAX_IN_FLIGHT: Final = 64
-"""Envelopes in flight. Below the limit of a listener per connection, so the listener never throttles."""
 FORMER_CONTROLLER_GRACE_MS: Final = 1_500
 """How long a former controller may still respond to the writes that were sent to it."""
-MAX_WAITING: Final = 10_000
-MAX_WAITING_BYTES: Final = 64 * 1024 * 1024
-"""Both limit the requests that wait for a controller together with those whose responses wait for the image."""
 RETRY_MS: Final = 50
 """Backoff before a retry at a controller that responded with NOT_CONTROLLER; doubles."""
 MAX_RETRY_MS: Final = 1_000
 _MIN_ENTRIES_TO_COMPACT: Final = 1_000
-
-Ticket = NewType("Ticket", int)
-"""Identifies a client's request; later requests have higher tickets. The shell assigns it."""
 
 Attempt = NewType("Attempt", int)
 """Identifies one attempt to send a request, so that responses to abandoned attempts are recognised."""
@@ -137,6 +131,7 @@ class Send:
 
     attempt: Attempt
     controller: Controller
+    lane: int
     envelope: EnvelopeRequest
     timeout_ms: int
 
@@ -188,6 +183,10 @@ class _Request:
     held_until_ms: int = 0
 
     @property
+    def principal(self) -> Principal:
+        return self.submitted.envelope.request_principal
+
+    @property
     def size_bytes(self) -> int:
         response = b"" if self.held is None else self.held.response_data or b""
         return len(self.submitted.envelope.request_data) + len(response)
@@ -196,11 +195,10 @@ class _Request:
 class Forwarding:
     """All requests of this broker's clients that wait for the active controller or are in flight."""
 
-    def __init__(self) -> None:
+    def __init__(self, lanes: int = 1) -> None:
         self._controller: Controller | None = None
         self._requests: dict[Ticket, _Request] = {}
-        self._waiting: list[Ticket] = []  # a heap: a retry goes before later requests
-        self._waiting_bytes = 0
+        self._lanes = Lanes(lanes)
         self._in_flight: dict[Attempt, Ticket] = {}
         self._deadlines: list[tuple[int, Ticket]] = []  # a heap; entries of finished requests are skipped
         self._unsent_deadlines: list[tuple[int, Ticket]] = []  # a heap; so are those of requests in flight
@@ -262,20 +260,21 @@ class Forwarding:
     # --- events -----------------------------------------------------------------------------------------
 
     def _on_submitted(self, event: Submitted) -> None:
-        size = len(event.envelope.request_data)
-        count = self.waiting + self._holds
-        if count >= MAX_WAITING or self._waiting_bytes + size > MAX_WAITING_BYTES:
+        request = _Request(event)
+        if not self._lanes.has_room_for(request.principal, request.size_bytes):
+            waiting = self._lanes.waiting
             why = "its metadata is behind" if self._holds > self.waiting else self._describe_controller()
             self._effects.append(
                 Reject(
                     event.ticket,
                     ErrorCode.request_timed_out,
-                    f"this broker already holds {count} requests ({self._waiting_bytes} bytes) "
+                    f"this broker already holds {waiting.count} requests ({waiting.size_bytes} bytes) "
                     f"because {why}; nothing was changed, try again later",
                 )
             )
             return
-        self._requests[event.ticket] = _Request(event)
+        self._requests[event.ticket] = request
+        self._lanes.admit(request.principal)
         heapq.heappush(self._deadlines, (event.deadline_ms, event.ticket))
         self._enqueue(event.ticket)
 
@@ -313,7 +312,7 @@ class Forwarding:
             request.submitted.deadline_ms, max(unsent_deadline_ms, now_ms + FORMER_CONTROLLER_GRACE_MS)
         )
         self._holds += 1
-        self._waiting_bytes += request.size_bytes
+        self._lanes.begin_wait(request.principal, request.size_bytes)
         heapq.heappush(self._held, (response.required_offset, ticket))
         heapq.heappush(self._deadlines, (request.held_until_ms, ticket))
 
@@ -372,11 +371,8 @@ class Forwarding:
         if self._controller is None or (self._retry_at_ms is not None and now_ms < self._retry_at_ms):
             return
         self._retry_at_ms = None
-        while self._waiting and len(self._in_flight) < MAX_IN_FLIGHT:
-            ticket = heapq.heappop(self._waiting)
-            request = self._requests.get(ticket)
-            if request is None:
-                continue
+        while (ticket := self._lanes.take_next()) is not None:
+            request = self._requests[ticket]
             self._unqueue(request)
             self._attempts += 1
             attempt = request.attempt = Attempt(self._attempts)
@@ -386,6 +382,7 @@ class Forwarding:
                 Send(
                     attempt=attempt,
                     controller=self._controller,
+                    lane=self._lanes.lane_of(request.principal),
                     envelope=request.submitted.envelope,
                     timeout_ms=request.submitted.deadline_ms - now_ms,
                 )
@@ -398,21 +395,22 @@ class Forwarding:
             return None
         request = self._requests[ticket]
         request.attempt = None
+        self._lanes.end_flight(request.principal)
         if request.abandoned:
             self._finish(ticket)
             return None
         return request
 
     def _enqueue(self, ticket: Ticket) -> None:
-        heapq.heappush(self._waiting, ticket)
         request = self._requests[ticket]
+        self._lanes.enqueue(request.principal, ticket)
         heapq.heappush(self._unsent_deadlines, (request.submitted.unsent_deadline_ms, ticket))
         request.queued = True
-        self._waiting_bytes += request.size_bytes
+        self._lanes.begin_wait(request.principal, request.size_bytes)
 
     def _unqueue(self, request: _Request) -> None:
         request.queued = False
-        self._waiting_bytes -= request.size_bytes
+        self._lanes.end_wait(request.principal, request.size_bytes)
 
     def _retry(self, request: _Request, now_ms: int) -> None:
         """Queues a retry, with a backoff if the controller that did not take it is still the known one."""
@@ -484,24 +482,26 @@ class Forwarding:
             return
         if request.attempt is not None:
             del self._in_flight[request.attempt]
+            self._lanes.end_flight(request.principal)
         if request.queued:
+            self._lanes.withdraw(request.principal, ticket)
             self._unqueue(request)
         if request.held is not None:
             self._holds -= 1
-            self._waiting_bytes -= request.size_bytes
+            self._lanes.end_wait(request.principal, request.size_bytes)
+        self._lanes.release(request.principal)
 
     def _compact_if_due(self) -> None:
         """Removes the entries of finished requests from the heaps. They reach the top only after the entries of older
         requests, which may wait for a minute, and never while there is no controller or the image stands still."""
         if self._heap_entries() < self._compact_at:
             return
-        self._waiting = sorted(filter(self._is_queued, self._waiting))
         for heap in (self._deadlines, self._unsent_deadlines, self._held):
             heap[:] = sorted({entry for entry in heap if entry[1] in self._requests})
         self._compact_at = max(_MIN_ENTRIES_TO_COMPACT, 2 * self._heap_entries())
 
     def _heap_entries(self) -> int:
-        return len(self._waiting) + len(self._deadlines) + len(self._unsent_deadlines) + len(self._held)
+        return len(self._deadlines) + len(self._unsent_deadlines) + len(self._held)
 
 
 _UNKNOWN_OUTCOME: Final = "the outcome is unknown; check it before you retry"

@@ -11,6 +11,7 @@ import trio
 from quorate.broker.config import BrokerConfig
 from quorate.broker.controller_links import ControllerLinks, opener
 from quorate.broker.forwarder import Forwarder
+from quorate.broker.forwarding_lanes import LANES
 from quorate.broker.health import broker_checks
 from quorate.broker.lifecycle import LifecycleSettings
 from quorate.broker.lifecycle_manager import LifecycleManager
@@ -125,7 +126,7 @@ class _Broker:
         client_id = f"broker-{config.node_id}"
         login = certificates.login()
         self._heartbeats = ControllerLinks(opener(f"{client_id}-heartbeat", login), close_on_timeout=True)
-        self._forwarding = ControllerLinks(opener(f"{client_id}-forwarding", login))
+        self._forwarding = [ControllerLinks(opener(f"{client_id}-forwarding", login)) for _ in range(LANES)]
         self._forwarder = Forwarder(
             self._forwarding,
             await_commit=lambda: self._parts.node.await_commit(),
@@ -172,7 +173,8 @@ class _Broker:
         """Starts everything but the listeners. Metrics are served already: they help when the broker cannot join."""
         await self._certificates.start(nursery, lambda: self._machine.image)
         await nursery.start(self._heartbeats.run)
-        await nursery.start(self._forwarding.run)
+        for links in self._forwarding:
+            await nursery.start(links.run)
         await nursery.start(self._parts.links.run, self._parts.node.submit)
         await nursery.start(self._parts.node.run)
         nursery.start_soon(self._forwarder.run)

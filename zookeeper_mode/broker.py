@@ -12,6 +12,7 @@ import trio
 
 from quorate.broker.controller_links import ControllerLinks, opener
 from quorate.broker.forwarder import Forwarder
+from quorate.broker.forwarding_lanes import LANES
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.background import background_tasks, first_error
@@ -200,10 +201,17 @@ class _ZooKeeperBroker:
         own = by_name[config.inter_broker_listener]
         client_id = f"broker-{config.node_id}"
         between, to_controllers = certificates.login(config.inter_broker_listener), certificates.login()
-        self._links = ControllerLinks(opener(f"{client_id}-forwarding", between))
-        self._quorum_links = ControllerLinks(opener(f"{client_id}-forwarding", to_controllers))
-        sender = LocalControllerFirst(self._links, self._quorum_links, self.controller, own)
-        self._forwarder = Forwarder(sender, ForwardingContext(config), max_frame_bytes=config.max_frame_bytes)
+        self._links = [ControllerLinks(opener(f"{client_id}-forwarding", between)) for _ in range(LANES)]
+        self._quorum_links = [
+            ControllerLinks(opener(f"{client_id}-forwarding", to_controllers)) for _ in range(LANES)
+        ]
+        senders = [
+            LocalControllerFirst(to_brokers, to_quorum, self.controller, own)
+            for to_brokers, to_quorum in zip(self._links, self._quorum_links, strict=True)
+        ]
+        self._forwarder = Forwarder(
+            senders, ForwardingContext(config), max_frame_bytes=config.max_frame_bytes
+        )
         self._forwarder.stop_waiting_for_images()
         self._quorum: QuorumFollower | None = None
         self._membership: HybridMembership | None = None
@@ -239,8 +247,8 @@ class _ZooKeeperBroker:
 
     async def start(self, nursery: trio.Nursery) -> None:
         """Registers first: other brokers find a controller's endpoint in its registration."""
-        await nursery.start(self._links.run)
-        await nursery.start(self._quorum_links.run)
+        for links in (*self._links, *self._quorum_links):
+            await nursery.start(links.run)
         nursery.start_soon(self._forwarder.run)
         nursery.start_soon(self._registration.run)
         await self._registration.registered.wait()

@@ -8,7 +8,8 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from quorate.broker import forwarding, lifecycle
-from quorate.broker.forwarding import Controller, Forwarding, Ticket
+from quorate.broker.forwarding import Controller, Forwarding
+from quorate.broker.forwarding_lanes import Ticket
 from quorate.broker.lifecycle import BrokerLifecycle, LifecycleSettings
 from quorate.broker.loader import Cause, Publication
 from quorate.broker.state_machine import BrokerMachine

@@ -55,7 +55,7 @@ class BrokerAndClient:
     def __init__(self, config: BrokerConfig) -> None:
         self.wire = Wire()
         self.commit_awaited = trio.Event()
-        self.forwarder = Forwarder(self.wire, await_commit=self.commit_awaited.set)
+        self.forwarder = Forwarder([self.wire], await_commit=self.commit_awaited.set)
         self.scheduler = ReadScheduler()
         self.image: MetadataImage = IMAGE
         self.controller: ApiVersionsResponse | None = None

@@ -9,10 +9,7 @@ from hypothesis import strategies as st
 
 from quorate.broker.forwarding import (
     FORMER_CONTROLLER_GRACE_MS,
-    MAX_IN_FLIGHT,
     MAX_RETRY_MS,
-    MAX_WAITING,
-    MAX_WAITING_BYTES,
     RETRY_MS,
     Abandoned,
     Attempt,
@@ -28,10 +25,10 @@ from quorate.broker.forwarding import (
     ResponseReceived,
     Send,
     Submitted,
-    Ticket,
     TimePassed,
     unsent_timeout_ms,
 )
+from quorate.broker.forwarding_lanes import MAX_IN_FLIGHT, MAX_WAITING, MAX_WAITING_BYTES, Ticket
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset
 from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse
@@ -47,10 +44,15 @@ def _submit(
     unsent_deadline_ms: int | None = None,
     is_read: bool = False,
     size: int = 10,
+    principal: object = "guest",
 ) -> Submitted:
     return Submitted(
         ticket=Ticket(ticket),
-        envelope=EnvelopeRequest(request_data=bytes(size), client_host_address=b"\x7f\0\0\1"),
+        envelope=EnvelopeRequest(
+            request_data=bytes(size),
+            request_principal=str(principal).encode(),
+            client_host_address=b"\x7f\0\0\1",
+        ),
         deadline_ms=deadline_ms,
         unsent_deadline_ms=deadline_ms if unsent_deadline_ms is None else unsent_deadline_ms,
         is_read=is_read,
@@ -370,7 +372,7 @@ def test_a_write_without_a_response_times_out_with_an_unknown_outcome() -> None:
 def test_requests_beyond_the_queue_limits_are_rejected_at_once() -> None:
     forwarder = _forwarder(None)
     for n in range(MAX_WAITING):
-        assert not forwarder.step(_submit(n), 0)
+        assert not forwarder.step(_submit(n, principal=n), 0)
     assert _rejection(forwarder.step(_submit(MAX_WAITING), 0)).code is ErrorCode.request_timed_out
 
     forwarder = _forwarder(None)
@@ -535,7 +537,7 @@ def test_responses_that_wait_for_the_image_count_towards_the_limit_of_bytes() ->
 def test_responses_that_wait_for_the_image_count_towards_the_limit_of_requests() -> None:
     forwarder = _forwarder()
     for ticket in range(MAX_WAITING):
-        send = _send(forwarder.step(_submit(ticket), 0))
+        send = _send(forwarder.step(_submit(ticket, principal=ticket), 0))
         forwarder.step(ResponseReceived(send.attempt, _required_offset(12)), 0)
 
     assert _rejection(forwarder.step(_submit(MAX_WAITING), 0)).code is ErrorCode.request_timed_out
@@ -555,3 +557,57 @@ def test_clients_that_disconnect_cannot_exceed_the_limit_of_envelopes_in_flight(
     assert not forwarder.step(ControllerChanged(TWO), 1)
     assert not forwarder.step(TimePassed(), 1 + FORMER_CONTROLLER_GRACE_MS)
     assert (forwarder.waiting, forwarder.in_flight, forwarder.next_deadline()) == (0, 0, None)
+
+
+# ---- several principals ----------------------------------------------------------------------------------
+
+
+def _flooded(lanes: int) -> tuple[Forwarding, list[Send]]:
+    """Returns a forwarder with 300 requests of a guest, and those of them that are in flight."""
+    forwarder = Forwarding(lanes)
+    forwarder.step(ControllerChanged(ONE), 0)
+    return forwarder, [send for ticket in range(300) for send in forwarder.step(_submit(ticket), 0)]
+
+
+def test_a_principal_is_not_sent_behind_the_envelopes_of_a_busy_one() -> None:
+    forwarder, in_flight = _flooded(lanes=2)
+
+    send = _send(forwarder.step(_submit(300, principal="alice"), 0))
+
+    assert [one.lane for one in in_flight] == [0] * MAX_IN_FLIGHT
+    assert send.lane == 1
+
+
+def test_principals_that_share_a_lane_take_turns_and_keep_their_order() -> None:
+    forwarder, in_flight = _flooded(lanes=1)
+    for ticket in (300, 301):
+        assert not forwarder.step(_submit(ticket, principal="alice"), 0)
+
+    delivered = []
+    while in_flight:
+        response = ResponseReceived(in_flight.pop(0).attempt, EnvelopeResponse(response_data=b""))
+        delivery, *sends = forwarder.step(response, 0)
+        delivered.append(delivery.ticket)
+        in_flight += sends
+
+    first = MAX_IN_FLIGHT
+    assert delivered == [*range(first + 1), 300, first + 1, 301, *range(first + 2, 300)]
+
+
+@pytest.mark.parametrize(("size", "admitted"), [(10, MAX_WAITING // 2), (MAX_WAITING_BYTES // 8, 4)])
+def test_one_principal_leaves_half_of_the_queue_to_others(size: int, admitted: int) -> None:
+    forwarder = _forwarder(None)
+    for ticket in range(admitted):
+        assert not forwarder.step(_submit(ticket, size=size), 0)
+
+    assert _rejection(forwarder.step(_submit(admitted, size=size), 0)).code is ErrorCode.request_timed_out
+    assert not forwarder.step(_submit(admitted + 1, size=size, principal="alice"), 0)
+
+
+def test_principals_without_requests_leave_nothing_behind() -> None:
+    forwarder = _forwarder(None)
+    for ticket in range(5_000):
+        forwarder.step(_submit(ticket, principal=ticket), 0)
+        forwarder.step(Abandoned(Ticket(ticket)), 0)
+
+    assert _kept_bytes(forwarder) < 12_000

@@ -1,0 +1,137 @@
+"""Shares a broker's forwarding among the principals of its clients (pure).
+
+A controller responds to the envelopes of one connection in order, so a slow one delays all that follow it. A broker
+therefore has several connections, called lanes. A principal keeps its lane while it has requests, which keeps them in
+order. The principals of one lane take turns. No principal gets more of the waiting room than it leaves free.
+"""
+
+import heapq
+from typing import Final, NewType
+
+import attrs
+
+LANES: Final = 4
+"""A lane connects at its first request, so a broker with one busy principal has one connection."""
+MAX_IN_FLIGHT: Final = 64
+"""Envelopes in flight in one lane. Below the limit of a listener per connection, so the listener never throttles."""
+MAX_WAITING: Final = 10_000
+MAX_WAITING_BYTES: Final = 64 * 1024 * 1024
+"""Both limit the requests that wait for a controller together with those whose responses wait for the image."""
+_MAX_WITHDRAWN: Final = 100
+
+Ticket = NewType("Ticket", int)
+"""Identifies a client's request; later requests have higher tickets. The shell assigns it."""
+
+Principal = bytes | None
+"""The principal in the form that an envelope has."""
+
+
+@attrs.define
+class Waiting:
+    """Requests that wait for a controller, and responses that wait for the image."""
+
+    count: int = 0
+    size_bytes: int = 0
+
+
+@attrs.define
+class _Lane:
+    number: int
+    requests: int = 0
+    in_flight: int = 0
+    turns: dict[Principal, None] = attrs.field(factory=dict)
+    """The principals with queued requests, in the order of their next turns."""
+
+
+@attrs.define
+class _Share:
+    """The requests of one principal."""
+
+    lane: _Lane
+    requests: int = 0
+    waiting: Waiting = attrs.field(factory=Waiting)
+    queued: set[Ticket] = attrs.field(factory=set)
+    order: list[Ticket] = attrs.field(factory=list)
+    """A heap, so that a retry goes before later requests. Tickets that are no longer queued are skipped."""
+
+
+class Lanes:
+    """Decides which request is admitted, which is sent next, and in which lane."""
+
+    def __init__(self, count: int) -> None:
+        self._lanes = [_Lane(number) for number in range(count)]
+        self._shares: dict[Principal, _Share] = {}
+        self.waiting: Final = Waiting()
+
+    def has_room_for(self, principal: Principal, size_bytes: int) -> bool:
+        places_left = MAX_WAITING - self.waiting.count - 1
+        bytes_left = MAX_WAITING_BYTES - self.waiting.size_bytes - size_bytes
+        if places_left < 0 or bytes_left < 0:
+            return False
+        share = self._shares.get(principal)
+        if share is None or share.waiting.count == 0:
+            return True
+        return share.waiting.count + 1 <= places_left and share.waiting.size_bytes + size_bytes <= bytes_left
+
+    def admit(self, principal: Principal) -> None:
+        """Counts a request until `release`. A principal without requests gets the lane that has the fewest."""
+        if principal not in self._shares:
+            self._shares[principal] = _Share(min(self._lanes, key=lambda lane: lane.requests))
+        share = self._shares[principal]
+        share.requests += 1
+        share.lane.requests += 1
+
+    def release(self, principal: Principal) -> None:
+        share = self._shares[principal]
+        share.requests -= 1
+        share.lane.requests -= 1
+        if share.requests == 0:
+            del self._shares[principal]
+
+    def begin_wait(self, principal: Principal, size_bytes: int) -> None:
+        for waiting in (self.waiting, self._shares[principal].waiting):
+            waiting.count += 1
+            waiting.size_bytes += size_bytes
+
+    def end_wait(self, principal: Principal, size_bytes: int) -> None:
+        for waiting in (self.waiting, self._shares[principal].waiting):
+            waiting.count -= 1
+            waiting.size_bytes -= size_bytes
+
+    def enqueue(self, principal: Principal, ticket: Ticket) -> None:
+        share = self._shares[principal]
+        share.queued.add(ticket)
+        heapq.heappush(share.order, ticket)
+        share.lane.turns.setdefault(principal)
+
+    def withdraw(self, principal: Principal, ticket: Ticket) -> None:
+        """Removes a queued request that will not be sent."""
+        share = self._shares[principal]
+        share.queued.remove(ticket)
+        if not share.queued:
+            del share.lane.turns[principal]
+        if len(share.order) > 2 * len(share.queued) + _MAX_WITHDRAWN:
+            share.order = sorted(share.queued)
+
+    def take_next(self) -> Ticket | None:
+        """Returns the request to send now, if there is one. It is in flight until `end_flight`."""
+        lane = next((lane for lane in self._lanes if lane.turns and lane.in_flight < MAX_IN_FLIGHT), None)
+        if lane is None:
+            return None
+        principal = next(iter(lane.turns))
+        share = self._shares[principal]
+        ticket = heapq.heappop(share.order)
+        while ticket not in share.queued:
+            ticket = heapq.heappop(share.order)
+        share.queued.remove(ticket)
+        del lane.turns[principal]
+        if share.queued:
+            lane.turns[principal] = None
+        lane.in_flight += 1
+        return ticket
+
+    def end_flight(self, principal: Principal) -> None:
+        self._shares[principal].lane.in_flight -= 1
+
+    def lane_of(self, principal: Principal) -> int:
+        return self._shares[principal].lane.number
