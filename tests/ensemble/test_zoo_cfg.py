@@ -355,6 +355,9 @@ def test_flags_in_a_script_beside_the_file_are_keys(read, tmp_path, name, script
         'JVMFLAGS="-Dzookeeper.superUser=$NOBODY"',
         'JVMFLAGS="$(cat flags)"',
         'JVMFLAGS="-Dzookeeper.superUser=sesame',
+        'KAFKA_OPTS="$(cat sesame)"',
+        'eval "$(cat sesame)"',
+        "export $(cat sesame)",
         ". /etc/default/zookeeper",
         "[ -r more ] && . more",
         "A=sesame\n" + 'A="$A$A"\n' * 60,
@@ -411,7 +414,13 @@ def test_flags_that_every_jvm_reads_are_keys(read, monkeypatch, name):
         ("ANY_NAME", "-Xmx1g -Dzookeeper.superUser=sesame"),
         ("JAVA_OPTS", "@sesame"),
         ("JVMFLAGS", "-XX:VMOptionsFile=sesame"),
+        ("JVMFLAGS", "-XX:Flags=sesame"),
+        ("JDK_JAVA_OPTIONS", "-ea '@sesame'"),
+        ("JVMFLAGS", "`cat sesame`"),
         ("JVMFLAGS", "-Djava.security.properties=sesame"),
+        ("JVMFLAGS", "-Djava.security.manager"),
+        ("JVMFLAGS", "-Djava.security.policy=sesame"),
+        ("JVMFLAGS", "-Djavax.net.ssl.trustStorePassword=sesame"),
     ],
 )
 def test_flags_in_any_other_place_get_a_warning(read, tmp_path, monkeypatch, script, name, flags):
@@ -441,3 +450,16 @@ def test_quotation_marks_are_removed_where_the_jvm_removes_them(read, monkeypatc
     config, warnings = read("")
 
     assert (config.settings.super_users, warnings) == ({("sasl", "a b")}, [])
+
+
+def test_the_scripts_in_zoocfgdir_are_read_after_those_beside_the_file(read, tmp_path, monkeypatch):
+    elsewhere = tmp_path / "conf"
+    elsewhere.mkdir()
+    (tmp_path / "java.env").write_text('JVMFLAGS="-Djute.maxbuffer=2000 -Dzookeeper.superUser=beside"')
+    (elsewhere / "java.env").write_text('JVMFLAGS="$JVMFLAGS -Dzookeeper.superUser=$ZOOCFGDIR"')
+    monkeypatch.setenv("ZOOCFGDIR", str(elsewhere))
+
+    config, warnings = read("")
+
+    assert config.settings.super_users == {("sasl", str(elsewhere))}
+    assert (config.settings.limits.request_bytes, warnings) == (2000, [])

@@ -1,7 +1,8 @@
 """The system properties that ZooKeeper's zkServer.sh would give its server (shell).
 
-They come from the variables of that script and of the JVM itself, which two scripts beside zoo.cfg may set. The scripts
-are never run: only their plain assignments are read, and whatever else may set a property gets a warning.
+They come from the variables of that script and of the JVM itself, which two scripts beside zoo.cfg or in $ZOOCFGDIR
+may set. The scripts are never run: only their plain assignments are read, and whatever else may set a property gets a
+warning.
 
 Other launchers have other variables, such as KAFKA_OPTS. Those may be meant for another program, so they are not used.
 But every variable is searched, and each property in it that is not in effect gets a warning. No warning shows a value.
@@ -30,12 +31,14 @@ _MAX_CHARACTERS: Final = 256 * 1024
 """Of a script, and of all that it assigns."""
 _PROPERTY: Final = re.compile(r"-D(zookeeper\.|jute\.maxbuffer|java\.security\.auth\.login\.config)")
 _SAFEGUARD: Final = re.compile(
-    r"-D(?P<key>(?:zookeeper\.|jute\.maxbuffer|java\.security\.(?:auth\.login\.config|properties)"
-    r"|jdk\.tls\.|com\.sun\.net\.ssl\.|org\.apache\.kafka\.)[\w.-]*)=?(?P<value>\S*)"
+    r"-D(?P<key>(?:zookeeper\.|jute\.maxbuffer|java\.security\.(?:auth\.login\.config|properties|manager|policy)"
+    r"|javax\.net\.ssl\.|jdk\.tls\.|com\.sun\.net\.ssl\.|org\.apache\.kafka\.)[\w.-]*)=?(?P<value>\S*)"
 )
-"""Besides ZooKeeper's properties, it matches those that restrict Java's TLS and Kafka's plugins."""
+"""Besides ZooKeeper's properties, it matches those that restrict Java's code, its TLS and Kafka's plugins."""
 _HOLDS_FLAGS: Final = re.compile(r"JVM_?FLAGS|(JAVA|JVM|KAFKA)\w*_OPT|EXTRA_ARGS")
-_FILE_OF_FLAGS: Final = re.compile(r"(^|\s)(@|-XX:VMOptionsFile=)\S")
+_FILE_OF_FLAGS: Final = re.compile(r"""(^|\s)["']?(@|-XX:(VMOptionsFile|Flags)=)\S""")
+_OUTPUT_OF_COMMAND: Final = re.compile(r"""(^|\s)["']?(\$\(|`)""")
+_RUNS_OTHER_TEXT: Final = frozenset({".", "source", "eval"})
 _QUOTED: Final = r"""'[^']*'|"(?:\\.|[^"\\])*"|\\."""
 _TOKEN: Final = re.compile(
     rf"""(?P<end>[;\n])|\s|\\\n|#[^\n]*|(?P<word>(?:{_QUOTED}|[^\s;'"\\])+)|(?P<unclosed>.+)""", re.DOTALL
@@ -58,17 +61,19 @@ def read_jvm_flags(directory: pathlib.Path | None) -> tuple[dict[str, Text], lis
     """The properties that concern ZooKeeper. `directory`: that of zoo.cfg, if there is one."""
     variables = {name: Text(os.environ.get(name, ""), name) for name in (*os.environ, *_VARIABLES)}
     warnings: list[SettingsWarning] = []
-    if directory is not None:
-        variables["ZOOCFGDIR"] = Text(str(directory.absolute()), "ZOOCFGDIR")
-        for path in [directory / name for name in _SCRIPTS if os.path.lexists(directory / name)]:
+    folders = _script_folders(directory)
+    for folder in folders:
+        variables["ZOOCFGDIR"] = Text(str(folder.absolute()), "ZOOCFGDIR")
+        for path in [folder / name for name in _SCRIPTS if os.path.lexists(folder / name)]:
             warnings += _read_script(path, variables)
     properties: dict[str, Text] = {}
     for name in _VARIABLES:
         warnings += _read_flags(name, variables[name], properties)
     unused = list(_unused(variables, properties, _MOVE_IT))
-    if directory is not None and os.path.isfile(directory / _DEBIAN_SCRIPT):
-        warnings += _read_script(directory / _DEBIAN_SCRIPT, variables)
-        unused += _unused(variables, properties, _MOVE_IT)
+    for folder in folders:
+        if os.path.isfile(folder / _DEBIAN_SCRIPT):
+            warnings += _read_script(folder / _DEBIAN_SCRIPT, variables)
+            unused += _unused(variables, properties, _MOVE_IT)
     explained = {warning.key for warning in warnings}
     warnings += [warning for warning in dict.fromkeys(unused) if warning.key not in explained]
     return properties, warnings
@@ -78,6 +83,15 @@ def unused_jvm_flags(environment: Mapping[str, str], remedy: str) -> list[Settin
     """The warnings for a node that uses none of a JVM's flags."""
     variables = {name: Text(value, name) for name, value in environment.items()}
     return list(_unused(variables, {}, remedy))
+
+
+def _script_folders(directory: pathlib.Path | None) -> list[pathlib.Path]:
+    """Returns the folders whose scripts are read. $ZOOCFGDIR wins, because zkServer.sh reads that one."""
+    folders = [] if directory is None else [directory]
+    named = os.environ.get("ZOOCFGDIR")
+    if named and os.path.realpath(named) not in map(os.path.realpath, folders):
+        folders.append(pathlib.Path(named))
+    return folders
 
 
 def _split(name: str, value: str) -> list[str]:
@@ -96,9 +110,6 @@ def _read_flags(name: str, text: Text, properties: dict[str, Text]) -> Iterator[
                 yield SettingsWarning(origin=text.origin, key=key[:200], why=why)
             else:
                 properties[key] = Text(value, text.origin)
-        elif flag.startswith(("$(", "`")):
-            why = _NOT_READ.format("a command is not run for its flags")
-            yield SettingsWarning(origin=text.origin, key="(a command)", why=why)
 
 
 def _why_unknown(value: str) -> str:
@@ -128,6 +139,9 @@ def _unused(
         if _HOLDS_FLAGS.search(name) and _FILE_OF_FLAGS.search(text.value):
             why = f"it is ignored: the file that {name} names is not read. {remedy}"
             yield SettingsWarning(origin=text.origin, key="(a file of flags)", why=why)
+        if _HOLDS_FLAGS.search(name) and _OUTPUT_OF_COMMAND.search(text.value):
+            why = f"it is ignored: the command in {name} is not run for its flags. {remedy}"
+            yield SettingsWarning(origin=text.origin, key="(a command)", why=why)
 
 
 def _read_script(path: pathlib.Path, variables: dict[str, Text]) -> Iterator[SettingsWarning]:
@@ -158,7 +172,9 @@ def _read_script(path: pathlib.Path, variables: dict[str, Text]) -> Iterator[Set
 
 def _may_set_flags(words: list[str]) -> bool:
     commands = [word for before, word in itertools.pairwise(["", *words]) if before in _BEFORE_COMMAND]
-    if "." in commands or "source" in commands:
+    if not _RUNS_OTHER_TEXT.isdisjoint(commands):
+        return True
+    if "export" in commands and any(map(_OUTPUT_OF_COMMAND.match, words)):
         return True
     return any(_HOLDS_FLAGS.search(word) or _SAFEGUARD.search(word) for word in words)
 
