@@ -47,6 +47,7 @@ from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
 from quorate.metadata.zookeeper.leader_election import Candidacy, Leading
 from quorate.metadata.zookeeper.live_tree import read_tree
+from quorate.metadata.zookeeper.znodes import ErrorCode as ZooKeeperCode
 from quorate.metadata.zookeeper.znodes import MultiFailed, Op, SessionState, ZooKeeperError
 from quorate.zookeeper_mode.claim import Taken, claim_controller, resign
 from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
@@ -497,8 +498,7 @@ class ZooKeeperController:
         active.end(f"ZooKeeper rejected a write: {error}", resigned=False)
         if not nothing_done:
             return False
-        why = f"ZooKeeper rejected the write: {error}. Nothing was changed."
-        self._retry_alone(active, turn, RequestRejected(ErrorCode.unknown_server_error, why))
+        self._retry_alone(active, turn, _rejection_for(error))
         return True
 
     def _retry_alone(self, active: _Active, turn: Turn, why: RequestRejected) -> None:
@@ -535,6 +535,15 @@ class ZooKeeperController:
             for _ in range(waiting):
                 call = active.reads.popleft()
                 call.guard(self._server.read)(call, active.core.image, self._submit)
+
+
+def _rejection_for(error: MultiFailed) -> RequestRejected:
+    """A lack of space passes, so it gets the retriable code of a quorum with a full disk."""
+    why = f"ZooKeeper rejected the write: {error}. Nothing was changed."
+    if error.code is ZooKeeperCode.QUOTA_EXCEEDED:
+        remedy = "Try again when the ensemble has room: its disk is almost full, or its tree is at a limit."
+        return RequestRejected(ErrorCode.kafka_storage_error, f"{why} {remedy}")
+    return RequestRejected(ErrorCode.unknown_server_error, why)
 
 
 ControllerFactory = Callable[[ZooKeeper, str], ZooKeeperController]

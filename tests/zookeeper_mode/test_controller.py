@@ -19,7 +19,8 @@ from quorate.metadata.records import NO_LEADER
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.nodes import ControllerZnode, encode_controller
 from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
-from quorate.metadata.zookeeper.znodes import Create, Delete
+from quorate.metadata.zookeeper.znodes import Create, Delete, MultiFailed
+from quorate.metadata.zookeeper.znodes import ErrorCode as ZooKeeperCode
 from quorate.zookeeper_mode.claim import Taken, claim_controller
 from quorate.zookeeper_mode.core import CHANGES
 from tests.metadata.zookeeper.faulty import Call, Fault, FaultyServer
@@ -411,6 +412,22 @@ async def test_write_with_an_unknown_outcome_gets_request_timed_out(
         again = ErrorCode.topic_already_exists if done else ErrorCode.none
         assert await leader.create("orders", replicas=1) == [again]
         assert same_but_for_ids(image_of(leader), cluster.loaded().image) == []
+
+
+async def test_write_to_a_full_ensemble_gets_a_retriable_error(autojump_clock: MockClock) -> None:
+    async with broker_cluster([1]) as cluster:
+        leader = await cluster.leader()
+
+        def be_full(call: Call) -> None:
+            if call.name == "multi" and paths.topic("orders") in call.paths:
+                raise MultiFailed(ZooKeeperCode.QUOTA_EXCEEDED, paths.topic("orders"), 1)
+
+        cluster.server.fault = be_full
+        assert await leader.create("orders", replicas=1) == [ErrorCode.kafka_storage_error]
+
+        cluster.server.fault = lambda _: None
+        leader = await cluster.leader()
+        assert await leader.create("orders", replicas=1) == [ErrorCode.none]
 
 
 # ---- what others leave and do ---------------------------------------------------------------------------------
