@@ -35,6 +35,8 @@ from quorate.metadata.records import AnyDataRecord, RemoveAccessControlEntryReco
 MAX_COMPARISONS: Final = 10_000_000
 MAX_LISTED: Final = 100_000
 """Of the filters of one request together; other writes wait for it."""
+_ACLS_PER_CLIENT: Final = 4
+"""An estimate for one resource: a client mostly has a few operations on it."""
 _NETWORKS_SINCE: Final = 32
 """The metadata.version since which ACLs for networks can be created (KIP-1276); existing ones apply at any version."""
 
@@ -103,12 +105,32 @@ def delete_acls(context: Context, request: DeleteAclsRequest) -> ControllerResul
     return ControllerResult(records, DeleteAclsResponse(filter_results=tuple(results)))
 
 
+def deletion_cost(acls: AclsImage, request: DeleteAclsRequest) -> int:
+    """Estimates how many ACLs `delete_acls` visits, without visiting them."""
+    cost = 0
+    for one in request.filters:
+        wanted = convert_acl(one, AclFilter)
+        patterns = wanted.exact_patterns()
+        if wanted.exact() is not None:
+            cost += 1
+        elif patterns is None:
+            cost += len(acls)
+        else:
+            cost += _ACLS_PER_CLIENT * sum(acls.index.client_count(*pattern) for pattern in patterns)
+    return cost
+
+
 def _candidates(acls: AclsImage, wanted: AclFilter) -> Mapping[UUID, Acl]:
-    """The ACLs that may match. Tools mostly delete single ACLs, and those are looked up."""
+    """The ACLs that may match. Tools mostly delete single ACLs or those of one resource, and both are looked up."""
     exact = wanted.exact()
-    if exact is None:
+    if exact is not None:
+        return {acls.ids[exact]: exact} if exact in acls.ids else {}
+    patterns = wanted.exact_patterns()
+    if patterns is None:
         return acls.by_id
-    return {acls.ids[exact]: exact} if exact in acls.ids else {}
+    indexed = [acl for pattern in patterns for acl in acls.index.acls_of(*pattern)]
+    found = {acls.ids[acl]: acl for acl in indexed if acl in acls.ids}
+    return dict(sorted(found.items()))  # the order of the index differs between processes
 
 
 def _fresh_id(context: Context, taken: Container[UUID]) -> UUID:

@@ -7,6 +7,7 @@ which requests run in a worker thread. It counts the request's bytes, and what i
 from typing import Any, Final
 
 from quorate.controller.config import ControllerConfig
+from quorate.controller.handlers.acls import deletion_cost
 from quorate.controller.handlers.context import MIN_ISR, PARTITIONS_PER_SLICE
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import key_for
@@ -71,7 +72,7 @@ def _of_image(request: Any, image: MetadataImage, config: ControllerConfig) -> i
         case topics.ElectLeadersRequest() if request.topic_partitions is None:
             return image.topics.partition_count
         case acls.DeleteAclsRequest():
-            return len(request.filters) * len(image.acls)
+            return deletion_cost(image.acls, request)
         case tokens.RenewDelegationTokenRequest() | tokens.ExpireDelegationTokenRequest():
             return 0 if image.tokens.hmac_indexes else len(image.tokens.by_id)
         case features.UpdateFeaturesRequest():

@@ -161,6 +161,10 @@ class AclIndex:
                             permission_type=int(permission),
                         )
 
+    def client_count(self, resource_type: int, pattern: Pattern, name: str) -> int:
+        """Returns how many pairs of principal and host have ACLs of exactly this pattern."""
+        return len(self._patterns(resource_type, pattern).get(name, _NO_RULES))
+
     def _patterns(self, resource_type: int, pattern: Pattern) -> Map[str, _Rules]:
         of_type = self.types.get(resource_type, _NO_TYPE_RULES)
         return of_type.prefixes if pattern is Pattern.PREFIXED else of_type.literals

@@ -4,7 +4,9 @@ from typing import Any
 
 import pytest
 
+from quorate.controller.handlers import acls
 from quorate.controller.handlers.acls import create_acls, delete_acls
+from quorate.controller.handlers.cost import cost_of
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Acl, Operation, Permission
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.acls import AclCreation, CreateAclsRequest, DeleteAclsFilter, DeleteAclsRequest
@@ -248,3 +250,24 @@ def test_acl_requests_over_the_record_limit_are_rejected() -> None:
         rejection_code(cluster, delete_acls, DeleteAclsRequest(filters=(wanted(),)))
         is ErrorCode.invalid_request
     )
+
+
+def test_a_filter_that_names_its_resource_visits_only_the_acls_of_that_name(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster = ClusterState()
+    create(cluster, *(creation(resource_name=f"topic-{number}") for number in range(100)))
+    create(cluster, creation(), creation(resource_type=GROUP), creation(resource_pattern_type=PREFIXED))
+    filters = (
+        wanted(resource_name_filter="orders"),
+        wanted(resource_name_filter="orders", resource_type_filter=TOPIC, pattern_type_filter=LITERAL),
+    )
+    request = DeleteAclsRequest(filters=filters)
+    monkeypatch.setattr(acls, "MAX_COMPARISONS", 4)
+
+    assert cost_of(request, 0, cluster.image, config()) < 100
+    assert cost_of(DeleteAclsRequest(filters=(wanted(),)), 0, cluster.image, config()) == 103
+    response = cluster.run(delete_acls, request)
+
+    assert [len(result.matching_acls) for result in response.filter_results] == [3, 1]
+    assert len(cluster.image.acls) == 100
