@@ -213,7 +213,8 @@ class Connections:
                 yield from self._answer_write(attached, entry, results)
             return
         if attached is not None and isinstance(entry.transaction.changes[0], SessionClosed | SessionResumed):
-            # The session has expired, or has gone on in another connection.
+            # The session has expired, or has gone on in another connection. Closing still hands the socket what was
+            # answered before this record, if the lease allows it. Whatever the socket does not take at once is dropped.
             self.close(attached)
             self.leases.revoke(attached)
         connecting = self._by_ticket.get(entry.origin)

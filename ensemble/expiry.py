@@ -3,7 +3,7 @@
 This is the leader's side of `leases.py`. A leader that was paused, or whose commits were late, has kept clients from
 renewing and reconnecting. That is a *stall*. After a stall of a third of its timeout, a session gets a whole timeout
 again, as it does under a new leader. Constant stalls or elections therefore keep dead sessions alive, which is the safe
-side. Load is no stall, because touches and handshakes overtake it.
+side. A long queue of writes is no stall, because touches and handshakes overtake it.
 """
 
 from typing import Final, NamedTuple
@@ -25,7 +25,7 @@ class SessionExpiry:
         self._queue: Final = ExpiryQueue()
         self._timeouts_ms: Final[dict[int, int]] = {}
         self._stalls: Final[list[_Stall]] = []
-        """Each is shorter and later than the one before it. A stall that a later one has matched does not matter."""
+        """Each is shorter and later than the one before it. A stall is dropped when a later one is at least as long."""
 
     @property
     def due_ms(self) -> int | None:

@@ -132,11 +132,11 @@ class Forwarder:
             self._send(leader, Forward(leader.epoch, handshakes), partial(self._on_handshakes_result, sent))
 
     def _send_writes(self, leader: LeaderAndEpoch) -> None:
-        """Fills one Forward, in which each waiting connection gets an equal share of the work."""
+        """Fills one Forward, in which each waiting connection gets an equal part of the work."""
         lane = self._writes
         work_left = self._limits.forward_requests
         bytes_left = _FORWARD_BYTES
-        share = max(_LIGHT_WORK, work_left // (len(lane.waiting) + len(lane.refused)))
+        work_for_each = max(_LIGHT_WORK, work_left // (len(lane.waiting) + len(lane.refused)))
         all_writes: list[Writes] = []
         sent: list[_Sent] = []
         while work_left > 0 and bytes_left > 0:
@@ -145,7 +145,7 @@ class Forwarder:
                 break
             if not connection.requests.forwarded or not _has_unsent_numbers(connection):
                 continue
-            writes, work, size_bytes = _unsent_writes(connection, min(share, work_left), bytes_left)
+            writes, work, size_bytes = _unsent_writes(connection, min(work_for_each, work_left), bytes_left)
             work_left -= work
             bytes_left -= size_bytes
             all_writes.append(writes)
@@ -187,7 +187,7 @@ class Forwarder:
         if isinstance(result, Taken):
             return
         lane.retry_ms = self._now_ms() + RETRY_MS
-        # A connection can be in a Forward twice. In the reverse order, its lower number is set last.
+        # A connection that was both refused and waiting is there twice. In reverse, its lower number comes last.
         for connection, earlier_number in reversed(sent):
             if not connection.is_closed:
                 connection.delivery.sent_number = earlier_number

@@ -66,7 +66,8 @@ class Intake:
             self._rounds += 1
             self._take(forward, respond)
         elif has_missed_round and self.size_bytes <= self._limits.uncommitted_bytes:
-            # A round has passed between the refusal and this retry. Such a member could otherwise miss every round.
+            # Its hold ran out, a round took the others' Forwards while this retry was on its way, and the queue is long
+            # again. If it were held once more, the same could happen in every round.
             self._take(forward, respond)
         elif len(self._held) < _MAX_HELD:
             self._held.append(_Held(forward, respond, now_ms + HOLD_MS))

@@ -12,7 +12,8 @@ client until it ends. Most clients send at least every T/3, and give up after 2T
     client heard        lease ends             client gives up     leader may expire
         │── T/3 + grace/2 ──│──────── 2T/3 ────────│──── grace/2 ────│
 
-A touch waits for at most grace/4, so that many travel together. The lease of such a client therefore never lapses.
+A touch waits for at most grace/4, so that many travel together. So the lease of such a client never lapses, as long as
+the leader answers within another grace/4.
 
 **Quiet clients.** A client that stays quiet for longer than a lease has another pace, or is dead. It still gets its
 watch events, as long as the leader has confirmed all that it has sent. Such a client relies on the member to notice
@@ -20,14 +21,18 @@ trouble. So the member closes every connection T + grace/2 after the last confir
 before the leader may expire the session. Sending to a client never extends its session.
 
 **Reads.** Touches overtake writes, so a lease does not wait until records are applied. A read does: the leader's
-confirmation names the last committed zxid, and a read sees all that was committed one lease before it arrived.
+confirmation names the last committed zxid, and a read sees all that was committed one lease before it arrived. Say the
+signs of life at 2 s and 4 s are confirmed with the zxids 7 and 9. Once 7 is applied, the tree has *caught up* with 2 s,
+and reads that arrived until 2 s plus a lease are answered. Only when 9 is applied has it caught up with 4 s. One kind
+of read, the *lease probe* of `quorate zookeeper lock`, also waits until its own arrival is confirmed.
 
 **Full connections.** The socket of a full connection is not read, so its pings cannot be heard. Its client counts as
 heard while its messages wait for the member. If they wait because the client takes no responses, it counts as heard
 only when it takes some, or sends more.
 
 **Limits.** Three things defeat all this: a pause of the client, a message that takes longer than grace/2, and a link
-that fails first towards the member and later towards the client. So a lock also needs its fencing token.
+that fails first towards the member and later towards the client. In the last case the client's pings are lost, so it
+passes for quiet, and events go on telling it that it is connected. So a lock also needs its fencing token.
 
 `connection/lease.py` has the times of one connection, and only this module writes them.
 `expiry.py` is the leader's side.
@@ -78,7 +83,8 @@ def may_send(connection: Connection, now_ms: int) -> bool:
     """Tells whether the client may be sent anything now.
 
     Safety rule: every byte needs this, also one that has waited in a queue. A late response would restart the client's
-    wait of 2T/3, and the client would still trust its lock after the leader has given it away.
+    wait of 2T/3, and the client would still trust its lock after the leader has given it away. The one exception is the
+    output that ends with a message which makes the client give up its session (`Connections.close`).
     """
     if now_ms < connection.lease.ends_ms:
         return True
@@ -131,8 +137,8 @@ def closes_ms(connection: Connection) -> int:
 
 class _SignOfLife(NamedTuple):
     connection: Connection
-    heard_ms: int
-    """The client may have been heard again since, so this can be earlier than its lease's `heard_ms`."""
+    sign_ms: int
+    """The member heard it at this time. The client's lease may know later signs of life by now."""
 
 
 class _AwaitedRecords(NamedTuple):
@@ -292,8 +298,8 @@ class Leases:
         self._in_flight = signs
         # A touch has an age instead of a time, because the leader has another clock.
         touches = [
-            Touch(connection.session, connection.attachment, age_ms=now_ms - heard_ms)
-            for connection, heard_ms in signs
+            Touch(connection.session, connection.attachment, age_ms=now_ms - sign_ms)
+            for connection, sign_ms in signs
         ]
         self._send(leader, Forward(leader.epoch, touches=touches), partial(self._on_result, signs))
 
@@ -314,13 +320,13 @@ class Leases:
         self._committed_zxid = result.zxid
         refused_sessions = set(result.refused)
         renewed = []
-        for connection, heard_ms in signs:
+        for connection, sign_ms in signs:
             if connection.is_closed or connection.session in refused_sessions:
                 continue
-            self._confirm(connection, heard_ms, now_ms)
+            self._confirm(connection, sign_ms, now_ms)
             self._vouch_if_unable_to_answer(connection, now_ms)
             renewed.append(connection)
-        # The others keep the older zxid that they wait for. With a new one each time, they might never catch up.
+        # A connection that waits for records already keeps its zxid. With a new one each time, it might never catch up.
         not_waiting = [
             connection for connection in renewed if connection.lease.awaits_records_since_ms is None
         ]
@@ -328,19 +334,21 @@ class Leases:
         for connection in renewed:
             self._on_renewed(connection)
 
-    def _confirm(self, connection: Connection, heard_ms: int, now_ms: int) -> None:
+    def _confirm(self, connection: Connection, sign_ms: int, now_ms: int) -> None:
         """Renews the lease from a sign of life that the leader has confirmed.
 
         Safety rule: the lease counts from when the client was heard, as the session does at the leader. If it counted
         from the leader's answer, a slow answer would let it outlast the session.
         """
         lease = connection.lease
-        lease.confirmed_ms = heard_ms
-        lease.ends_ms = heard_ms + lease_duration_ms(connection.timeout_ms)
+        lease.confirmed_ms = sign_ms
+        lease.ends_ms = sign_ms + lease_duration_ms(connection.timeout_ms)
         if connection.is_gone:
             pass  # Its wait goes on, which limits the time for its last writes.
         elif connection in self._unreported:
-            lease.awaits_leader_since_ms = now_ms
+            lease.awaits_leader_since_ms = (
+                now_ms  # The leader has just answered, so the next wait begins anew.
+            )
         else:
             lease.awaits_leader_since_ms = None
         self._set_timer(connection, now_ms)
@@ -362,13 +370,13 @@ class Leases:
         self._applied_zxid = zxid
         while self._awaited_records and self._awaited_records[0].zxid <= zxid:
             confirmed_again = []
-            for connection, heard_ms in self._awaited_records.popleft().signs:
+            for connection, sign_ms in self._awaited_records.popleft().signs:
                 if connection.is_closed:
                     continue
-                connection.lease.caught_up_ms = heard_ms
+                connection.lease.caught_up_ms = sign_ms
                 connection.lease.awaits_records_since_ms = None
                 self._on_renewed(connection)
-                if connection.lease.confirmed_ms > heard_ms:
+                if connection.lease.confirmed_ms > sign_ms:
                     confirmed_again.append(connection)
             self._await_records(confirmed_again, self._now_ms())
 

@@ -41,7 +41,7 @@ REPLICA_LIMITS: Final = ReplicaLimits(records_at_once=0, last_free_bytes=32 * 10
 
 _RECORDS_PER_STEP: Final = 32
 _REQUESTS_PER_SHARED_STEP: Final = 4
-"""The clients' share has one step for so many of `turn_requests`. A step serves up to 32, so that is eight turns."""
+"""The clients' share has `turn_requests` / 4 steps. A replica's turn has `turn_requests` / 32, so a share is eight."""
 _ELECTION_MS: Final = 1000
 """A new client waits this long for an election. After that it is turned away at once, and tries another member."""
 _LEADER_TOO_OLD: Final = (

@@ -101,7 +101,7 @@ class Connection:
     is_full: bool = False
     """It has too many unanswered requests, so its socket must not be read until `Link.resume`."""
     is_gone: bool = False
-    """The client has closed its socket. The writes that it sent before are still carried out."""
+    """The client has closed its socket. The writes that it sent before are carried out, for a limited time."""
     is_closed: bool = False
     """The member has closed the connection. That is final."""
     had_long_turn: bool = False

@@ -19,7 +19,10 @@ class Decoded(NamedTuple):
     request: Request | InvalidRequest
     frame: bytes
     arrived_by_ms: int
-    """The request had arrived by this time. The queue keeps no exact time for each request."""
+    """The request had arrived by this time. The queue keeps no exact time for each request.
+
+    A request that was sent before the response to the handshake may have arrived up to a quarter of the grace later.
+    """
 
 
 class Forwarded(NamedTuple):
