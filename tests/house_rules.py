@@ -1,0 +1,379 @@
+"""The rules of CONTRIBUTING.md as functions. Each takes a repository, and yields a line for each violation.
+
+`test_house_rules.py` applies them to this repository, and `test_house_rule_violations.py` shows that each can fail.
+"""
+
+import ast
+import collections
+import functools
+import graphlib
+import pathlib
+import re
+import tomllib
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any, Final
+
+LINES_OF_A_FUNCTION: Final = 60
+LINES_OF_A_FILE: Final = 660
+MODULES_OF_A_FOLDER: Final = 30
+
+PURE_MARK: Final = re.compile(r"\([^()]*\bpure\b[^()]*\)|^Pure:", re.MULTILINE)
+"""In a module's docstring: `(pure)`, `(pure; KIP-595)`, or a paragraph that begins with `Pure:`."""
+ALWAYS_PURE: Final = (
+    "quorate.controller.engine",
+    "quorate.controller.handlers",
+    "quorate.metadata.image",
+    "quorate.metadata.protocol",
+    "quorate.metadata.raft.core",
+    "quorate.metadata.records",
+)
+IMPURE_LIBRARIES: Final = (
+    *("asyncio", "concurrent", "multiprocessing", "signal", "subprocess", "threading", "trio"),
+    *("logging", "os", "pathlib", "select", "selectors", "shutil", "socket", "structlog", "tempfile", "time"),
+)
+SHELL_MODULES: Final = (
+    "quorate.metadata.clock",
+    "quorate.metadata.network.cluster_client",
+    "quorate.metadata.network.listener",
+    "quorate.metadata.raft.node",
+)
+
+CYCLES_ALLOWED: Final = ("quorate.lab.sim",)
+"""The parts of the simulator refer to the `World` that holds them. This list only shrinks."""
+_PLUGIN: Final = "quorate.testing.plugin"
+_PACKAGE_OF_PLUGIN: Final = "quorate.testing"
+"""The package exports the plugin's hook, and the plugin's fixtures use the package's public names, as a user does."""
+
+PAPER_WORDS: Final = {"term": "epoch", "terms": "epochs", "commit_index": "high watermark"}
+"""The Raft paper's words, each with the word that KRaft has for it."""
+_PAPER_WORD: Final = re.compile(rf"(?:^|_)({'|'.join(PAPER_WORDS)})(?:_|$)")
+
+_MACHINE: Final = (
+    re.compile(r"(?<![\w.{}])/(?:work|opt/venv|home/\w+|root|Users)/"),
+    re.compile(
+        r"https?://[^\s/\"')]*(?:pypi|pythonhosted|npmjs|crates\.io|proxy\.golang|registry)\.?[\w.:-]*", re.I
+    ),
+    re.compile(r"--?(?:extra-)?index[-]url"),
+)
+_BINARY: Final = frozenset({".bin", ".log", ".checkpoint", ".gz", ".png", ".pcap"})
+
+
+class Module:
+    """A Python file, which is read and parsed at most once."""
+
+    def __init__(self, root: pathlib.Path, file: pathlib.Path) -> None:
+        self._file = file
+        self.path = pathlib.PurePosixPath(file.relative_to(root).as_posix())
+        """The file's path from the root of the repository."""
+
+    @functools.cached_property
+    def text(self) -> str:
+        return self._file.read_text(encoding="utf-8")
+
+    @functools.cached_property
+    def tree(self) -> ast.Module:
+        return ast.parse(self.text, str(self.path))
+
+    @functools.cached_property
+    def imports(self) -> list[str]:
+        """The dotted names that the code imports, also inside functions. `from a import b` gives `a.b`."""
+        names = []
+        for node in ast.walk(self.tree):
+            if isinstance(node, ast.Import):
+                names += [alias.name for alias in node.names]
+            elif isinstance(node, ast.ImportFrom):
+                names += [f"{node.module}.{alias.name}" for alias in node.names]
+        return names
+
+    @property
+    def docstring(self) -> str:
+        return ast.get_docstring(self.tree) or ""
+
+    @property
+    def import_name(self) -> str:
+        """The name under which a module of the product is imported."""
+        return _import_name(self.path.with_suffix("")).removesuffix(".__init__")
+
+
+class Repository:
+    """The files below a root. `packages` are its source folders, and `tracked` the files that git knows."""
+
+    def __init__(self, root: pathlib.Path, packages: Sequence[str], tracked: Sequence[str]) -> None:
+        self.root = root
+        self.packages = packages
+        self.tracked = tracked
+        self.source = self._modules_in(*packages)
+        self.tests = self._modules_in("tests")
+        self.modules = [*self.source, *self.tests, *self._modules_in("benchmarks")]
+        self.source_folders = sorted({module.path.parent for module in self.source})
+
+    def _modules_in(self, *folders: str) -> list[Module]:
+        files = sorted(file for folder in folders for file in (self.root / folder).rglob("*.py"))
+        modules = [Module(self.root, file) for file in files]
+        return [module for module in modules if "artefacts" not in module.path.parts]
+
+    def text_of(self, path: str) -> str:
+        return (self.root / path).read_text(encoding="utf-8")
+
+    @functools.cached_property
+    def tools(self) -> dict[str, Any]:
+        """The settings of the tools in pyproject.toml."""
+        return tomllib.loads(self.text_of("pyproject.toml"))["tool"]
+
+    @functools.cached_property
+    def pure(self) -> list[Module]:
+        """The modules whose docstring has the mark, and all modules of a package that has it."""
+        marked = [module.import_name for module in self.source if PURE_MARK.search(module.docstring)]
+        return [module for module in self.source if _is_within(module.import_name, marked)]
+
+
+Rule = Callable[[Repository], Iterator[str]]
+RULES: Final[list[Rule]] = []
+
+
+def rule(function: Rule) -> Rule:
+    RULES.append(function)
+    return function
+
+
+def _import_name(path: pathlib.PurePosixPath) -> str:
+    return ".".join(("quorate", *path.parts))
+
+
+def _is_within(name: str, packages: Iterable[str]) -> bool:
+    return any(f"{name}.".startswith(f"{package}.") for package in packages)
+
+
+# --- sizes
+
+
+@rule
+def functions_have_at_most_60_lines(repository: Repository) -> Iterator[str]:
+    for module in repository.modules:
+        for node in ast.walk(module.tree):
+            if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+                lines = (node.end_lineno or node.lineno) - node.lineno + 1
+                if lines > LINES_OF_A_FUNCTION:
+                    yield f"{module.path}:{node.lineno}: {node.name} has {lines} lines"
+
+
+@rule
+def files_have_at_most_660_lines(repository: Repository) -> Iterator[str]:
+    for module in repository.modules:
+        lines = len(module.text.splitlines())
+        if lines > LINES_OF_A_FILE:
+            yield f"{module.path} has {lines} lines"
+
+
+@rule
+def folders_have_at_most_30_modules(repository: Repository) -> Iterator[str]:
+    folders = [module.path.parent for module in repository.source if not module.path.name.startswith("_")]
+    for folder, modules in collections.Counter(folders).items():
+        if modules > MODULES_OF_A_FOLDER:
+            yield f"{folder} has {modules} modules"
+
+
+# --- purity
+
+
+@rule
+def the_cores_are_marked_pure(repository: Repository) -> Iterator[str]:
+    pure = {module.import_name for module in repository.pure}
+    for name in ALWAYS_PURE:
+        if name not in pure:
+            yield f"{name} is not marked pure"
+    if len(repository.pure) <= len(repository.source) // 3:
+        yield "at most a third of the modules are marked pure"
+
+
+@rule
+def pure_code_imports_no_task_clock_socket_file_or_log(repository: Repository) -> Iterator[str]:
+    existing = {module.import_name for module in repository.source}
+    for name in SHELL_MODULES:
+        if name not in existing:
+            yield f"SHELL_MODULES names {name}, which does not exist"
+    for module in repository.pure:
+        for name in module.imports:
+            if _is_within(name, (*IMPURE_LIBRARIES, *SHELL_MODULES)):
+                yield f"{module.path} imports {name}"
+
+
+@rule
+def pure_code_never_waits(repository: Repository) -> Iterator[str]:
+    waiting = (ast.AsyncFunctionDef, ast.Await, ast.AsyncFor, ast.AsyncWith)
+    for module in repository.pure:
+        if any(isinstance(node, waiting) for node in ast.walk(module.tree)):
+            yield f"{module.path} has async code"
+
+
+# --- imports
+
+
+@rule
+def imports_form_no_cycle(repository: Repository) -> Iterator[str]:
+    """An import inside a function, or only for type checkers, hides a cycle from Python but not from a reader."""
+    modules = {module.import_name: module for module in repository.source}
+    graph = {}
+    for name, module in modules.items():
+        if not _is_within(name, CYCLES_ALLOWED):
+            imported = {
+                target if target in modules else target.rpartition(".")[0] for target in module.imports
+            }
+            graph[name] = imported - {name}
+    if _PLUGIN in graph:
+        graph[_PLUGIN].discard(_PACKAGE_OF_PLUGIN)
+    try:
+        graphlib.TopologicalSorter(graph).prepare()
+    except graphlib.CycleError as error:
+        _, cycle = error.args
+        yield f"these modules import each other: {', '.join(sorted(set(cycle)))}"
+
+
+@rule
+def no_test_module_is_imported(repository: Repository) -> Iterator[str]:
+    """Code that several tests share belongs in a module whose name does not begin with `test_`."""
+    test_modules = [module for module in repository.tests if module.path.name.startswith("test_")]
+    names = {".".join(module.path.with_suffix("").parts) for module in test_modules}
+    for module in repository.modules:
+        for name in module.imports:
+            if name in names or name.rpartition(".")[0] in names:
+                yield f"{module.path} imports {name}"
+
+
+@rule
+def only_a_benchmarks_own_tests_import_it(repository: Repository) -> Iterator[str]:
+    for module in (*repository.source, *repository.tests):
+        if not module.path.is_relative_to("tests/benchmarks"):
+            for name in module.imports:
+                if _is_within(name, ["benchmarks"]):
+                    yield f"{module.path} imports {name}"
+
+
+@rule
+def every_folder_with_subfolders_has_exhaustive_layers(repository: Repository) -> Iterator[str]:
+    contracts = [
+        contract for contract in repository.tools["importlinter"]["contracts"] if contract.get("exhaustive")
+    ]
+    layered = {name for contract in contracts for name in contract["containers"]}
+    parents = {_import_name(folder.parent) for folder in repository.source_folders}
+    parents -= {"quorate", *CYCLES_ALLOWED}
+    for name in sorted(parents - layered):
+        yield f"{name} has subfolders, but no exhaustive layers"
+    for name in sorted(layered - parents):
+        yield f"{name} has exhaustive layers, but no subfolders"
+
+
+# --- packaging
+
+
+@rule
+def every_source_folder_is_a_package(repository: Repository) -> Iterator[str]:
+    for folder in repository.source_folders:
+        if not (repository.root / folder / "__init__.py").exists():
+            yield f"{folder} has no __init__.py"
+
+
+@rule
+def package_data_patterns_cover_every_data_file(repository: Repository) -> Iterator[str]:
+    patterns = repository.tools["setuptools"]["package-data"]["*"]
+    for package in repository.packages:
+        for file in sorted((repository.root / package).rglob("*")):
+            is_data = file.is_file() and file.suffix not in (".py", ".pyc")
+            if is_data and not any(map(file.match, patterns)):
+                yield f"{file.relative_to(repository.root).as_posix()} would not be installed"
+
+
+@rule
+def setuptools_and_every_checker_cover_every_package(repository: Repository) -> Iterator[str]:
+    tools = repository.tools
+    folders = {file.parent.name for file in repository.root.glob("*/__init__.py")} - {"benchmarks", "tests"}
+    names = {f"quorate.{folder}" for folder in folders}
+    listed_and_wanted = {
+        "tests.PACKAGES": (repository.packages, folders),
+        "setuptools": (tools["setuptools"]["package-dir"], {"quorate", *names}),
+        "mypy": (tools["mypy"]["packages"], names),
+        "pyright": (tools["pyright"]["include"], {f"tools/quorate/{folder}" for folder in folders}),
+        "importlinter": (tools["importlinter"]["root_packages"], names),
+    }
+    for place, (listed, wanted) in listed_and_wanted.items():
+        for name in sorted(wanted.symmetric_difference(listed)):
+            yield f"{place} and the folders disagree about {name}"
+
+
+# --- text
+
+
+@rule
+def every_module_has_a_docstring(repository: Repository) -> Iterator[str]:
+    for module in repository.source:
+        if not module.docstring.strip():
+            yield f"{module.path} has no docstring"
+
+
+@rule
+def no_pattern_repeats_a_group_possessively(repository: Repository) -> Iterator[str]:
+    """Before 3.11.5, Python keeps what the last, failed repetition has matched. Debian 12 has 3.11.2."""
+    for module in repository.modules:
+        if re.search(r"\)[*+?]\+", module.text):
+            yield f"{module.path} repeats a group possessively"
+
+
+@rule
+def names_use_krafts_words_and_not_the_raft_papers(repository: Repository) -> Iterator[str]:
+    """Only the tests of the Raft paper use its words."""
+    for module in repository.modules:
+        if not module.path.is_relative_to("tests/paper"):
+            for name in sorted({module.path.stem, *_identifiers(module.tree)}):
+                snake_case = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", name).lower()
+                found = _PAPER_WORD.search(snake_case)
+                if found:
+                    yield f"{module.path} has {name}: use {PAPER_WORDS[found[1]]}"
+
+
+def _identifiers(tree: ast.Module) -> Iterator[str]:
+    for node in ast.walk(tree):
+        match node:
+            case ast.Name(id=name) | ast.Attribute(attr=name) | ast.arg(arg=name):
+                yield name
+            case ast.FunctionDef(name=name) | ast.AsyncFunctionDef(name=name) | ast.ClassDef(name=name):
+                yield name
+            case ast.keyword(arg=str(name)) | ast.alias(asname=str(name)):
+                yield name
+            case _:
+                pass
+
+
+@rule
+def no_file_names_a_local_path_or_a_package_index(repository: Repository) -> Iterator[str]:
+    for name in repository.tracked:
+        file = repository.root / name
+        if file.is_symlink() or not file.is_file():
+            continue
+        if file.suffix in _BINARY or "artefacts" in name.split("/"):
+            continue
+        try:
+            text = repository.text_of(name)
+        except UnicodeDecodeError:
+            continue
+        for pattern in _MACHINE:
+            for found in pattern.finditer(text):
+                yield f"{name} names {found.group()}"
+
+
+@rule
+def the_architecture_names_every_folder(repository: Repository) -> Iterator[str]:
+    """A folder may be named without its parents. The groups of commands need no mention."""
+    text = repository.text_of("ARCHITECTURE.md")
+    for folder in repository.source_folders:
+        is_named = re.search(rf"(?<!\w){re.escape(folder.name)}/`", text)
+        if not is_named and not folder.parent.is_relative_to("admin/commands"):
+            yield f"ARCHITECTURE.md does not name {folder}/"
+
+
+@rule
+def the_tests_readme_names_every_folder(repository: Repository) -> Iterator[str]:
+    text = repository.text_of("tests/README.md")
+    tests = repository.root / "tests"
+    for folder in sorted({file.relative_to(tests).parts[0] for file in tests.glob("*/**/*.py")}):
+        if not re.search(rf"[` ]{folder}/[` ]", text):
+            yield f"tests/README.md does not name {folder}/"

@@ -1,0 +1,218 @@
+"""Each house rule accepts a small repository, and reports a violation that is added to it."""
+
+import pathlib
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+import pytest
+
+from tests import house_rules as rules
+
+PURE: Final = '"""A module (pure)."""\n'
+SHELL: Final = '"""A module."""\n'
+PROJECT: Final = """
+[tool]
+setuptools.package-dir = { quorate = "", "quorate.controller" = "", "quorate.metadata" = "" }
+setuptools.package-data."*" = ["*.json"]
+mypy.packages = ["quorate.controller", "quorate.metadata"]
+pyright.include = ["tools/quorate/controller", "tools/quorate/metadata"]
+importlinter.root_packages = ["quorate.controller", "quorate.metadata"]
+importlinter.contracts = [
+    { exhaustive = true, containers = ["quorate.controller", "quorate.metadata", "quorate.metadata.raft"] },
+]
+"""
+
+
+def function_of(lines: int) -> str:
+    return "def build():\n" + "    pass\n" * (lines - 1)
+
+
+def file_of(module: str, ending: str = ".py") -> str:
+    return module.removeprefix("quorate.").replace(".", "/") + ending
+
+
+CLEAN: Final = {
+    "pyproject.toml": PROJECT,
+    "ARCHITECTURE.md": "`controller/`, `engine/`, `handlers/`, `metadata/`, `image/`, `network/`, `protocol/`, "
+    "`metadata/raft/core/`, `raft/`, `records/`; see docs/work/notes.md and https://kafka.apache.org/protocol",
+    **{file_of(package, "/__init__.py"): PURE for package in rules.ALWAYS_PURE},
+    **{file_of(module): SHELL + "import time\nasync def wait(): pass\n" for module in rules.SHELL_MODULES},
+    **{
+        f"{folder}/__init__.py": SHELL
+        for folder in ("controller", "metadata", "metadata/network", "metadata/raft")
+    },
+    **{f"metadata/image/part{number}.py": SHELL for number in range(30)},
+    "metadata/image/defaults.json": "{}",
+    "controller/server.py": SHELL + "from quorate.metadata import clock\nterminal = 1\n" + function_of(60),
+    "controller/long.py": SHELL + "\n" * 659,
+    "tests/README.md": "`benchmarks/` and `paper/`",
+    "tests/rig.py": "",
+    "tests/test_first.py": "from tests.rig import test_data",
+    "tests/paper/test_terms.py": "term = 1",
+    "tests/benchmarks/test_load.py": "from benchmarks import load",
+}
+"""This repository goes up to each limit, and uses each exception."""
+
+# These are in pieces, because the rules apply to this file too.
+POSSESSIVE: Final = "(ab)*" + "+"
+LOCAL_PATH: Final = "/home" + "/alice/"
+INDEX: Final = "https://" + "pypi.example"
+INDEX_OPTION: Final = "--index" + "-url"
+
+
+class Violation(NamedTuple):
+    rule: rules.Rule
+    changes: Mapping[str, str | None]
+    """The files that differ from the clean repository. None removes a file."""
+    reported: list[str]
+
+
+VIOLATIONS: Final = [
+    Violation(
+        rules.functions_have_at_most_60_lines,
+        {"tests/rig.py": function_of(61) + function_of(2)},  # a later function of that name must not hide it
+        ["tests/rig.py:1: build has 61 lines"],
+    ),
+    Violation(
+        rules.files_have_at_most_660_lines,
+        {"benchmarks/load.py": "\n" * 661},
+        ["benchmarks/load.py has 661 lines"],
+    ),
+    Violation(
+        rules.folders_have_at_most_30_modules,
+        {"metadata/image/more.py": SHELL},
+        ["metadata/image has 31 modules"],
+    ),
+    Violation(
+        rules.the_cores_are_marked_pure,
+        {"metadata/image/__init__.py": SHELL},
+        ["quorate.metadata.image is not marked pure", "at most a third of the modules are marked pure"],
+    ),
+    Violation(
+        rules.pure_code_imports_no_task_clock_socket_file_or_log,
+        {
+            "controller/server.py": PURE + "import os.path",
+            "metadata/image/part0.py": SHELL + "def now():\n    from quorate.metadata import clock",
+            "metadata/raft/node.py": None,
+        },
+        [
+            "SHELL_MODULES names quorate.metadata.raft.node, which does not exist",
+            "controller/server.py imports os.path",
+            "metadata/image/part0.py imports quorate.metadata.clock",
+        ],
+    ),
+    Violation(
+        rules.pure_code_never_waits,
+        {"metadata/image/part0.py": "async def wait(): pass"},
+        ["metadata/image/part0.py has async code"],
+    ),
+    *(
+        Violation(
+            rules.imports_form_no_cycle,
+            {"metadata/clock.py": f"{hiding_place}\n    from quorate.controller.server import build"},
+            ["these modules import each other: quorate.controller.server, quorate.metadata.clock"],
+        )
+        for hiding_place in ("if TYPE_CHECKING:", "def later():")
+    ),
+    Violation(
+        rules.no_test_module_is_imported,
+        {
+            "tests/rig.py": "from tests import test_first",
+            "tests/test_second.py": "from tests.test_first import x",
+        },
+        ["tests/rig.py imports tests.test_first", "tests/test_second.py imports tests.test_first.x"],
+    ),
+    Violation(
+        rules.only_a_benchmarks_own_tests_import_it,
+        {"tests/rig.py": "from benchmarks.load import write"},
+        ["tests/rig.py imports benchmarks.load.write"],
+    ),
+    Violation(
+        rules.every_folder_with_subfolders_has_exhaustive_layers,
+        {"metadata/image/pages/__init__.py": SHELL, "metadata/raft/core/__init__.py": None},
+        [
+            "quorate.metadata.image has subfolders, but no exhaustive layers",
+            "quorate.metadata.raft has exhaustive layers, but no subfolders",
+        ],
+    ),
+    Violation(
+        rules.every_source_folder_is_a_package,
+        {"metadata/raft/__init__.py": None},
+        ["metadata/raft has no __init__.py"],
+    ),
+    Violation(
+        rules.package_data_patterns_cover_every_data_file,
+        {"controller/page.html": ""},
+        ["controller/page.html would not be installed"],
+    ),
+    Violation(
+        rules.setuptools_and_every_checker_cover_every_package,
+        {"broker/__init__.py": SHELL},
+        [
+            "tests.PACKAGES and the folders disagree about broker",
+            "setuptools and the folders disagree about quorate.broker",
+            "mypy and the folders disagree about quorate.broker",
+            "pyright and the folders disagree about tools/quorate/broker",
+            "importlinter and the folders disagree about quorate.broker",
+        ],
+    ),
+    Violation(
+        rules.every_module_has_a_docstring,
+        {"controller/server.py": '""" """'},
+        ["controller/server.py has no docstring"],
+    ),
+    Violation(
+        rules.no_pattern_repeats_a_group_possessively,
+        {"tests/rig.py": f"pattern = '{POSSESSIVE}'"},
+        ["tests/rig.py repeats a group possessively"],
+    ),
+    Violation(
+        rules.names_use_krafts_words_and_not_the_raft_papers,
+        {"controller/terms.py": "class CommitIndex:\n    def vote(self, _current_term): pass"},
+        [
+            "controller/terms.py has CommitIndex: use high watermark",
+            "controller/terms.py has _current_term: use epoch",
+            "controller/terms.py has terms: use epochs",
+        ],
+    ),
+    Violation(
+        rules.no_file_names_a_local_path_or_a_package_index,
+        {"notes.md": f"See {LOCAL_PATH}notes.md, and pip install {INDEX_OPTION} {INDEX}/simple"},
+        [f"notes.md names {LOCAL_PATH}", f"notes.md names {INDEX}", f"notes.md names {INDEX_OPTION}"],
+    ),
+    Violation(
+        rules.the_architecture_names_every_folder,
+        {"controller/work/__init__.py": SHELL},  # the page names `network/`, which ends alike
+        ["ARCHITECTURE.md does not name controller/work/"],
+    ),
+    Violation(
+        rules.the_tests_readme_names_every_folder,
+        {"tests/soak/test_long.py": ""},
+        ["tests/README.md does not name soak/"],
+    ),
+]
+
+
+def repository_of(root: pathlib.Path, files: Mapping[str, str | None]) -> rules.Repository:
+    texts = {name: text for name, text in files.items() if text is not None}
+    for name, text in texts.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+    return rules.Repository(root, ("controller", "metadata"), tracked=list(texts))
+
+
+def test_every_rule_accepts_the_clean_repository(tmp_path: pathlib.Path) -> None:
+    repository = repository_of(tmp_path, CLEAN)
+
+    assert [line for rule in rules.RULES for line in rule(repository)] == []
+
+
+@pytest.mark.parametrize("violation", VIOLATIONS, ids=lambda violation: violation.rule.__name__)
+def test_a_rule_reports_its_violation(tmp_path: pathlib.Path, violation: Violation) -> None:
+    repository = repository_of(tmp_path, {**CLEAN, **violation.changes})
+
+    assert list(violation.rule(repository)) == violation.reported
+
+
+def test_every_rule_is_shown_a_violation() -> None:
+    assert {violation.rule for violation in VIOLATIONS} == set(rules.RULES)
