@@ -19,10 +19,10 @@ from typing import Final
 import structlog
 import trio
 
-from quorate.ensemble.config import MemberConfig
+from quorate.ensemble.config.member_config import MemberConfig
+from quorate.ensemble.config.values import parse_member_id, parse_server
 from quorate.ensemble.records import NEWEST_FORMAT, OLDEST_FORMAT, why_incompatible
 from quorate.ensemble.settings import Server
-from quorate.ensemble.zoo_keys import parse_member_id, parse_server
 from quorate.metadata.ids import NodeId
 from quorate.metadata.network.addresses import is_wildcard
 from quorate.metadata.network.background import background_tasks

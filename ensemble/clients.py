@@ -11,7 +11,7 @@ import trio
 
 from quorate.ensemble import four_letter_words
 from quorate.ensemble.agreement import Rivals
-from quorate.ensemble.config import MemberConfig
+from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.connection import Connection
 from quorate.ensemble.four_letter_words import Mode, NotServing, Status
 from quorate.ensemble.leases import LINGER_MS

@@ -29,7 +29,7 @@ from quorate.ensemble.agreement import (
     responses,
     servers_of,
 )
-from quorate.ensemble.config import MemberConfig
+from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.peers import PeerSecurity, WaitingService
 from quorate.ensemble.settings import LISTENER
 from quorate.metadata.ids import random_uuid, uuid_to_text

@@ -27,7 +27,7 @@ import trio
 
 from quorate.ensemble.agreement import Findings, Rivals, ask, ask_peers
 from quorate.ensemble.clients import ClientPorts, is_current
-from quorate.ensemble.config import NO_ENDPOINT, MemberConfig, standalone_config
+from quorate.ensemble.config.member_config import NO_ENDPOINT, MemberConfig, standalone_config
 from quorate.ensemble.founding import (
     is_awaited,
     look_for_successor,

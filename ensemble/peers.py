@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 import attrs
 
 from quorate.ensemble.agreement import Findings, Rivals, describe_member
-from quorate.ensemble.config import NO_ENDPOINT, MemberConfig
+from quorate.ensemble.config.member_config import NO_ENDPOINT, MemberConfig
 from quorate.ensemble.forward import (
     Forward,
     NotTaken,

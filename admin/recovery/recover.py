@@ -40,7 +40,7 @@ from quorate.admin.directories.salvage import (
 from quorate.admin.directories.verify import verify_directory
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.reporting import Warn, ignore
-from quorate.ensemble.config import NO_ENDPOINT
+from quorate.ensemble.config.member_config import NO_ENDPOINT
 from quorate.ensemble.storage.new_ensemble import first_zxid, source_of_recovery
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.errors import InvariantViolated

@@ -21,7 +21,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from quorate.ensemble.config import NO_ENDPOINT, MemberConfig
+from quorate.ensemble.config.member_config import NO_ENDPOINT, MemberConfig
 from quorate.ensemble.limits import MAX_REQUEST_BYTES
 from quorate.ensemble.settings import LISTENER
 from quorate.ensemble.snapshot import MAX_PATH_AND_ACL_BYTES, SnapshotEncoder

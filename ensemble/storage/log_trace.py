@@ -8,7 +8,7 @@ import os
 from pathlib import Path
 from typing import Final
 
-from quorate.ensemble.config import MemberConfig
+from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.storage.source import SourceRefused
 from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.raft.log.directory import describe_directory

@@ -13,7 +13,7 @@ import pytest
 import quorate
 from quorate.admin.entry import main
 from quorate.controller.config import ControllerConfig
-from quorate.ensemble.zoo_cfg import read_zoo_cfg
+from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from tests.admin.disks import Disk
 from tests.deploy.files import (
     BOTH,

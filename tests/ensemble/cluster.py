@@ -12,8 +12,8 @@ from typing import Any
 import trio
 
 from quorate.admin.ports import HeldPorts
+from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.main import Running, running_member
-from quorate.ensemble.zoo_cfg import read_zoo_cfg
 from quorate.metadata.network.background import background_tasks
 from tests.admin.command import quorate
 from tests.ensemble.raw_client import PATIENCE_S, Port, RawClient

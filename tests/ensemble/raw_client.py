@@ -11,7 +11,7 @@ import attrs
 import trio
 from kazoo.protocol import serialization as kazoo
 
-from quorate.ensemble.config import MemberConfig
+from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.main import Running, running_member
 from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.network.addresses import Address

@@ -8,8 +8,8 @@ import trio
 from kazoo.protocol import serialization as kazoo
 from kazoo.security import ACL, Id
 
+from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.main import running_member, running_server
-from quorate.ensemble.zoo_cfg import read_zoo_cfg
 from quorate.metadata.raft.log.errors import DirectoryLocked, IdentityLost, IdentityMismatch
 from quorate.metadata.server.startup import CannotListen
 from quorate.metadata.zookeeper.znodes import ErrorCode

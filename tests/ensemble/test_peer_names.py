@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from quorate.ensemble import agreement
-from quorate.ensemble.config import MemberConfig
+from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.forward import Forward, NotTaken, Taken, write_taken
 from quorate.ensemble.peers import ForwardLinks
 from quorate.ensemble.settings import MemberSettings, Server

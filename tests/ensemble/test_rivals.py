@@ -8,7 +8,7 @@ import structlog.testing
 from kazoo.protocol import serialization as kazoo
 
 from quorate.ensemble.agreement import Rivals
-from quorate.ensemble.config import MemberConfig
+from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.metrics import readiness
 from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.protocol.ensemble import DescribeMemberResponse

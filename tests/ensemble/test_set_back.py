@@ -5,8 +5,8 @@ import shutil
 import pytest
 import trio
 
+from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.main import running_member
-from quorate.ensemble.zoo_cfg import read_zoo_cfg
 from quorate.metadata.raft.log.errors import StorageRefused
 from tests.ensemble.cluster import members
 from tests.ensemble.raw_client import PATIENCE_S

@@ -9,10 +9,10 @@ import trio
 from kazoo.protocol import serialization as kazoo
 
 from quorate.ensemble.agreement import ask
+from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.main import running_member
 from quorate.ensemble.peers import PeerSecurity
 from quorate.ensemble.storage.log_trace import LogMissing
-from quorate.ensemble.zoo_cfg import read_zoo_cfg
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import Members, members, until_found
 from tests.ensemble.operating import PATIENT, document, recover_in_place

@@ -5,8 +5,9 @@ import re
 import pytest
 
 from quorate.ensemble import four_letter_words
+from quorate.ensemble.config.client_keys import JAAS_FILE, LIMIT_KEYS
+from quorate.ensemble.config.zoo_cfg import OWN_KEYS, read_zoo_cfg
 from quorate.ensemble.limits import ServerLimits
-from quorate.ensemble.zoo_cfg import JAAS_FILE, LIMIT_KEYS, OWN_KEYS, read_zoo_cfg
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.server.config.settings import InvalidSettings
 from tests import ROOT

@@ -50,7 +50,7 @@ from quorate.admin.recovery.recovery_text import (
 )
 from quorate.admin.text.table import Table
 from quorate.controller.config import ControllerConfig
-from quorate.ensemble.zoo_cfg import read_zoo_cfg
+from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.zookeeper.state import ServerState

@@ -11,10 +11,10 @@ from quorate.admin.cli.output import Printer
 from quorate.admin.commands.zookeeper.start import OverridesOption, overrides
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text.wording import plural
-from quorate.ensemble.config import MemberConfig
+from quorate.ensemble.config.member_config import MemberConfig
+from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.storage.apache_directory import VERSION_2, has_apache_data, read_apache_directory
 from quorate.ensemble.storage.conversion import import_tree
-from quorate.ensemble.zoo_cfg import read_zoo_cfg
 from quorate.metadata.raft.log.files import RealFiles
 
 

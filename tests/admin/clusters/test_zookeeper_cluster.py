@@ -6,7 +6,7 @@ import shutil
 
 from quorate.admin.clusters.zookeeper_cluster import lay_out
 from quorate.admin.ports import HeldPorts
-from quorate.ensemble.zoo_cfg import read_zoo_cfg
+from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 
 
 def members_of(directory, **options):

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
-from quorate.ensemble.config import MemberConfig
+from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.storage.source import Source
 from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.log.directory import open_directory

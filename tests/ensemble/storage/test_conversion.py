@@ -10,7 +10,7 @@ from typing import Final
 import attrs
 import pytest
 
-from quorate.ensemble.config import MemberConfig
+from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.limits import MAX_REQUEST_BYTES
 from quorate.ensemble.settings import MemberSettings, Server
 from quorate.ensemble.storage.conversion import ASIDE, import_tree, prepare_directory

@@ -7,7 +7,7 @@ from pathlib import Path
 import attrs
 import pytest
 
-from quorate.ensemble.config import standalone_config
+from quorate.ensemble.config.member_config import standalone_config
 from quorate.ensemble.main import running_member
 from quorate.ensemble.storage.conversion import import_tree
 from quorate.ensemble.storage.log_trace import TRACE, leave_trace, traced_directory

@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from quorate.admin.ports import HeldPorts
-from quorate.ensemble.config import MemberConfig
+from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.limits import MAX_REQUEST_BYTES
 from quorate.ensemble.main import Running, running_member, running_server
 from quorate.ensemble.settings import MemberSettings, Server

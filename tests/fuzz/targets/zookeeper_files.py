@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from quorate.ensemble.config import MemberConfig
+from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.storage.apache_directory import read_apache_directory
 from quorate.ensemble.storage.apache_format import Unreadable
 from quorate.ensemble.storage.compression import TooLarge, unpacked

@@ -9,7 +9,7 @@ import subprocess
 
 import attrs
 
-from quorate.ensemble.zoo_cfg import read_zoo_cfg
+from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.metadata import system
 from quorate.metadata.acls.spellings import spellings
 from quorate.metadata.network.addresses import SecurityProtocol

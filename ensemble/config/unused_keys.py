@@ -1,19 +1,12 @@
-"""The keys of zoo.cfg that have no effect here, and the forms of its values (pure).
+"""The keys of Apache's server that have no effect here, each with the reason that the operator is given (pure).
 
-A key about security or voting is refused: ignoring it would admit clients, or count votes, against the operator's will.
-Each parser raises ValueError with a sentence for operators.
+Most of them tune that server, and are ignored with a warning. A key about security or voting is refused, so the member
+does not start: ignoring it would admit clients, or count votes, against the operator's will.
 """
 
-import base64
 import re
 from collections.abc import Mapping
 from typing import Final
-
-from quorate.ensemble.settings import Server
-from quorate.metadata.ids import NodeId
-from quorate.metadata.network.addresses import Address, parse_bind_address
-
-MAX_INT: Final = 2**31 - 1
 
 _RAFT: Final = "Raft has its own timeouts, quorate.election.timeout.ms and quorate.fetch.timeout.ms"
 _SNAPSHOTS: Final = "snapshots follow quorate.snapshot.after.bytes, and old files quorate.retention.bytes"
@@ -42,7 +35,7 @@ IGNORED: Final[Mapping[str, str]] = {
     r"|znode\.container\.maxPerMinute|jaasLoginRenew|closeSessionTxn\.enabled|traceFile"
     r"|enableEagerACLCheck": _TUNING,
 }
-"""By a pattern of the key: why it has no effect."""
+"""The keys that are ignored whatever their value. Each entry has a pattern of keys, and why they have no effect."""
 
 IGNORED_IF_ON: Final[Mapping[str, str]] = {
     "reconfigEnabled": "`quorate quorum` changes the voters, and reconfig answers RECONFIG_DISABLED",
@@ -50,7 +43,7 @@ IGNORED_IF_ON: Final[Mapping[str, str]] = {
     "localSessionsEnabled": "every session is known to the whole ensemble",
     "localSessionsUpgradingEnabled": "every session is known to the whole ensemble",
 }
-"""Switches that are off here. Clients get an error, or more than they asked for."""
+"""Switches that are always off here. That is safe: a client gets an error, or more than it has asked for."""
 
 _MUTUAL_TLS: Final = "Members authenticate each other by certificates only. Set sslQuorum=true instead."
 _ONE_PROTOCOL: Final = "A port takes either TLS or plain connections."
@@ -71,6 +64,7 @@ REFUSED_IF_ON: Final[Mapping[str, str]] = {
     "ssl.quorum.crl": _NO_REVOCATION,
     "ssl.quorum.ocsp": _NO_REVOCATION,
 }
+"""Switches that are always off here, and whose effect an operator who turns them on would rely on."""
 
 REFUSED: Final[Mapping[str, str]] = {
     r"(group|weight)\..*|oraclePath": "Every voter has one vote, and a majority decides. Remove this key.",
@@ -81,7 +75,7 @@ REFUSED: Final[Mapping[str, str]] = {
     r"ssl\.(quorum\.)?context\.supplier\.class": "Java classes cannot be loaded. Remove this key.",
     r"znode\.container\.maxNeverUsedIntervalMs": "A container that never had a child stays. Remove this key.",
 }
-"""By a pattern of the key."""
+"""The keys that are refused whatever their value. Each entry has a pattern of keys, and the reason."""
 
 ONLY_VALUE: Final[Mapping[str, str]] = {
     "DigestAuthenticationProvider.enabled": "true",
@@ -89,108 +83,23 @@ ONLY_VALUE: Final[Mapping[str, str]] = {
     "ssl.authProvider": "x509",
     "sasl.serverconfig": "Server",
 }
+"""The keys that are accepted only with Apache's default, and that value."""
 
 ONLY_IN_FILE: Final = re.compile(
     r"data(Log)?Dir|(secureC|c)lientPort(Address)?|tickTime|maxClientCnxns|(min|max)SessionTimeout|server\..*|peerType"
     r"|dynamicConfigFile|quorumListenOnAllIPs|standaloneEnabled|sslQuorum|metricsProvider\..*"
 )
-"""Apache's server does not read these from system properties."""
+"""Matches the keys that Apache's server reads only from zoo.cfg, and not from system properties."""
 
 ABOUT_SECURITY: Final = re.compile(
     r"ssl|sasl|auth|acl|secur|super|jaas|kerberos|passw|^server\b", re.IGNORECASE
 )
 """An unknown key that matches is refused, and its value is not shown."""
 
-AUTH_PROVIDERS: Final = {
-    f"org.apache.zookeeper.server.auth.{name}AuthenticationProvider": name.lower()
-    for name in ("SASL", "X509", "Digest", "IP")
-}
-"""The scheme of each class."""
-
 
 def reason(table: Mapping[str, str], key: str) -> str | None:
-    """From a table of patterns."""
-    return next((why for pattern, why in table.items() if re.fullmatch(pattern, key)), None)
-
-
-def parse_number(text: str, lowest: int, highest: int = MAX_INT) -> int:
-    if not re.fullmatch(r"[+-]?[0-9]{1,19}", text) or not lowest <= int(text) <= highest:
-        raise ValueError(f"It must be a whole number from {lowest} to {highest}")
-    return int(text)
-
-
-def parse_java_number(text: str) -> int:
-    """As `Integer.decode`, but of any size: decimal, hexadecimal after 0x or #, octal after 0."""
-    match = re.fullmatch(r"([+-]?)(?:(?:0[xX]|#)([0-9a-fA-F]{1,99})|(0[0-7]{0,99})|([1-9][0-9]{0,99}))", text)
-    if match is None:
-        raise ValueError("It must be a number without a unit, as in 4194304 or 0x400000")
-    return int(match[1] + (match[2] or match[3] or match[4]), 16 if match[2] else 8 if match[3] else 10)
-
-
-def parse_switch(text: str) -> bool:
-    if text.lower() not in ("true", "false", "yes", "no"):
-        raise ValueError("It must be true or false")
-    return text.lower() in ("true", "yes")
-
-
-def parse_member_id(text: str) -> NodeId:
-    return NodeId(parse_number(text, 0))
-
-
-def parse_host(text: str) -> str:
-    try:
-        return parse_bind_address(f"{text}:0").host
-    except ValueError:
-        raise ValueError("It must be a host name or an address, without a port") from None
-
-
-def parse_is_observer(text: str) -> bool:
-    if text.lower() not in ("observer", "participant"):
-        raise ValueError("The role must be participant or observer")
-    return text.lower() == "observer"
-
-
-def parse_super_digest(text: str) -> str:
-    name, _, digest = text.rpartition(":")
-    if not name or not re.fullmatch(r"[A-Za-z0-9+/]{27}=", digest) or len(base64.b64decode(digest)) != 20:
-        raise ValueError(
-            "It must be NAME:HASH, not a password. HASH is the output of: "
-            "printf NAME:PASSWORD | openssl dgst -binary -sha1 | base64"
-        )
-    return text
-
-
-_SERVER: Final = re.compile(r"(\[[^\]]*\]|[^:\[\]]*):([^:]*):([^:]*)(?::([^:]*))?")
-_SERVER_FORM: Final = (
-    "It must be HOST:PORT:PORT[:observer][;[CLIENT_HOST:]CLIENT_PORT], as in zk1:2888:3888;2181. An IPv6 address is "
-    "written in brackets"
-)
-
-
-def parse_server(text: str) -> tuple[Server, Address | None]:
-    """The value of `server.N`, and the client address in it."""
-    if "|" in text:
-        raise ValueError("A member has one address; remove the others")
-    peers, *clients = (part.strip() for part in text.split(";"))
-    match = _SERVER.fullmatch(peers)
-    if match is None or not match[1] or len(clients) > 1:
-        raise ValueError(_SERVER_FORM)
-    address, election = (_with_port(f"{match[1]}:{port}") for port in (match[2], match[3]))
-    client = None
-    if any(clients):
-        client = _with_port(clients[0] if ":" in clients[0] else f"0.0.0.0:{clients[0]}")
-    server = Server(
-        host=address.host,
-        port=address.port,
-        election_port=election.port,
-        is_observer=match[4] is not None and parse_is_observer(match[4]),
-        client_address=None if client is None else str(client),
-    )
-    return server, client
-
-
-def _with_port(text: str) -> Address:
-    address = parse_bind_address(text)
-    if not address.port:
-        raise ValueError(f"{text} has port 0, which cannot be connected to")
-    return address
+    """Returns the reason beside the first pattern in the table that matches the key, or None."""
+    for pattern, why in table.items():
+        if re.fullmatch(pattern, key):
+            return why
+    return None

@@ -1,0 +1,226 @@
+"""Reads the keys that concern clients: their ports, session timeouts, authentication and limits (shell)."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from quorate.ensemble import four_letter_words
+from quorate.ensemble.config.key_reader import KeyReader, NumberKey, read_named_file
+from quorate.ensemble.config.values import parse_host, parse_java_number, parse_super_digest, parse_words
+from quorate.ensemble.limits import MAX_REQUEST_BYTES, ServerLimits
+from quorate.ensemble.settings import MemberSettings, Server
+from quorate.metadata.ids import NodeId
+from quorate.metadata.network.addresses import Address, is_wildcard
+from quorate.metadata.network.security import jaas
+from quorate.metadata.zookeeper.acls import SCHEMES
+from quorate.metadata.zookeeper.sessions import MAX_TIMEOUT_TICKS, MIN_TIMEOUT_TICKS
+from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
+
+JAAS_FILE: Final = "java.security.auth.login.config"
+LIMIT_KEYS: Final = {
+    "quorate.tree.max.bytes": NumberKey("tree_bytes", lowest=1024),
+    "quorate.watches.max.bytes": NumberKey("watch_bytes", lowest=1024),
+    "quorate.watches.connection.max.bytes": NumberKey("client_watch_bytes", lowest=1024),
+    "quorate.watches.max.events": NumberKey("transaction_events", lowest=1),
+}
+"""The keys that set a field of `ServerLimits`."""
+_MIN_REQUEST_BYTES: Final = 64
+"""With a lower limit hardly any client could connect: its first message has 45 bytes."""
+_MIN_TIMEOUT_MS: Final = 20
+_DEFAULT_TIMEOUT: Final = -1
+_SCHEME_NAMES: Final = ", ".join(sorted(SCHEMES))
+_AUTH_PROVIDERS: Final = {
+    f"org.apache.zookeeper.server.auth.{name}AuthenticationProvider": name.lower()
+    for name in ("SASL", "X509", "Digest", "IP")
+}
+"""The scheme that each of Apache's own providers offers, by the name of its class."""
+
+
+# ---- ports -------------------------------------------------------------------------------------------
+
+
+def read_addresses(
+    keys: KeyReader, member_id: NodeId, in_line: Address | None
+) -> tuple[Address | None, Address | None]:
+    """Returns the addresses of the plain and of the secure client port.
+
+    The plain one can also stand in the member's own server line (`in_line`). If both give it, they must agree, and a
+    host name replaces a wildcard.
+    """
+    plain = _read_address(keys, "clientPort")
+    secure = _read_address(keys, "secureClientPort")
+    if in_line is not None:
+        if plain is not None and _contradict(plain, in_line):
+            keys.problem("clientPort", f"It contradicts the client address {in_line} in server.{member_id}.")
+        if plain is None or is_wildcard(plain.host):
+            host = "" if is_wildcard(in_line.host) else in_line.host
+            plain = Address(host, in_line.port)
+    # After another problem, the port may only seem to be missing: it may stand in a line that could not be read.
+    if plain is None and secure is None and not keys.problems:
+        keys.problem("clientPort", "It is missing. Set it (usually 2181), or secureClientPort, or both.")
+    return plain, secure
+
+
+def _contradict(first: Address, second: Address) -> bool:
+    if first.port != second.port:
+        return True
+    return first.host != second.host and not is_wildcard(first.host) and not is_wildcard(second.host)
+
+
+def _read_address(keys: KeyReader, port_key: str) -> Address | None:
+    host_key = f"{port_key}Address"
+    host = keys.read(host_key, parse_host, "")
+    port = keys.read_number(port_key, 0, lowest=0, highest=65535)
+    if keys.is_given(port_key):
+        return Address(host, port)
+    if host:
+        keys.problem(host_key, f"It needs {port_key}.")
+    return None
+
+
+def read_whitelist(keys: KeyReader) -> frozenset[str]:
+    """Returns the four letter words that the member answers. `srvr` is always among them, as in ZooKeeper."""
+    key = "4lw.commands.whitelist"
+    words = set(keys.read(key, parse_words, ()))
+    not_offered = words - four_letter_words.OFFERED - {"*"}
+    if not_offered:
+        keys.warn(key, f"these words are not offered: {', '.join(sorted(not_offered)):.200}")
+    if "*" in words:
+        return four_letter_words.OFFERED
+    return four_letter_words.OFFERED & {"srvr", *words}
+
+
+# ---- sessions and limits -----------------------------------------------------------------------------
+
+
+def read_settings(keys: KeyReader, servers: Mapping[NodeId, Server], tick_ms: int) -> MemberSettings:
+    """Returns all that the member's state machine needs. The server lines were read before."""
+    min_timeout_ms, max_timeout_ms = _read_timeouts(keys, tick_ms)
+    sasl_users = keys.read(JAAS_FILE, _sasl_users, {}, on_error=keys.refuse)
+    super_users = _read_super_users(keys)
+    return MemberSettings(
+        servers=servers,
+        min_timeout_ms=min_timeout_ms,
+        max_timeout_ms=max_timeout_ms,
+        lifetime_check_ms=keys.read_number("znode.container.checkIntervalMs", 60_000, lowest=1),
+        super_digest=keys.read("DigestAuthenticationProvider.superDigest", parse_super_digest, None),
+        super_users=super_users,
+        sasl_users=sasl_users,
+        schemes=_read_schemes(keys, has_users=bool(sasl_users)),
+        required_schemes=_read_required_schemes(keys, has_users=bool(sasl_users)),
+        limits=ServerLimits(request_bytes=_read_request_bytes(keys), **keys.read_fields(LIMIT_KEYS)),
+    )
+
+
+def _read_timeouts(keys: KeyReader, tick_ms: int) -> tuple[int, int]:
+    """Returns the shortest and the longest session timeout. By default they are multiples of tickTime."""
+    min_ms = keys.read_number("minSessionTimeout", _DEFAULT_TIMEOUT, lowest=_DEFAULT_TIMEOUT)
+    max_ms = keys.read_number("maxSessionTimeout", _DEFAULT_TIMEOUT, lowest=_DEFAULT_TIMEOUT)
+    for key, timeout_ms in (("minSessionTimeout", min_ms), ("maxSessionTimeout", max_ms)):
+        if timeout_ms != _DEFAULT_TIMEOUT and timeout_ms < _MIN_TIMEOUT_MS:
+            keys.problem(key, f"It must be at least {_MIN_TIMEOUT_MS} (milliseconds), or -1 for the default.")
+    if min_ms == _DEFAULT_TIMEOUT:
+        min_ms = MIN_TIMEOUT_TICKS * tick_ms
+    if max_ms == _DEFAULT_TIMEOUT:
+        max_ms = MAX_TIMEOUT_TICKS * tick_ms
+    if min_ms > max_ms:
+        key = "maxSessionTimeout" if keys.is_given("maxSessionTimeout") else "minSessionTimeout"
+        keys.problem(key, f"The shortest session timeout, {min_ms} ms, is above the longest, {max_ms} ms.")
+    return min_ms, max_ms
+
+
+def _read_request_bytes(keys: KeyReader) -> int:
+    """Returns the size limit of a request.
+
+    A bad value only gets a warning, because Apache's server starts with its default if it cannot read the value.
+    """
+    key = "jute.maxbuffer"
+    text = keys.read_text(key)
+    if not text:
+        return JUTE_MAXBUFFER
+    try:
+        size = parse_java_number(text)
+        if size < _MIN_REQUEST_BYTES:
+            raise ValueError(f"It must be at least {_MIN_REQUEST_BYTES}")
+    except ValueError as error:
+        keys.warn(key, f"it is ignored, so a request has at most {JUTE_MAXBUFFER} bytes. {error}")
+        return JUTE_MAXBUFFER
+    if size > MAX_REQUEST_BYTES:
+        keys.warn(key, f"it is above the limit, so a request has at most {MAX_REQUEST_BYTES} bytes (11 MiB)")
+        return MAX_REQUEST_BYTES
+    return size
+
+
+# ---- authentication ----------------------------------------------------------------------------------
+
+
+def _sasl_users(value: str) -> Mapping[str, str]:
+    """Returns the password of each user in the JAAS file that the value names."""
+    return jaas.digest_users(read_named_file(value))
+
+
+def _read_super_users(keys: KeyReader) -> frozenset[tuple[str, str]]:
+    """Returns the scheme and the id of each SASL user and certificate that has all permissions."""
+    identities = [("sasl", keys.read(key, str, "")) for key in keys.matching(r"superUser(\..*)?")]
+    identities.append(("x509", keys.read("X509AuthenticationProvider.superUser", str, "")))
+    return frozenset((scheme, name) for scheme, name in identities if name)
+
+
+def _read_schemes(keys: KeyReader, *, has_users: bool) -> frozenset[str]:
+    """Returns the schemes that a new ACL may name: those with which a client can authenticate here.
+
+    ZooKeeper refuses an ACL of any other scheme too, because nobody could use its znode.
+    """
+    schemes = {"digest", "ip"}
+    if has_users:
+        schemes.add("sasl")
+    if keys.is_given("secureClientPort"):
+        schemes.add("x509")
+    for key in keys.matching(r"authProvider\..*"):
+        class_name = keys.read(key, str, None)
+        if class_name in _AUTH_PROVIDERS:
+            schemes.add(_AUTH_PROVIDERS[class_name])
+        elif class_name is not None:
+            keys.refuse(key, f"Java classes cannot be loaded. The schemes {_SCHEME_NAMES} are built in.")
+    _check_acls_are_not_skipped(keys)
+    return frozenset(schemes)
+
+
+def _check_acls_are_not_skipped(keys: KeyReader) -> None:
+    value = keys.read("skipACL", str, "no")
+    if value == "yes":
+        why = "ACLs are always checked. Use DigestAuthenticationProvider.superDigest for an administrator."
+        keys.refuse("skipACL", why)
+    elif value.lower() not in ("no", "false"):
+        keys.ignore(
+            "skipACL", "ACLs are always checked, and Apache's server skips them only for the value yes"
+        )
+
+
+def _read_required_schemes(keys: KeyReader, *, has_users: bool) -> frozenset[str]:
+    """Returns the schemes of which a client needs an identity, or an empty set if it needs none.
+
+    The keys `enforce.auth.*` can name any schemes. Two older keys can require only SASL.
+    """
+    key = "enforce.auth.schemes"
+    is_enforced = keys.read_switch("enforce.auth.enabled")
+    schemes = frozenset(keys.read(key, parse_words, ()))
+    older_scheme: str = keys.read("requireClientAuthScheme", str, "")
+    requires_sasl = keys.read_switch("sessionRequireClientSASLAuth")
+    if requires_sasl or older_scheme:
+        if is_enforced and schemes != {"sasl"}:
+            keys.problem(key, "It contradicts the key that requires SASL. Remove one of them.")
+        if older_scheme not in ("", "sasl"):
+            keys.problem("requireClientAuthScheme", "Only sasl is offered; use enforce.auth.schemes.")
+        key = "sessionRequireClientSASLAuth"  # a problem below is then reported for this key
+        schemes = frozenset({"sasl"})
+    elif not is_enforced:
+        if schemes:
+            keys.ignore(key, "enforce.auth.enabled is not true")
+        return frozenset()
+    if not schemes or not schemes <= SCHEMES:
+        keys.problem(key, f"With enforce.auth.enabled, it must be one or more of {_SCHEME_NAMES}.")
+    elif schemes == {"sasl"} and not has_users and JAAS_FILE not in keys.problems:
+        keys.problem(
+            key, f"No client could log in. Set {JAAS_FILE} to a file whose Server section has users."
+        )
+    return schemes
