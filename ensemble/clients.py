@@ -1,4 +1,13 @@
-"""The client ports of a member: accepts connections, reads their frames, answers four letter words (shell)."""
+"""The client ports of a member: they accept connections, read their frames, and answer four letter words (shell).
+
+Each connection has one task, which takes these steps:
+
+    1. TLS, on the secure port
+    2. the first message: a four letter word is answered here, and a connect request goes to the member
+    3. every later frame goes to the member, until the connection has so many requests that it must wait
+
+This module decides only which connections are admitted. The member answers requests, and `sockets` sends the answers.
+"""
 
 import platform
 import ssl
@@ -35,10 +44,13 @@ from quorate.metadata.zookeeper.acls import Identity
 from quorate.metadata.zookeeper.messages import read_connect
 
 _CONNECT_S: Final = 10.0
-"""Timeout for TLS and the first message of a connection."""
+"""The time in which a new connection must finish TLS and send its first message."""
 _CONNECT_BYTES: Final = 1024
-"""Limit of that message, which has 45 bytes."""
+"""The size limit of that message, which usually has 45 bytes."""
+_PREFIX_BYTES: Final = 4
+"""A connection begins with the length of its first message, or with a four letter word in the length's place."""
 _ACCEPTED_AT_ONCE: Final = 64
+"""After accepting this many waiting connections, the task lets the others run."""
 _BUFFERS_FULL: Final = (
     "the connection with the fullest buffers was closed, because all buffers exceed the limit"
 )
@@ -47,40 +59,47 @@ _INVALID_INPUT: Final = "a connection was closed after invalid input"
 
 
 class _Started(NamedTuple):
+    """The parts that exist only once the member has opened its log."""
+
     member: Member
     node: RaftNode
     rivals: Rivals
 
 
 def is_current(node: RaftNode) -> bool:
-    """Whether it fetches from a leader that responds, and its tree is not far behind that leader's."""
-    checks = node.readiness()
-    has_stopped_fetching = checks["disk"] is not None and node.flush_overdue_ms is None and not node.leads
+    """Tells whether the node fetches from a leader that responds, and its tree is not far behind that leader's."""
+    checks = node.readiness()  # each has the reason why it fails, or None
+    # The check of the disk fails for a slow flush, and for lack of space. Only the second stops a follower's fetches.
+    lacks_space = checks["disk"] is not None and node.flush_overdue_ms is None
+    has_stopped_fetching = lacks_space and not node.leads
     return checks["quorum"] is None and checks["metadata"] is None and not has_stopped_fetching
 
 
 class ClientPorts:
-    """All connections of clients. Until `attach` it answers only four letter words, and closes the others."""
+    """All connections of clients. Until `attach` it answers only four letter words, and closes other connections."""
 
     def __init__(self, config: MemberConfig, warnings: RateLimitedWarnings, *, reserved: int = 0) -> None:
-        """`reserved`: the connections of the process that clients do not get."""
+        """`reserved` is the number of the process's connections that clients must leave free."""
         self.buffers: Final = BufferBudget(config.settings.limits, self._closed_for_buffers)
         self.why_waiting: str | None = None
         """The reason that `srvr` gives until `attach`."""
-        self._config, self._warnings = config, warnings
+        self._config = config
+        self._warnings = warnings
         self._started: _Started | None = None
         self._ports = {"clientPort": -1, "secureClientPort": -1}
+        """The numbers of the open ports, as the word `conf` reports them."""
         self._sockets: dict[Connection, ClientSocket] = {}
         self._silent: dict[ClientSocket, None] = {}
-        """Those that have not sent their first message, the oldest first."""
+        """The sockets that have not sent their first message, the oldest first. The dictionary is an ordered set."""
         self._by_host: Counter[str] = Counter()
+        """The number of `_sockets` from each client address."""
         self._max_per_host = config.max_connections_per_host
         self._max_connections = max(1, connection_budget().connections - reserved)
         if config.max_connections > 0:
             self._max_connections = min(self._max_connections, config.max_connections)
 
     def attach(self, member: Member, node: RaftNode, rivals: Rivals) -> None:
-        """Its clients are passed to this member from now on."""
+        """Passes clients to this member from now on."""
         self._started = _Started(member, node, rivals)
 
     @property
@@ -89,15 +108,14 @@ class ClientPorts:
 
     @property
     def mode(self) -> Mode | None:
-        """None: the member does not serve."""
+        """The role that `srvr` reports, or None if the member does not serve."""
         if self._started is None:
             return None
-        member, node, _ = self._started
-        return (
-            _mode(self._config, node)
-            if member.is_serving and member.has_leader and is_current(node)
-            else None
-        )
+        member = self._started.member
+        node = self._started.node
+        if member.is_serving and member.has_leader and is_current(node):
+            return _mode(self._config, node)
+        return None
 
     async def serve(
         self,
@@ -107,51 +125,70 @@ class ClientPorts:
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         """Serves one port until cancelled."""
+        port_key = "clientPort" if tls is None else "secureClientPort"
         async with trio.open_nursery() as nursery:
             for source in sources:
-                self._ports["secureClientPort" if tls else "clientPort"] = source.socket.getsockname()[1]
+                _host, port, *_ = source.socket.getsockname()
+                self._ports[port_key] = port
                 nursery.start_soon(self._accept, source, tls, nursery)
             task_status.started()
 
     async def _accept(
         self, source: trio.SocketListener, tls: Callable[[], ssl.SSLContext] | None, nursery: trio.Nursery
     ) -> None:
+        """Waits for a connection, and then also takes those that wait behind it, so that a burst needs few turns."""
         async with source:
             while True:
-                stream: trio.SocketStream | None = await accept(source, self._warnings)
-                room = _ACCEPTED_AT_ONCE
-                while stream is not None:
-                    if (socket := self._admit(stream, nursery)) is None:
-                        close_now(stream, nursery)
-                    else:
-                        nursery.start_soon(self._serve_connection, socket, tls)
-                    stream = accept_now(source) if (room := room - 1) else None
+                first = await accept(source, self._warnings)
+                self._start_connection(first, tls, nursery)
+                for _ in range(_ACCEPTED_AT_ONCE - 1):
+                    stream = accept_now(source)
+                    if stream is None:
+                        break
+                    self._start_connection(stream, tls, nursery)
+
+    def _start_connection(
+        self, stream: trio.SocketStream, tls: Callable[[], ssl.SSLContext] | None, nursery: trio.Nursery
+    ) -> None:
+        socket = self._admit(stream, nursery)
+        if socket is None:
+            close_now(stream, nursery)
+        else:
+            nursery.start_soon(self._serve_connection, socket, tls)
 
     def _admit(self, stream: trio.SocketStream, nursery: trio.Nursery) -> ClientSocket | None:
-        """A full member closes the oldest connection that has sent nothing, or else refuses this one."""
+        """Registers a new connection, or returns None if it is refused.
+
+        At the limit of connections, it closes the oldest one that has sent nothing. So idle sockets cannot keep
+        clients out.
+        """
         try:
-            host, port = stream.socket.getpeername()[:2]
+            host, port, *_ = stream.socket.getpeername()
         except OSError:
-            return None  # disconnected already
-        host = host.removeprefix("::ffff:") if "." in host else host
-        if 0 < self._max_per_host <= self._by_host[host]:
+            return None  # the client has disconnected already
+        if "." in host:
+            host = host.removeprefix("::ffff:")  # an IPv4 client on a socket for IPv6
+        if self._max_per_host > 0 and self._by_host[host] >= self._max_per_host:
             self._warnings.warn(_TOO_MANY_OF_HOST, client=host, limit=self._max_per_host)
             return None
         if len(self._sockets) >= self._max_connections:
-            oldest = next(iter(self._silent), None)
-            self._warnings.warn(TOO_MANY if oldest is None else DISPLACED, limit=self._max_connections)
-            if oldest is None:
+            if not self._silent:
+                self._warnings.warn(TOO_MANY, limit=self._max_connections)
                 return None
+            self._warnings.warn(DISPLACED, limit=self._max_connections)
+            oldest = next(iter(self._silent))
             del self._silent[oldest]
             oldest.abort()
         socket = ClientSocket(stream, host, port, self.buffers, partial(self._start_writer, nursery))
-        self._sockets[socket.connection], self._silent[socket] = socket, None
+        self._sockets[socket.connection] = socket
+        self._silent[socket] = None
         self._by_host[host] += 1
         return socket
 
     def _start_writer(self, nursery: trio.Nursery, socket: ClientSocket) -> None:
+        """Starts a task for what the socket could not send at once. Most connections never need one."""
         if self._started is None:
-            socket.abort()  # it does not even take the short response to a probe
+            socket.abort()  # this client does not even read the short response to a four letter word
         else:
             nursery.start_soon(socket.run_writer, self._started.member)
 
@@ -159,7 +196,8 @@ class ClientPorts:
         connection = socket.connection
         try:
             with socket.reading:
-                if member := await self._open(socket, tls):
+                member = await self._open(socket, tls)
+                if member is not None:
                     await _read_requests(member, socket)
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             pass
@@ -182,7 +220,7 @@ class ClientPorts:
                     del self._by_host[socket.host]
 
     async def _open(self, socket: ClientSocket, tls: Callable[[], ssl.SSLContext] | None) -> Member | None:
-        """The member that has got its connect request. None: the connection is to be closed."""
+        """Takes steps 1 and 2. Returns the member that has got the connect request, or None to close the connection."""
         message = None
         with trio.move_on_after(_CONNECT_S):
             if tls is not None:
@@ -197,22 +235,27 @@ class ClientPorts:
         return self._started.member
 
     async def _first_message(self, socket: ClientSocket) -> bytes | None:
-        """None after a disconnect, or after the response to a four letter word."""
+        """Returns the connect request. It returns None after a disconnect, or after answering a four letter word."""
         frames = socket.frames
-        while frames.size < 4:
-            if not await _receive(socket):
+        while frames.size < _PREFIX_BYTES:
+            is_open = await _receive(socket)
+            if not is_open:
                 return None
-        data = frames.rest()
-        if data[:4] in four_letter_words.WORDS:
-            socket.send(self._answer_word(data[:4].decode()).encode())
+        data = frames.rest()  # this empties the buffer
+        prefix = data[:_PREFIX_BYTES]
+        if prefix in four_letter_words.WORDS:
+            socket.send(self._answer_word(prefix.decode()).encode())
             return None
-        if int.from_bytes(data[:4], "big") > _CONNECT_BYTES:
-            raise RemoteProtocolError(f"{data[:4]!r} begins neither a connect request nor a four letter word")
+        if int.from_bytes(prefix, "big") > _CONNECT_BYTES:
+            raise RemoteProtocolError(f"{prefix!r} begins neither a connect request nor a four letter word")
         frames.feed(data)
-        while (message := frames.next_frame()) is None:
-            if not await _receive(socket):
+        while True:
+            message = frames.next_frame()
+            if message is not None:
+                return message
+            is_open = await _receive(socket)
+            if not is_open:
                 return None
-        return message
 
     def _answer_word(self, word: str) -> str:
         environment = {"host.name": platform.node(), "python.version": platform.python_version()}
@@ -221,11 +264,13 @@ class ClientPorts:
     def _status(self) -> Status | NotServing:
         if self._started is None:
             return NotServing(self.why_waiting)
-        config, (member, node, rivals) = self._config, self._started
-        if (mode := self.mode) is None:
-            return NotServing(rivals.problem)
+        mode = self.mode
+        if mode is None:
+            return NotServing(self._started.rivals.problem)
+        config = self._config
+        node = self._started.node
         return Status(
-            member=member,
+            member=self._started.member,
             mode=mode,
             connections=self._sockets.keys(),
             flush_overdue_ms=node.flush_overdue_ms,
@@ -241,7 +286,11 @@ class ClientPorts:
 
 
 def _mode(config: MemberConfig, node: RaftNode) -> Mode | None:
-    """None while a participant joins the voters: scripts take any mode as the sign to restart the next member."""
+    """Returns the member's role.
+
+    A participant has none until it has joined the voters, because scripts take any mode as the sign to restart the
+    next member.
+    """
     if node.leads:
         return "standalone" if len(config.settings.servers) <= 1 else "leader"
     if node.readiness()["voter"] is None:
@@ -250,6 +299,7 @@ def _mode(config: MemberConfig, node: RaftNode) -> Mode | None:
 
 
 def _configuration(config: MemberConfig, mode: Mode) -> dict[str, object]:
+    """Returns the values that the word `conf` reports, under the names that Apache's server gives them."""
     values: dict[str, object] = {
         "dataDir": (config.data_dir or config.directory).absolute(),
         "dataLogDir": config.directory.absolute(),
@@ -261,43 +311,56 @@ def _configuration(config: MemberConfig, mode: Mode) -> dict[str, object]:
     }
     if mode != "standalone":
         own = config.settings.servers[config.member_id]
-        values.update(electionPort=own.election_port, quorumPort=own.port, peerType=int(mode == "observer"))
+        values["electionPort"] = own.election_port
+        values["quorumPort"] = own.port
+        values["peerType"] = 1 if mode == "observer" else 0
     return values
 
 
 async def _read_requests(member: Member, socket: ClientSocket) -> None:
-    take = partial(_take, member, socket)
-    take(b"")  # what has arrived with the first message
-    while True:
+    """Takes step 3, until the client disconnects."""
+    on_data = partial(_pass_frames, member, socket)
+    on_data(b"")  # requests may have arrived together with the first message
+    is_open = True
+    while is_open:
         await socket.wait_while_full()
-        if not await socket.direct.feed(take):
-            return
+        is_open = await socket.direct.feed(on_data)
 
 
-def _take(member: Member, socket: ClientSocket, data: bytes) -> bool:
-    """False: the connection is full."""
-    frames, received = socket.frames, []
+def _pass_frames(member: Member, socket: ClientSocket, data: bytes) -> bool:
+    """Adds received bytes to the buffer, and passes each complete frame to the member.
+
+    Returns:
+        True if reading may go on, and False if the connection has so many requests that it must wait.
+    """
+    frames = socket.frames
     frames.feed(data)
+    complete = []
     try:
-        while frames.size and (frame := frames.next_frame()) is not None:
-            received.append(frame)
+        while frames.size:
+            frame = frames.next_frame()
+            if frame is None:
+                break
+            complete.append(frame)
     except RemoteProtocolError as error:
         raise RemoteProtocolError(f"{error}; jute.maxbuffer sets the limit of a request") from None
-    finally:  # also the requests before an invalid length
-        if data or received:
-            member.receive(socket.connection, received)
+    finally:
+        # The requests before an invalid length are still carried out. A part of a frame shows that the client is
+        # alive, so the member is told of it too.
+        if data or complete:
+            member.receive(socket.connection, complete)
     socket.count_buffers()
     return not socket.connection.is_full
 
 
 async def _handshake(stream: TlsStream) -> tuple[Identity, ...]:
-    """The subject of the client's certificate, if it has one, as Java writes it."""
+    """Does the TLS handshake. Returns the subject of the client's certificate as its identity, if it has one."""
     try:
         await stream.do_handshake()
         name = stream.client_name()
     except trio.BrokenResourceError as error:
         if not isinstance(error.__cause__, ssl.SSLError) or isinstance(error.__cause__, ssl.SSLEOFError):
-            raise
+            raise  # the client has only disconnected, which is not worth a warning
         raise RemoteProtocolError(f"TLS failed: {explain_handshake(error)}") from None
     except ValueError as error:
         raise RemoteProtocolError(f"the subject of the certificate cannot be read: {error}") from None
@@ -305,6 +368,7 @@ async def _handshake(stream: TlsStream) -> tuple[Identity, ...]:
 
 
 async def _receive(socket: ClientSocket) -> bool:
+    """Reads once from the socket into its buffer. Returns False if the client has disconnected."""
     data = await socket.direct.read()
     socket.frames.feed(data)
     return bool(data)
