@@ -1,7 +1,7 @@
 """ActiveController: the pure state machine of every controller node, active or standby.
 
-`step(event, now_ms) -> ControllerEffects`, `next_deadline()`. A standby follows the log (`committed`) and rejects
-requests. The active controller handles them:
+Its caller passes each event to `step`, executes the effects that it returns, and gives it a turn at `next_deadline`.
+A standby follows the log (`image.committed`) and rejects requests. The active controller handles them:
 
     Submitted ─▶ queue ──Turn──▶ handler(context) ─▶ records ─▶ replay on the newest image ─▶ open batch ─▶ append
                                                      response ─▶ purgatory ──Committed──▶ client
@@ -13,17 +13,18 @@ nothing get their response at once.
 A request that would make a turn long runs in a worker thread, and the queue waits for it (`long_request`). Short
 requests of other connections go first, so they wait for one long request at most.
 
-On loss of leadership the uncommitted state is dropped; responses whose records were appended wait until the next
-leader commits or replaces these (`purgatory`). `faults` has the table of errors and their consequences.
+All uncommitted state belongs to one `Leadership`, which is dropped when the leadership is lost. Responses whose records
+were appended then wait until the next leader commits or replaces these (`purgatory`). `faults` has the table of errors
+and their consequences.
 """
 
 import random
 from collections.abc import Iterator, Mapping
-from functools import cached_property, partial
-from typing import Any, Final, NamedTuple, assert_never
+from functools import partial
+from typing import Final, NamedTuple, assert_never
 
 from quorate.controller.config import ControllerConfig
-from quorate.controller.engine.activation import activate, is_new
+from quorate.controller.engine.activation import is_new
 from quorate.controller.engine.counters import Counters
 from quorate.controller.engine.events import (
     NOTHING,
@@ -39,46 +40,36 @@ from quorate.controller.engine.events import (
     Turn,
 )
 from quorate.controller.engine.faults import Situation, rejection
-from quorate.controller.engine.held_registrations import HeldRegistrations
+from quorate.controller.engine.leadership import Leadership
 from quorate.controller.engine.limits import DEFAULT_LIMITS, EngineLimits
-from quorate.controller.engine.long_request import LongRequest, Prepared
-from quorate.controller.engine.operations import Handled, Operations, Outcome
+from quorate.controller.engine.long_request import LongRequest
+from quorate.controller.engine.operations import Outcome
 from quorate.controller.engine.purgatory import Parked, Purgatory
-from quorate.controller.engine.rejected_brokers import RejectedBrokers
-from quorate.controller.engine.requests import OutboundResponse, OwnOperation, PendingRequest
-from quorate.controller.engine.sessions import NOTHING_READ, BrokerSessions
-from quorate.controller.engine.uncommitted import RecordGroup, UncommittedState
+from quorate.controller.engine.requests import OutboundResponse, PendingRequest
+from quorate.controller.engine.sessions import BrokerSessions
+from quorate.controller.engine.uncommitted import UncommittedState
 from quorate.controller.handlers import heartbeats, migration_guard
-from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.policy_checks import NO_POLICIES, Policies
-from quorate.controller.handlers.registration import has_address_of
-from quorate.controller.handlers.result import ControllerResult
-from quorate.controller.handlers.table import HANDLERS
 from quorate.metadata.errors import ErrorCode, RequestRejected, check
 from quorate.metadata.ids import Epoch, Offset
 from quorate.metadata.image.committed import CommittedImage, PendingBatch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.kafka_runs import RecentBatches
 from quorate.metadata.protocol.brokers import (
-    AlterPartitionRequest,
     BrokerHeartbeatRequest,
-    BrokerRegistrationRequest,
 )
-from quorate.metadata.protocol.topics import ElectLeadersRequest
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED, describe_level
-from quorate.metadata.server.shared_ids import first_address, shared_ids
+from quorate.metadata.server.shared_ids import first_address
 
 LATE_MS: Final = 500
 """A turn this much later than its deadline means that the process was paused or overloaded."""
 _REJECTED_PER_UNIT: Final = 10
-"""The elements of an error response that cost as much as one record."""
+"""So many elements of an error response cost as much as one record."""
 _WATCH_MS: Final = 100
 """The interval of turns while a long request runs. They notice expired sessions, and pauses of the process."""
-_OF_RETURN: Final = (AlterPartitionRequest, ElectLeadersRequest)
-_IN_DUAL_WRITE: Final = "Until the migration is finalized, all metadata is also written to ZooKeeper. There"
 
 
 class _MissedDeadline(NamedTuple):
@@ -87,140 +78,6 @@ class _MissedDeadline(NamedTuple):
     due_ms: int
     last_step_ms: int
     """The last time before that at which this process is known to have run."""
-
-
-class _Leadership(Operations[UncommittedState]):
-    """State that exists only while this node is the active controller."""
-
-    activated = False
-    idle_until_ms = 0
-    """No task is due before this time. Each full turn sets it; heartbeats only postpone tasks, or reset it."""
-    running: LongRequest | None = None
-    """The first request of the queue, while a worker thread has it."""
-    long_requests_wait_until_ms = 0
-    """During a failover long requests get half of the time at most."""
-
-    @cached_property
-    def refused(self) -> RejectedBrokers:
-        return RejectedBrokers()
-
-    @cached_property
-    def held(self) -> HeldRegistrations:
-        return HeldRegistrations()
-
-    def activate(
-        self, bootstrap: tuple[AnyDataRecord, ...], transaction_open: bool, outcome: Outcome
-    ) -> None:
-        """Runs first: records that are written into a former leader's open transaction would be aborted with it."""
-        context = self.context(outcome.now_ms, outcome.wall_ms)
-        result = activate(context, bootstrap, transaction_open)
-        deltas = self.uncommitted.add(result.records, atomic=result.atomic, wall_ms=outcome.wall_ms)
-        self._follow(result, deltas, outcome)
-        self.activated = True
-        outcome.warnings += shared_ids(self.uncommitted.image.cluster, self.voters.last, ()).values()
-
-    def _handle(self, context: Context, request: Any) -> Handled:
-        if isinstance(request, OwnOperation):
-            if request.epoch != self.epoch:
-                raise rejection(Situation.NOT_ACTIVE, f"{request.name} belongs to epoch {request.epoch}.")
-            result = request.run(context)
-            if request.changes_partitions:
-                self._check_partitions(context.image)
-        else:
-            result = _run_handler(context, request)
-        groups = self._prepare(context, request, result)
-        return result, self.uncommitted.add_groups(groups, context.wall_ms)
-
-    def _prepare(self, context: Context, request: Any, result: ControllerResult[Any]) -> list[RecordGroup]:
-        """Replays and encodes the records. During a migration, ZooKeeper must be able to hold them too."""
-        groups = self.uncommitted.prepare(result.records, atomic=result.atomic, wall_ms=context.wall_ms)
-        if migration_guard.is_dual_written(context.image, request) and not isinstance(request, OwnOperation):
-            # Slow to import. A controller that migrates has done so at its start.
-            from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, reject_unwritable
-
-            limits = ZnodeLimits(context.config.password_encoder_secret, context.config.jute_maxbuffer)
-            for one in groups:
-                reject_unwritable(
-                    one.delta.image, one.image, one.delta.changes(), limits=limits, when=_IN_DUAL_WRITE
-                )
-        return groups
-
-    def costs_at_most(self, limit: int, pending: PendingRequest) -> bool:
-        return self.cost(pending) <= limit
-
-    def may_start(self, long_request: Any, now_ms: int) -> bool:
-        """Tasks wait for a long request. New leaders never wait for the requests that bring a broker back."""
-        if self.tasks.is_moving_leaders and isinstance(long_request, _OF_RETURN):
-            return False
-        return not self.tasks.is_failing_over or now_ms >= self.long_requests_wait_until_ms
-
-    def start_long_request(self, outcome: Outcome) -> None:
-        """Leaves the first request of the queue to a worker thread."""
-        pending = self.queue.first
-        context = self.context(outcome.now_ms, outcome.wall_ms, pending)
-
-        def prepare() -> Prepared:
-            result = _run_handler(context, pending.request)
-            return result, self._prepare(context, pending.request, result)
-
-        self.running = LongRequest(context, prepare)
-
-    def tasks_wait(self, now_ms: int) -> bool:
-        """Whether tasks wait for a long request, because their records would make its result obsolete."""
-        running = self.running
-        if running is None or running.is_done or running.context.next_offset != self.uncommitted.next_offset:
-            return False
-        expiry_ms = self.sessions.next_expiry_ms()
-        return expiry_ms is None or now_ms < expiry_ms
-
-    def finish_long_request(
-        self, done: LongRequest, outcome: Outcome
-    ) -> tuple[PendingRequest, OutboundResponse] | None:
-        """Adds its records as batches of their own. None: other records were appended meanwhile; it runs again."""
-        self.running, context = None, done.context
-        self.long_requests_wait_until_ms = 2 * outcome.now_ms - context.now_ms
-        if context.next_offset != self.uncommitted.next_offset:
-            return None
-
-        def add(_context: Context, _request: Any) -> Handled:
-            result, groups = done.result()
-            return result, self.uncommitted.add_groups(groups, context.wall_ms)
-
-        pending = self.queue.popleft()
-        outbound = self._conclude(pending, context, add, outcome)
-        self.uncommitted.seal(context.wall_ms)  # the time in the provenance of its images
-        return pending, outbound
-
-    def _on_accepted(self, pending: PendingRequest, response: Any, outcome: Outcome) -> None:
-        request, now_ms = pending.request, outcome.now_ms
-        if isinstance(request, BrokerHeartbeatRequest):
-            self.tasks.directories_reported(
-                request.broker_id, request.offline_log_dirs, self.uncommitted.image
-            )
-            # A broker in controlled shutdown leads no partitions from this offset on.
-            if self.sessions.are_partitions_done(request.broker_id):
-                self.sessions.partitions_done(request.broker_id, self.uncommitted.next_offset - 1, now_ms)
-        elif isinstance(request, BrokerRegistrationRequest) and self.sessions.touch(
-            request.broker_id, response.broker_epoch, NOTHING_READ, now_ms, pending.connected
-        ):
-            self.refused.accepted(request.broker_id)
-
-    def _on_rejected(self, request: Any, error: RequestRejected, outcome: Outcome) -> None:
-        if not isinstance(request, BrokerRegistrationRequest):
-            return
-        broker_id = request.broker_id
-        known = self.uncommitted.image.cluster.broker(broker_id)
-        if known is not None and error.code is ErrorCode.duplicate_broker_registration:
-            self.sessions.note_duplicate(broker_id, same_address=has_address_of(request, known))
-        address = first_address(request.listeners)
-        if self.refused.add(broker_id, address, error.message, outcome.now_ms):
-            outcome.warnings.append(error.message)
-
-
-def _run_handler(context: Context, request: Any) -> ControllerResult[Any]:
-    if (why := migration_guard.rejection_reason(context.image, request)) is not None:
-        raise RequestRejected(ErrorCode.not_controller, why)
-    return HANDLERS[type(request)](context, request)
 
 
 class ActiveController:
@@ -236,7 +93,7 @@ class ActiveController:
         has_worker: bool = False,
         limits: EngineLimits = DEFAULT_LIMITS,
     ) -> None:
-        """`has_worker`: whether the caller executes `ControllerEffects.run`; if not, all requests run in turns."""
+        """With `has_worker`, the caller executes `ControllerEffects.run`. Without it, all requests run in turns."""
         self._has_worker = has_worker
         self._limits = limits
         self._policies = policies
@@ -246,13 +103,17 @@ class ActiveController:
         self._cluster_id = cluster_id
         self._rng = rng
         self._bootstrap: tuple[AnyDataRecord, ...] = ()
+        """The records that the first active controller of a new cluster writes."""
         self._committed = CommittedImage()
         self._purgatory = Purgatory()
         self._leader = LeaderAndEpoch(Epoch(0))
-        self._leadership: _Leadership | None = None
+        self._leadership: Leadership | None = None
+        """It is None on a standby."""
         self._now_ms = 0
+        """The time of the last step. Invariant: it never goes back."""
         self._last_turn_ms = 0
         self._missed: _MissedDeadline | None = None
+        """A deadline that has passed without a turn. The next turn finds out how late it is."""
 
     # ---- properties ----------------------------------------------------------------------------------------
 
@@ -283,12 +144,12 @@ class ActiveController:
 
     @property
     def refused_brokers(self) -> Mapping[int, str]:
-        """The reason by broker id, for brokers that still try to register."""
+        """The reason for refusing each broker that still tries to register, by its id."""
         return {} if self._leadership is None else self._leadership.refused.recent(self._now_ms)
 
     @property
     def sessions(self) -> BrokerSessions | None:
-        """None on a standby."""
+        """The sessions of the brokers, or None on a standby."""
         return None if self._leadership is None else self._leadership.sessions
 
     @property
@@ -300,14 +161,15 @@ class ActiveController:
         return len(self._purgatory)
 
     def next_deadline(self) -> int | None:
-        """When the next Turn is due without another event. A much later Turn counts as a pause of this process."""
+        """Returns when a Turn is due if no other event comes. A much later Turn counts as a pause of this process."""
         unresolved_ms = self._purgatory.next_deadline_ms()
         leadership = self._leadership
         if leadership is None:
             return unresolved_ms
         if leadership.running is not None and not leadership.running.is_done:
-            is_failing_over = leadership.tasks.is_failing_over and not leadership.tasks_wait(self._now_ms)
-            return self._now_ms + (1 if is_failing_over else _WATCH_MS)
+            if leadership.tasks.is_failing_over and not leadership.tasks_wait(self._now_ms):
+                return self._now_ms + 1  # the slices of a failover go on beside the long request
+            return self._now_ms + _WATCH_MS
         if leadership.queue or not leadership.activated:
             return self._now_ms
         if self._now_ms < leadership.idle_until_ms:
@@ -363,20 +225,21 @@ class ActiveController:
             if outbound is not None:
                 warnings = self._duplicate_warnings(leadership, pending, outbound, now_ms)
                 return ControllerEffects(responses=(outbound,), warnings=warnings)
-        config = self._config
-        if (
-            leadership.queue.is_full(config.max_queued_requests)
-            or len(self._purgatory) >= config.max_parked_requests
-        ):
+        is_queue_full = leadership.queue.is_full(self._config.max_queued_requests)
+        if is_queue_full or len(self._purgatory) >= self._config.max_parked_requests:
             self.counters.requests_over_limit += 1
             return ControllerEffects(responses=(pending.reject_for(Situation.TOO_BUSY),))
         leadership.queue.append(pending)
         return NOTHING
 
     def _on_heartbeat(
-        self, leadership: _Leadership, pending: PendingRequest, request: BrokerHeartbeatRequest, now_ms: int
+        self, leadership: Leadership, pending: PendingRequest, request: BrokerHeartbeatRequest, now_ms: int
     ) -> OutboundResponse | None:
-        """Extends the session. Responds at once if no record is needed and the broker's registration is committed."""
+        """Extends the broker's session, and responds at once if that is safe. Returns None if it has to queue.
+
+        It is safe if no record is needed and the broker's registration is committed. Otherwise the response could tell
+        the broker of a state that the next leader does not have.
+        """
         broker_id = request.broker_id
         leadership.sessions.touch(
             broker_id, request.broker_epoch, request.current_metadata_offset, now_ms, pending.connected
@@ -386,34 +249,33 @@ class ActiveController:
             return None
         context = leadership.context(now_ms, wall_ms=0, pending=pending)
         try:
-            found = heartbeats.assess(context, request)
+            assessment = heartbeats.assess(context, request)
         except RequestRejected as error:
             return pending.reject(error)
-        if found.writes:
+        if assessment.writes:
             return None
         if request.offline_log_dirs:
             leadership.tasks.directories_reported(broker_id, request.offline_log_dirs, context.image)
             leadership.idle_until_ms = 0
         self.counters.heartbeats_without_records += 1
-        return pending.respond(found.response)
+        return pending.respond(assessment.response)
 
     def _duplicate_warnings(
-        self, leadership: _Leadership, pending: PendingRequest, outbound: OutboundResponse, now_ms: int
+        self, leadership: Leadership, pending: PendingRequest, outbound: OutboundResponse, now_ms: int
     ) -> tuple[str, ...]:
         """Warns when a broker whose session expired, and whose id was registered by another process, is alive."""
-        heartbeat, holder = (
-            pending.request,
-            leadership.uncommitted.image.cluster.broker(pending.request.broker_id),
-        )
-        stale = outbound.response.error_code is ErrorCode.stale_broker_epoch
-        if not stale or holder is None or heartbeat.broker_epoch > holder.epoch:
+        heartbeat = pending.request
+        holder = leadership.uncommitted.image.cluster.broker(heartbeat.broker_id)
+        is_stale = outbound.response.error_code is ErrorCode.stale_broker_epoch
+        if not is_stale or holder is None or heartbeat.broker_epoch > holder.epoch:
             return ()
         why = (
             f"A process at {pending.client_host or 'an unknown address'} was broker {holder.id} until its session "
             f"expired, and is still alive. The id now belongs to the process at {first_address(holder.listeners)}. "
             "Stop one of them; an Apache Kafka broker must be restarted to register again."
         )
-        return (why,) if leadership.refused.add(holder.id, pending.client_host, why, now_ms) else ()
+        is_news = leadership.refused.add(holder.id, pending.client_host, why, now_ms)
+        return (why,) if is_news else ()
 
     def _leader_hint(self) -> str:
         if self._leader.leader_id in (None, self._config.node_id):
@@ -421,7 +283,7 @@ class ActiveController:
         return f"The active controller appears to be node {self._leader.leader_id}."
 
     def _has_nothing_to_do(self, now_ms: int) -> bool:
-        """True in three of four turns, because each Raft message causes a turn too."""
+        """Tells whether a turn can be skipped. Three of four can, because each Raft message causes a turn too."""
         leadership = self._leadership
         if leadership is None:
             return len(self._purgatory) == 0
@@ -432,37 +294,44 @@ class ActiveController:
     def _on_turn(self, turn: Turn, now_ms: int) -> ControllerEffects:
         outcome = Outcome(now_ms, turn.wall_ms)
         outcome.responses += self._purgatory.expire(now_ms)
-        leadership, missed, self._missed = self._leadership, self._missed, None
+        missed = self._missed
+        self._missed = None
+        leadership = self._leadership
         if leadership is None:
             return ControllerEffects(responses=tuple(outcome.responses))
         if missed is not None:
             self._extend_sessions(leadership, missed, outcome)
-        running, leadership.idle_until_ms = leadership.running, 0
+        running_before = leadership.running
+        leadership.idle_until_ms = 0
         try:
             batches = self._work(leadership, turn, outcome)
         except Exception as error:  # noqa: BLE001  the image may have records that will not be appended
             return self._resign(leadership, outcome, Fault("the controller's turn", error))
         if leadership.running is None:
-            leadership.idle_until_ms = self.next_deadline() or 0
+            deadline_ms = self.next_deadline()
+            leadership.idle_until_ms = 0 if deadline_ms is None else deadline_ms
+        started = None if leadership.running is running_before else leadership.running
         return ControllerEffects(
             append=batches,
             responses=tuple(outcome.responses),
             notes=tuple(outcome.notes),
             warnings=tuple(outcome.warnings),
             faults=tuple(outcome.faults),
-            run=None if leadership.running is running else leadership.running,
+            run=started,
         )
 
-    def _work(self, leadership: _Leadership, turn: Turn, outcome: Outcome) -> tuple[RecordBatch, ...]:
+    def _work(self, leadership: Leadership, turn: Turn, outcome: Outcome) -> tuple[RecordBatch, ...]:
+        """Runs the operations of one turn, the most urgent first, and returns their batches."""
         leadership.voters = turn.voters
         leadership.uncommitted.follow_log_end(turn.log_end)
         if not leadership.activated:
             leadership.activate(self._bootstrap, self._committed.transaction_open, outcome)
-        if (running := leadership.running) is not None:
+        running = leadership.running
+        if running is not None:
             if leadership.tasks_wait(outcome.now_ms):
                 return ()
-            if running.is_done and (finished := leadership.finish_long_request(running, outcome)) is not None:
-                self._send_or_park(leadership, *finished, outcome)
+            if running.is_done:
+                self._finish_long_request(leadership, running, outcome)
         image = leadership.uncommitted.image
         if not migration_guard.is_handed_back(image):
             leadership.run_tasks(leadership.tasks.due(image, outcome.now_ms), outcome)
@@ -471,12 +340,7 @@ class ActiveController:
         if leadership.running is None:
             self._run_requests(leadership, outcome)
         if outcome.records == 0 and leadership.running is None:
-            idle = leadership.tasks.no_op_due(outcome.now_ms)
-            if idle is not None and leadership.uncommitted.is_pending:
-                # Voters that fetch more slowly than NoOps are written would fall behind for ever.
-                leadership.tasks.appended(outcome.now_ms)
-            elif idle is not None:
-                leadership.run_task(idle, outcome)
+            leadership.run_no_op_if_due(outcome)
         leadership.uncommitted.seal(turn.wall_ms)
         batches = leadership.uncommitted.take_sealed()
         if batches:
@@ -485,8 +349,16 @@ class ActiveController:
             self.counters.records_appended += outcome.records
         return batches
 
-    def _run_requests(self, leadership: _Leadership, outcome: Outcome) -> None:
-        queue, limits = leadership.queue, self._limits
+    def _finish_long_request(self, leadership: Leadership, done: LongRequest, outcome: Outcome) -> None:
+        finished = leadership.finish_long_request(done, outcome)
+        if finished is not None:
+            pending, outbound = finished
+            self._send_or_park(leadership, pending, outbound, outcome)
+
+    def _run_requests(self, leadership: Leadership, outcome: Outcome) -> None:
+        """Runs queued requests until the turn is full, or until the first one has to wait or goes to the worker."""
+        queue = leadership.queue
+        limits = self._limits
         for _ in range(len(queue)):
             if not outcome.has_room(limits.operations_per_turn, limits.records_per_turn):
                 return
@@ -496,24 +368,31 @@ class ActiveController:
                 outcome.cost += 1 + pending.elements // _REJECTED_PER_UNIT
                 continue
             if leadership.tasks.is_raising_counters:
-                return
+                return  # after a recovery, a request could hand out an epoch or an id that was used before
             cost = leadership.cost(pending)
             if cost > limits.long_cost and self._has_worker:
                 may_start = leadership.may_start(pending.request, outcome.now_ms)
                 is_short = partial(leadership.costs_at_most, limits.long_cost)
-                if queue.let_pass(is_short, limits.operations_per_turn, again=not may_start):
+                was_overtaken = queue.let_pass(is_short, limits.operations_per_turn, again=not may_start)
+                if was_overtaken:
                     continue
                 if may_start:
                     leadership.start_long_request(outcome)
                 return
             outcome.cost += cost
             outbound = leadership.run_request(queue.popleft(), outcome)
-            if not leadership.held.takes(pending, outbound.response, outcome.responses):
+            is_held = leadership.held.takes(pending, outbound.response, outcome.responses)
+            if not is_held:
                 self._send_or_park(leadership, pending, outbound, outcome)
 
     def _send_or_park(
-        self, leadership: _Leadership, pending: PendingRequest, outbound: OutboundResponse, outcome: Outcome
+        self, leadership: Leadership, pending: PendingRequest, outbound: OutboundResponse, outcome: Outcome
     ) -> None:
+        """Sends a response, unless there are uncommitted records. Then it waits until they are committed.
+
+        Safety rule: that holds for a request which wrote nothing, too. A client that is told "the topic exists" because
+        of an uncommitted record might never find that topic.
+        """
         if leadership.uncommitted.is_pending:
             self._purgatory.park(
                 Parked(leadership.uncommitted.next_offset, leadership.epoch, pending, outbound)
@@ -530,7 +409,7 @@ class ActiveController:
             if due_ms is not None and due_ms <= now_ms:
                 self._missed = _MissedDeadline(max(due_ms, self._last_turn_ms), self._now_ms)
 
-    def _extend_sessions(self, leadership: _Leadership, missed: _MissedDeadline, outcome: Outcome) -> None:
+    def _extend_sessions(self, leadership: Leadership, missed: _MissedDeadline, outcome: Outcome) -> None:
         """Extends the sessions by a pause of this process: heartbeats may wait in its sockets.
 
         The pause may have begun right after the last step, so it is counted from there. Counted from the deadline, a
@@ -546,7 +425,7 @@ class ActiveController:
                 "sessions are extended by that time"
             )
 
-    def _resign(self, leadership: _Leadership, outcome: Outcome, fault: Fault) -> ControllerEffects:
+    def _resign(self, leadership: Leadership, outcome: Outcome, fault: Fault) -> ControllerEffects:
         """Resigns: the uncommitted image may have records that the log does not have."""
         leadership.record_fault(fault, outcome)
         responses = self._lose_leadership()
@@ -560,7 +439,7 @@ class ActiveController:
     # ---- the log -------------------------------------------------------------------------------------------
 
     def prepare(self, batch: RecordBatch) -> Iterator[None]:
-        """See `CommittedImage.prepare`. The active controller has replayed its batches before it appended them."""
+        """Replays a batch ahead, in steps. The active controller need not: it did so before it appended the batch."""
         return self._committed.prepare(batch) if self._leadership is None else iter(())
 
     def _on_committed(self, event: Committed) -> ControllerEffects:
@@ -587,9 +466,9 @@ class ActiveController:
     def _on_leader_changed(self, leader: LeaderAndEpoch) -> ControllerEffects:
         self._leader = leader
         leadership = self._leadership
-        if leadership is None or (
-            leader.epoch == leadership.epoch and leader.leader_id == self._config.node_id
-        ):
+        if leadership is None:
+            return NOTHING
+        if leader.epoch == leadership.epoch and leader.leader_id == self._config.node_id:
             return NOTHING
         responses = self._lose_leadership()
         return ControllerEffects(
@@ -599,9 +478,10 @@ class ActiveController:
 
     def _lose_leadership(self) -> tuple[OutboundResponse, ...]:
         """Drops the uncommitted state and rejects the queued requests, which were not appended."""
-        leadership, self._leadership = self._leadership, None
+        leadership = self._leadership
         if leadership is None:
             return ()
+        self._leadership = None
         self._purgatory.leadership_lost()
         why = rejection(Situation.NOT_ACTIVE, self._leader_hint())
         return tuple([pending.reject(why) for pending in (*leadership.queue, *leadership.held)])
@@ -615,15 +495,15 @@ class ActiveController:
         image = self._committed.image
         self._leader = LeaderAndEpoch(event.epoch, self._config.node_id)
         level = image.features.metadata_version
-        if not is_new(image) and level not in SUPPORTED[METADATA_VERSION]:
-            supported = SUPPORTED[METADATA_VERSION]
+        supported = SUPPORTED[METADATA_VERSION]
+        if not is_new(image) and level not in supported:
             return ControllerEffects(
                 resign=f"the cluster is at metadata.version {describe_level(level)}, this node can write at "
                 f"{supported.lowest} to {supported.highest}: upgrade it, or let another controller lead"
             )
         if migration_guard.is_migrating(image) and not self._config.migration_enabled:
             return ControllerEffects(resign=migration_guard.FLAG_IS_MISSING)
-        self._leadership = _Leadership(
+        self._leadership = Leadership(
             UncommittedState(image, event.epoch, event.next_offset, self._limits, self.recent_batches),
             BrokerSessions(self._config.broker_session_timeout_ms),
             epoch=event.epoch,

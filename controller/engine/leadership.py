@@ -1,0 +1,197 @@
+"""The state that exists only while this node is the active controller, and the operations that change it.
+
+`active.ActiveController` makes one `Leadership` for each epoch that it leads, decides what runs in a turn, and drops
+the whole object when the epoch ends. So nothing uncommitted can outlive a leadership.
+"""
+
+from functools import cached_property
+from typing import Any, Final
+
+from quorate.controller.engine.activation import activate
+from quorate.controller.engine.faults import Situation, rejection
+from quorate.controller.engine.held_registrations import HeldRegistrations
+from quorate.controller.engine.long_request import LongRequest, Prepared
+from quorate.controller.engine.operations import Handled, Operations, Outcome
+from quorate.controller.engine.rejected_brokers import RejectedBrokers
+from quorate.controller.engine.requests import OutboundResponse, OwnOperation, PendingRequest
+from quorate.controller.engine.sessions import NOTHING_READ
+from quorate.controller.engine.uncommitted import RecordGroup, UncommittedState
+from quorate.controller.handlers import migration_guard
+from quorate.controller.handlers.context import Context
+from quorate.controller.handlers.registration import has_address_of
+from quorate.controller.handlers.result import ControllerResult
+from quorate.controller.handlers.table import HANDLERS
+from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.protocol.brokers import (
+    AlterPartitionRequest,
+    BrokerHeartbeatRequest,
+    BrokerRegistrationRequest,
+)
+from quorate.metadata.protocol.topics import ElectLeadersRequest
+from quorate.metadata.records import AnyDataRecord
+from quorate.metadata.server.shared_ids import first_address, shared_ids
+
+_OF_RETURNING_BROKERS: Final = (AlterPartitionRequest, ElectLeadersRequest)
+"""These requests bring a broker back into its ISRs, and give it back its leaderships."""
+_IN_DUAL_WRITE: Final = "Until the migration is finalized, all metadata is also written to ZooKeeper. There"
+
+
+class Leadership(Operations[UncommittedState]):
+    """One epoch as the active controller. Its records go into batches of the log."""
+
+    activated = False
+    """Whether the first turn has written the records with which every leadership begins."""
+    idle_until_ms = 0
+    """No task is due before this time. Each full turn sets it; heartbeats only postpone tasks, or reset it."""
+    running: LongRequest | None = None
+    """The first request of the queue, while a worker thread has it."""
+    long_requests_wait_until_ms = 0
+    """During a failover no long request starts before this time, so that they get half of the time at most."""
+
+    @cached_property
+    def refused(self) -> RejectedBrokers:
+        return RejectedBrokers()
+
+    @cached_property
+    def held(self) -> HeldRegistrations:
+        return HeldRegistrations()
+
+    def activate(
+        self, bootstrap: tuple[AnyDataRecord, ...], transaction_open: bool, outcome: Outcome
+    ) -> None:
+        """Writes the first records. Any that came before them could be aborted with a former leader's transaction."""
+        context = self.context(outcome.now_ms, outcome.wall_ms)
+        result = activate(context, bootstrap, transaction_open)
+        deltas = self.uncommitted.add(result.records, atomic=result.atomic, wall_ms=outcome.wall_ms)
+        self._follow(result, deltas, outcome)
+        self.activated = True
+        outcome.warnings += shared_ids(self.uncommitted.image.cluster, self.voters.last, ()).values()
+
+    def _handle(self, context: Context, request: Any) -> Handled:
+        if isinstance(request, OwnOperation):
+            if request.epoch != self.epoch:
+                raise rejection(Situation.NOT_ACTIVE, f"{request.name} belongs to epoch {request.epoch}.")
+            result = request.run(context)
+            if request.changes_partitions:
+                self._check_partitions(context.image)
+        else:
+            result = _run_handler(context, request)
+        groups = self._prepare(context, request, result)
+        return result, self.uncommitted.add_groups(groups, context.wall_ms)
+
+    def _prepare(self, context: Context, request: Any, result: ControllerResult[Any]) -> list[RecordGroup]:
+        """Replays and encodes the records. During a migration, ZooKeeper must be able to hold them too."""
+        groups = self.uncommitted.prepare(result.records, atomic=result.atomic, wall_ms=context.wall_ms)
+        if migration_guard.is_dual_written(context.image, request) and not isinstance(request, OwnOperation):
+            # Slow to import. A controller that migrates has done so at its start.
+            from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, reject_unwritable
+
+            limits = ZnodeLimits(context.config.password_encoder_secret, context.config.jute_maxbuffer)
+            for group in groups:
+                reject_unwritable(
+                    group.delta.image, group.image, group.delta.changes(), limits=limits, when=_IN_DUAL_WRITE
+                )
+        return groups
+
+    def costs_at_most(self, limit: int, pending: PendingRequest) -> bool:
+        return self.cost(pending) <= limit
+
+    def may_start(self, long_request: Any, now_ms: int) -> bool:
+        """Tells whether a long request may start now, although tasks would have to wait for it.
+
+        The election of new leaders never waits for the requests that bring a broker back.
+        """
+        if self.tasks.is_moving_leaders and isinstance(long_request, _OF_RETURNING_BROKERS):
+            return False
+        return not self.tasks.is_failing_over or now_ms >= self.long_requests_wait_until_ms
+
+    def start_long_request(self, outcome: Outcome) -> None:
+        """Leaves the first request of the queue to a worker thread."""
+        pending = self.queue.first
+        context = self.context(outcome.now_ms, outcome.wall_ms, pending)
+
+        def prepare() -> Prepared:
+            result = _run_handler(context, pending.request)
+            return result, self._prepare(context, pending.request, result)
+
+        self.running = LongRequest(context, prepare)
+
+    def tasks_wait(self, now_ms: int) -> bool:
+        """Tells whether tasks wait for a long request, because their records would make its result obsolete."""
+        running = self.running
+        if running is None or running.is_done:
+            return False
+        if running.context.next_offset != self.uncommitted.next_offset:
+            return False  # its result is obsolete already
+        expiry_ms = self.sessions.next_expiry_ms()
+        return expiry_ms is None or now_ms < expiry_ms  # fencing a broker does not wait
+
+    def finish_long_request(
+        self, done: LongRequest, outcome: Outcome
+    ) -> tuple[PendingRequest, OutboundResponse] | None:
+        """Adds the records of a long request as batches of their own, and returns the request with its response.
+
+        Returns None if other records were appended meanwhile. The request is then still first, and runs again.
+        """
+        self.running = None
+        context = done.context
+        duration_ms = outcome.now_ms - context.now_ms
+        self.long_requests_wait_until_ms = outcome.now_ms + duration_ms
+        if context.next_offset != self.uncommitted.next_offset:
+            return None
+
+        def add(_context: Context, _request: Any) -> Handled:
+            result, groups = done.result()
+            return result, self.uncommitted.add_groups(groups, context.wall_ms)
+
+        pending = self.queue.popleft()
+        outbound = self._conclude(pending, context, add, outcome)
+        self.uncommitted.seal(context.wall_ms)  # its images already have this time in their provenance
+        return pending, outbound
+
+    def run_no_op_if_due(self, outcome: Outcome) -> None:
+        """Writes a NoOp record if the log has been idle for long enough."""
+        no_op = self.tasks.no_op_due(outcome.now_ms)
+        if no_op is None:
+            return
+        if self.uncommitted.is_pending:
+            # It is skipped. Voters that fetch more slowly than NoOps are written would fall behind for ever.
+            self.tasks.appended(outcome.now_ms)
+        else:
+            self.run_task(no_op, outcome)
+
+    def _on_accepted(self, pending: PendingRequest, response: Any, outcome: Outcome) -> None:
+        request = pending.request
+        now_ms = outcome.now_ms
+        if isinstance(request, BrokerHeartbeatRequest):
+            self.tasks.directories_reported(
+                request.broker_id, request.offline_log_dirs, self.uncommitted.image
+            )
+            # A broker in controlled shutdown leads no partitions from this offset on.
+            if self.sessions.are_partitions_done(request.broker_id):
+                self.sessions.partitions_done(request.broker_id, self.uncommitted.next_offset - 1, now_ms)
+        elif isinstance(request, BrokerRegistrationRequest):
+            has_session = self.sessions.touch(
+                request.broker_id, response.broker_epoch, NOTHING_READ, now_ms, pending.connected
+            )
+            if has_session:
+                self.refused.accepted(request.broker_id)
+
+    def _on_rejected(self, request: Any, error: RequestRejected, outcome: Outcome) -> None:
+        if not isinstance(request, BrokerRegistrationRequest):
+            return
+        broker_id = request.broker_id
+        known = self.uncommitted.image.cluster.broker(broker_id)
+        if known is not None and error.code is ErrorCode.duplicate_broker_registration:
+            self.sessions.note_duplicate(broker_id, same_address=has_address_of(request, known))
+        address = first_address(request.listeners)
+        is_news = self.refused.add(broker_id, address, error.message, outcome.now_ms)
+        if is_news:
+            outcome.warnings.append(error.message)
+
+
+def _run_handler(context: Context, request: Any) -> ControllerResult[Any]:
+    why = migration_guard.rejection_reason(context.image, request)
+    if why is not None:
+        raise RequestRejected(ErrorCode.not_controller, why)
+    return HANDLERS[type(request)](context, request)
