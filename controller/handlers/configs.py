@@ -108,11 +108,14 @@ def _warning(alteration: "_Alteration", records: Sequence[AnyDataRecord]) -> str
 
 
 def _unchecked(alteration: "_Alteration", records: Sequence[AnyDataRecord]) -> str | None:
-    parts = [
-        f"{one_line(one.name)} of '{one_line(one.resource_name) or '<default>'}' ({one_line(part)})"
-        for one in records
-        if isinstance(one, ConfigRecord) and (part := alteration.unchecked(one))
-    ]
+    parts = []
+    for record in records:
+        if not isinstance(record, ConfigRecord):
+            continue
+        part = alteration.unchecked(record)
+        if part:
+            resource = one_line(record.resource_name) or "<default>"
+            parts.append(f"{one_line(record.name)} of '{resource}' ({one_line(part)})")
     if not parts:
         return None
     return f"Only a broker can check {listed(parts)}. The change is accepted; look for errors in the brokers' logs."
@@ -239,9 +242,11 @@ class _Alteration:
         named: Mapping[str, str | None],
     ) -> None:
         """Validates the resulting configs and adds records for the changes. `named`: the changes for the policy."""
-        type_, name = resource.resource_type, resource.resource_name
+        type_ = resource.resource_type
+        name = resource.resource_name
         eligible_leaders.check_config(self.context, type_, name, changes)
-        if type_ == ResourceType.CLIENT_METRICS and (patterns := changes.get("match")):
+        patterns = changes.get("match")
+        if type_ == ResourceType.CLIENT_METRICS and patterns:
             self.pattern_length += min(len(patterns), MAX_VALUE_LENGTH)
             if self.pattern_length > _MAX_PATTERN_LENGTH:
                 reject(
@@ -249,8 +254,9 @@ class _Alteration:
                     f"The values of match in this request exceed {_MAX_PATTERN_LENGTH} characters in all. "
                     "Change this subscription in another request.",
                 )
-        if part := _validate(self.context, type_, name, current, changes):
-            self.unchecked_patterns[name] = part
+        unchecked_part = _validate(self.context, type_, name, current, changes)
+        if unchecked_part:
+            self.unchecked_patterns[name] = unchecked_part
         always = type_ == ResourceType.BROKER
         if self.context.policies.alter_config is not None:
             shown = {key: value for key, value in named.items() if always or current.get(key) != value}

@@ -211,7 +211,8 @@ def _reasons_against(context: Context, name: str, level: int) -> Iterator[str]:
 
 
 def _reason(level: int, who: str, supported: VersionRange) -> Iterator[str]:
-    lowest, highest = supported.min_supported_version, supported.max_supported_version
+    lowest = supported.min_supported_version
+    highest = supported.max_supported_version
     if lowest <= level <= highest:
         return
     if highest == 0:

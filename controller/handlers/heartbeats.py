@@ -156,7 +156,8 @@ def _newly_cordoned(
 ) -> tuple[UUID, ...] | None:
     """The broker's cordoned directories (KIP-1066) if they changed. The request has None before the broker knows
     them."""
-    reported, known = request.cordoned_log_dirs, broker.cordoned_log_dirs
+    reported = request.cordoned_log_dirs
+    known = broker.cordoned_log_dirs
     if reported is None or context.metadata_version < CORDONED_DIRECTORIES_SINCE:
         return None
     return reported if known is None or set(reported) != set(known) else None
@@ -188,7 +189,8 @@ def broker_heartbeat(
         # Not together with a transition, whose records are not in the image yet; the next heartbeat repeats it.
         change = isr.lose_directories(context, found.broker, request.offline_log_dirs)
     records = change.records
-    if (cordoned := _newly_cordoned(context, found.broker, request)) is not None:
+    cordoned = _newly_cordoned(context, found.broker, request)
+    if cordoned is not None:
         # First: the records may fill several batches, and no image may show the broker unfenced without its cordon.
         records = Records(isr.cordon(context, found.broker, cordoned).records, records)
     return ControllerResult(

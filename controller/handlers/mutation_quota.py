@@ -91,7 +91,7 @@ class MutationQuotas:
         self, quotas: QuotasImage, principal: str, client_id: str | None, now_ms: int, *, strict: bool
     ) -> PartitionBudget:
         """This client's budget for a request."""
-        user, *former = (one.partition(":")[2] for one in spellings(principal))
+        user, *former = (spelling.partition(":")[2] for spelling in spellings(principal))
         found = quota_of(quotas, user, client_id or "", *former)
         if found is None:
             return PartitionBudget()

@@ -78,7 +78,7 @@ class PartitionView(Protocol):
 
 @value_class(kw_only=True)
 class Target:
-    """The target state of a partition. None: unchanged."""
+    """The target state of a partition. A field of None stays unchanged."""
 
     isr: tuple[int, ...] | None = None
     replicas: tuple[int, ...] | None = None
@@ -120,7 +120,7 @@ def change_partition(
     stopped_uncleanly: Collection[int] = (),
     served_until: Callable[[int], int] = lambda _: 0,
 ) -> PartitionChangeRecord | None:
-    """The record that changes the partition to `target` and elects a leader; None if nothing changes.
+    """Returns the record that changes the partition to `target` and elects a leader, or None if nothing changes.
 
     `may_lead`: whether a broker is active and its directory for this partition online. `directory_of`: the directory of
     a new replica on a broker. `version`: that of the record. `min_isr`: the effective min.insync.replicas; None if
@@ -182,20 +182,20 @@ def changes_anything(record: PartitionChangeRecord) -> bool:
 
 
 def without(members: Iterable[int], *gone: int | None) -> tuple[int, ...]:
-    """The other members, in order."""
+    """Returns the other members, in order."""
     return tuple([member for member in members if member not in gone])
 
 
 def directories_for(
     replicas: Iterable[int], partition: PartitionRegistration, directory_of: Callable[[int], UUID]
 ) -> tuple[UUID, ...]:
-    """A replica that stays keeps its directory."""
+    """Returns the directories of these replicas. One that stays keeps its directory."""
     known = dict(zip(partition.replicas, partition.directories, strict=False))
     return tuple([known[replica] if replica in known else directory_of(replica) for replica in replicas])
 
 
 def with_directories(partition: PartitionRegistration, target: Target) -> PartitionRegistration:
-    """The partition with the directories that the target gives its present replicas."""
+    """Returns the partition with the directories that the target gives its present replicas."""
     return (
         partition if target.directories is None else attrs.evolve(partition, directories=target.directories)
     )
@@ -209,7 +209,7 @@ def awaits_any_member(partition: PartitionView) -> bool:
 def _still_in_sync(
     partition: PartitionRegistration, target: Target, may_lead: Callable[[int], bool]
 ) -> tuple[int, ...]:
-    """The target's ISR without the present members that have left."""
+    """Returns the target's ISR without the present members that have left."""
     wanted = partition.isr if target.isr is None else target.isr
     isr = tuple([replica for replica in wanted if replica not in partition.isr or may_lead(replica)])
     return partition.isr if not isr and target.isr is None and awaits_any_member(partition) else isr
@@ -221,7 +221,7 @@ def _last_member(
     served_until: Callable[[int], int],
     stopped_uncleanly: Collection[int],
 ) -> int:
-    """The member that left last, of those that the target keeps as replicas. One that has lost data comes after all."""
+    """Returns the member that left last, of those that stay replicas. One that has lost data is the last choice."""
     replicas = target.replicas if target.replicas else partition.replicas
     staying = [member for member in partition.isr if member in replicas]
     candidates = staying if staying else partition.isr
@@ -259,7 +259,7 @@ def _eligible(
     min_isr: int | None,
     stopped_uncleanly: Collection[int],
 ) -> tuple[int, ...]:
-    """The replicas outside the ISR that have every committed write, in the order of ids as Kafka writes them."""
+    """Returns the replicas outside the ISR that have every committed write, ordered by id as Kafka writes them."""
     if min_isr is None:
         # The feature is disabled. While the ISR is empty, only these replicas have every committed write.
         held = () if goal.isr else without(partition.eligible_leader_replicas, *stopped_uncleanly)
@@ -273,7 +273,7 @@ def _eligible(
 def _last_known(
     partition: PartitionRegistration, leader: int | None, *, keeps: bool
 ) -> tuple[int, ...] | Unchanged:
-    """The last leader of a leaderless partition; it is cleared by the next election."""
+    """Returns the new list of last known replicas. A leaderless partition has its last leader there."""
     if leader == NO_LEADER and keeps and not partition.last_known_elr and partition.leader != NO_LEADER:
         return (partition.leader,)
     if leader not in (None, NO_LEADER) and partition.last_known_elr:

@@ -47,7 +47,7 @@ class Placer:
         """The unfenced brokers of each rack."""
         self._stripes: _Stripes | None = None
         self._turns_left = 0
-        """Of the last topic's round, while every rack still has a leader for it."""
+        """The turns that are left of the last topic's round, while every rack still has a leader for it."""
 
     def place(
         self, partition_count: int, replication_factor: int, rng: random.Random
@@ -69,7 +69,7 @@ class Placer:
 
 
 def _on_rings(racks: list[list[int]], count: int, factor: int, rng: random.Random) -> list[tuple[int, ...]]:
-    """For racks of equal size: each round shuffles the brokers onto a ring on which the racks alternate.
+    """Places partitions on racks of equal size. Each round shuffles the brokers onto a ring where the racks alternate.
 
     The leaders are a window on the ring, and so are the second replicas and each further ones. The windows follow
     each other, so the replicas of a round cover the ring evenly.
@@ -95,7 +95,7 @@ def _starts(leaders: int, size: int, racks: int, factor: int) -> tuple[int, ...]
     """Where the window of each replica begins: after the last one, or as little further as the rules require."""
     starts = [0]
     while len(starts) < factor:
-        used_racks = {one % racks for one in starts[len(starts) // racks * racks :]}
+        used_racks = {earlier % racks for earlier in starts[len(starts) // racks * racks :]}
         start = (starts[-1] + leaders) % size
         while start in starts or start % racks in used_racks:
             start = (start + 1) % size

@@ -41,7 +41,7 @@ from quorate.metadata.protocol.topics import (
 from quorate.metadata.records import RECOVERING, AnyDataRecord, PartitionChangeRecord
 
 _ANY_NUMBER: Final = None
-"""Of replicas: the assignments of one request may have different numbers."""
+"""It stands for the expected number of replicas, because the assignments of one request may have different numbers."""
 
 
 def alter_partition_reassignments(
@@ -127,14 +127,11 @@ def _reassigned(context: Context, partition: PartitionRegistration, replicas: tu
 def _in_sync_at_once(
     context: Context, partition: PartitionRegistration, replicas: tuple[int, ...]
 ) -> tuple[int, ...]:
-    return tuple([
-        replica
-        for replica in replicas
-        if replica not in partition.isr
-        and context.is_active(replica)
-        and (broker := context.broker(replica)) is not None
-        and broker.is_lightweight
-    ])  # fmt: skip
+    def joins_at_once(replica: int) -> bool:
+        broker = context.broker(replica)
+        return broker is not None and broker.is_lightweight and context.is_active(replica)
+
+    return tuple([replica for replica in replicas if replica not in partition.isr and joins_at_once(replica)])
 
 
 def _cancel(

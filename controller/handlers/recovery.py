@@ -133,7 +133,8 @@ def raised_partitions(context: Context, rows: range, epoch: int) -> Iterator[Par
         partition = table.partition(row)
         if partition is None or partition.leader_epoch >= epoch:
             continue
-        page, slot = table.pages[row // PAGE_ROWS], row % PAGE_ROWS
+        page = table.pages[row // PAGE_ROWS]
+        slot = row % PAGE_ROWS
         raised = attrs.evolve(partition, leader_epoch=epoch, partition_epoch=epoch)
         yield partition_record(uuid_from_bytes(page.topic_ids[slot]), page.indexes[slot], raised, version)
 

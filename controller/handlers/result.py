@@ -62,7 +62,7 @@ class Records(Sequence[AnyDataRecord]):
 
 
 def parts_of(records: Iterable[Part]) -> Iterable[Part]:
-    """The records, with runs left packed."""
+    """Returns the records, with runs left packed."""
     return records.parts if type(records) is Records else records
 
 

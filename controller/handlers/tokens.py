@@ -172,7 +172,7 @@ def _own_spelling(context: Context) -> str:
             f"Write it in the new spelling, or set {FORMER_SPELLING_KEY} until then.",
         )
     named = denied or {acl.principal for acl in acls} | context.config.super_users
-    return next((one for one in own if one in named), both[0])
+    return next((spelling for spelling in own if spelling in named), both[0])
 
 
 def _owner(context: Context, request: CreateDelegationTokenRequest) -> str:

@@ -54,11 +54,11 @@ class Changes:
     """
 
     created_topics: Mapping[uuid.UUID, str]
-    """id -> name."""
+    """The name of each new topic, by id."""
     deleted_topics: Mapping[uuid.UUID, TopicImage]
-    """id -> the topic as it was."""
+    """Each deleted topic as it was, by id."""
     changed_topics: Mapping[uuid.UUID, Mapping[int, PartitionRegistration]]
-    """id -> number -> the partition as it is now; created topics are here with all their partitions."""
+    """Each changed partition as it is now, by topic id and number. Created topics are here with all partitions."""
     changed_brokers: Mapping[NodeId, BrokerRegistration | None]
     changed_controllers: Mapping[NodeId, ControllerRegistration | None]
     changed_configs: Mapping[Resource, Mapping[str, str | None]]
@@ -72,34 +72,42 @@ class Changes:
     recoveries_changed: bool
 
     def __bool__(self) -> bool:
-        """Whether anything changed."""
-        return any(getattr(self, a.name) for a in attrs.fields(Changes))
+        """Tells whether anything changed."""
+        return any(getattr(self, field.name) for field in attrs.fields(Changes))
 
 
 def difference(before: MetadataImage, after: MetadataImage) -> Changes:
-    """The changes from one image to the other. Each part is sorted, topics by name."""
+    """Returns the changes from one image to the other. Each part is sorted, topics by name."""
     created, deleted, changed = _topics(before.topics, after.topics)
     return Changes(
         created_topics=created,
         deleted_topics=deleted,
         changed_topics=changed,
-        changed_brokers=_flat(before.cluster.brokers, after.cluster.brokers),
-        changed_controllers=_flat(before.cluster.controllers, after.cluster.controllers),
-        changed_configs=_nested(dict(before.configs.resources()), dict(after.configs.resources())),
-        changed_features=_flat(before.features.levels, after.features.levels),
-        changed_quotas=_nested(dict(before.quotas.entities()), dict(after.quotas.entities())),
-        changed_acls=_flat(before.acls.by_id, after.acls.by_id),
-        changed_credentials=_flat(before.credentials.by_user, after.credentials.by_user),
-        changed_tokens=_flat(before.tokens.by_id, after.tokens.by_id),
+        changed_brokers=_changed_entries(before.cluster.brokers, after.cluster.brokers),
+        changed_controllers=_changed_entries(before.cluster.controllers, after.cluster.controllers),
+        changed_configs=_changed_inner_entries(
+            dict(before.configs.resources()), dict(after.configs.resources())
+        ),
+        changed_features=_changed_entries(before.features.levels, after.features.levels),
+        changed_quotas=_changed_inner_entries(dict(before.quotas.entities()), dict(after.quotas.entities())),
+        changed_acls=_changed_entries(before.acls.by_id, after.acls.by_id),
+        changed_credentials=_changed_entries(before.credentials.by_user, after.credentials.by_user),
+        changed_tokens=_changed_entries(before.tokens.by_id, after.tokens.by_id),
         producer_ids_changed=before.producer_ids != after.producer_ids,
-        migration_changed=(before.migration, before.migration_order, before.migration_claims)
-        != (after.migration, after.migration_order, after.migration_claims),
-        recoveries_changed=before.recoveries != after.recoveries
-        or before.recovery_state != after.recovery_state,
+        migration_changed=_migration(before) != _migration(after),
+        recoveries_changed=_recoveries(before) != _recoveries(after),
     )
 
 
-def _flat(before: Map[K, V], after: Map[K, V]) -> dict[K, V | None]:
+def _migration(image: MetadataImage) -> object:
+    return image.migration, image.migration_order, image.migration_claims
+
+
+def _recoveries(image: MetadataImage) -> object:
+    return image.recoveries, image.recovery_state
+
+
+def _changed_entries(before: Map[K, V], after: Map[K, V]) -> dict[K, V | None]:
     if before is after:
         return {}
     gone: dict[K, V | None] = {key: None for key in before if key not in after}
@@ -109,13 +117,16 @@ def _flat(before: Map[K, V], after: Map[K, V]) -> dict[K, V | None]:
 
 
 def _any_order(key: Any) -> Any:
+    """Hides from the type checkers that a `Hashable` need not be sortable. All keys of an image are."""
     return key
 
 
-def _nested(before: dict[K, Map[str, V]], after: dict[K, Map[str, V]]) -> dict[K, dict[str, V | None]]:
+def _changed_inner_entries(
+    before: dict[K, Map[str, V]], after: dict[K, Map[str, V]]
+) -> dict[K, dict[str, V | None]]:
     nothing: Map[str, V] = Map()
     every = [*after, *(key for key in before if key not in after)]
-    pairs = ((key, _flat(before.get(key, nothing), after.get(key, nothing))) for key in every)
+    pairs = ((key, _changed_entries(before.get(key, nothing), after.get(key, nothing))) for key in every)
     return {key: changes for key, changes in pairs if changes}
 
 
@@ -125,6 +136,7 @@ _Topics = tuple[
 
 
 def _topics(before: TopicsImage, after: TopicsImage) -> _Topics:
+    """Returns the created, the deleted and the changed topics. An id with a new name counts as deleted and created."""
     if before is after:
         return {}, {}, {}
     created: dict[uuid.UUID, str] = {}
@@ -143,4 +155,5 @@ def _topics(before: TopicsImage, after: TopicsImage) -> _Topics:
 def _partitions(before: TopicImage | None, after: TopicImage) -> dict[int, PartitionRegistration]:
     if before is None:
         return dict(after.partitions())
-    return {index: partition for index in after.differences(before) if (partition := after.partition(index))}
+    differing = ((index, after.partition(index)) for index in after.differences(before))
+    return {index: partition for index, partition in differing if partition is not None}

@@ -47,8 +47,8 @@ class BrokerRegistration:
     """None until the broker has reported them."""
 
     def listener(self, name: str) -> BrokerEndpoint | None:
-        """The broker's listener with that name."""
-        return next((e for e in self.listeners if e.name == name), None)
+        """Returns the broker's listener with that name, or None."""
+        return next((listener for listener in self.listeners if listener.name == name), None)
 
     @property
     def is_lightweight(self) -> bool:
@@ -61,12 +61,16 @@ class BrokerRegistration:
         return bool(self.log_dirs) and set(self.log_dirs) <= set(self.cordoned_log_dirs or ())
 
     def has_online_directory(self, directory: uuid.UUID) -> bool:
-        """Whether a replica in that directory is usable. As in Kafka, an unassigned directory counts as online, and so
-        does every directory of a broker that reported none. A lightweight broker keeps no replica in its directory, so
-        it may come back with another one."""
+        """Tells whether a replica in that directory is usable.
+
+        As in Kafka, an unassigned directory counts as online, and so does every directory of a broker that reported
+        none. A lightweight broker keeps no replica in its directory, so it may come back with another one.
+        """
         if directory.int in (MIGRATING_DIRECTORY.int, UNASSIGNED_DIRECTORY.int) or self.is_lightweight:
             return True
-        return directory.int != LOST_DIRECTORY.int and (not self.log_dirs or directory in self.log_dirs)
+        if directory.int == LOST_DIRECTORY.int:
+            return False
+        return not self.log_dirs or directory in self.log_dirs
 
 
 @attrs.frozen(kw_only=True)
@@ -80,8 +84,8 @@ class ControllerRegistration:
     features: Map[str, VersionRange] = _NO_FEATURES
 
     def listener(self, name: str) -> BrokerEndpoint | None:
-        """The controller's listener with that name."""
-        return next((e for e in self.listeners if e.name == name), None)
+        """Returns the controller's listener with that name, or None."""
+        return next((listener for listener in self.listeners if listener.name == name), None)
 
 
 @attrs.frozen
@@ -92,14 +96,14 @@ class ClusterImage:
 
     brokers: Map[NodeId, BrokerRegistration]
     controllers: Map[NodeId, ControllerRegistration]
-    """As in the log, with those that are marked `UNREGISTERED`."""
+    """The registrations that the log has, including those that are marked `UNREGISTERED`."""
 
     def broker(self, broker_id: int) -> BrokerRegistration | None:
         return self.brokers.get(NodeId(broker_id))
 
     @property
     def registered_controllers(self) -> dict[NodeId, ControllerRegistration]:
-        return {one.id: one for one in self.controllers.values() if UNREGISTERED not in one.features}
+        return {node.id: node for node in self.controllers.values() if UNREGISTERED not in node.features}
 
     @property
     def has_data(self) -> bool:
@@ -107,7 +111,7 @@ class ClusterImage:
         return not all(broker.is_lightweight for broker in self.brokers.values())
 
     def is_active(self, broker_id: int) -> bool:
-        """Registered, not fenced, and not about to stop: it may lead and join an ISR."""
+        """Tells whether a broker is registered, not fenced and not about to stop. Then it may lead and join an ISR."""
         broker = self.brokers.get(NodeId(broker_id))
         return broker is not None and not broker.fenced and not broker.in_controlled_shutdown
 
@@ -141,15 +145,15 @@ class ClusterDelta:
         )
 
     def replay_unregister(self, record: UnregisterBrokerRecord) -> None:
-        self._broker(record.broker_id, record.broker_epoch, record)
+        self._broker_or_raise(record.broker_id, record.broker_epoch, record)
         self.brokers[record.broker_id] = None
 
     def replay_fence(self, record: FenceBrokerRecord | UnfenceBrokerRecord) -> None:
-        broker = self._broker(record.id, record.epoch, record)
+        broker = self._broker_or_raise(record.id, record.epoch, record)
         self.brokers[record.id] = attrs.evolve(broker, fenced=isinstance(record, FenceBrokerRecord))
 
     def replay_change(self, record: BrokerRegistrationChangeRecord) -> None:
-        before = self._broker(record.broker_id, record.broker_epoch, record)
+        before = self._broker_or_raise(record.broker_id, record.broker_epoch, record)
         self.brokers[record.broker_id] = attrs.evolve(
             before,
             fenced=before.fenced if record.fenced is UNCHANGED else record.fenced,
@@ -181,7 +185,7 @@ class ClusterDelta:
             raise ReplayError(f"{record} refers to a controller that is not registered")
         self.controllers[controller_id] = None
 
-    def _broker(self, broker_id: NodeId, epoch: int, record: object) -> BrokerRegistration:
+    def _broker_or_raise(self, broker_id: NodeId, epoch: int, record: object) -> BrokerRegistration:
         broker = self.brokers[broker_id] if broker_id in self.brokers else self._base.brokers.get(broker_id)
         if broker is None:
             raise ReplayError(f"{record} refers to a broker that is not registered")
@@ -199,9 +203,10 @@ class ClusterDelta:
 
 def _ranges(features: tuple[FeatureRange, ...]) -> Map[str, VersionRange]:
     by_name: Mapping[str, VersionRange] = {
-        f.name: VersionRange(
-            min_supported_version=f.min_supported_version, max_supported_version=f.max_supported_version
+        feature.name: VersionRange(
+            min_supported_version=feature.min_supported_version,
+            max_supported_version=feature.max_supported_version,
         )
-        for f in features
+        for feature in features
     }
     return Map(by_name)

@@ -46,6 +46,7 @@ class PendingBatch:
     deltas: tuple[MetadataDelta, ...]
     """The changes from the previous batch's image to `image`, in order."""
     transactional: bool = False
+    """Whether it begins, ends or aborts a transaction. Then `take` replays it again, in order to follow that."""
 
 
 @attrs.define
@@ -70,9 +71,11 @@ class CommittedImage:
         self._reader = TransactionReader()
         self._transaction: _Transaction | None = None
         self._delta: MetadataDelta | None = None
+        """The visible records that are not in `image` yet. `flush` applies them."""
         self._reached: tuple[Batch, int] | None = None
         """The last visible offset that is not in the image yet, and its batch."""
         self._prepared: PendingBatch | None = None
+        """The next batch, if `prepare` has replayed it."""
 
     @property
     def transaction_open(self) -> bool:
@@ -84,7 +87,10 @@ class CommittedImage:
         self.end = end
         self.has_data = True
         self._reader = TransactionReader()
-        self._transaction = self._delta = self._reached = self._prepared = None
+        self._transaction = None
+        self._delta = None
+        self._reached = None
+        self._prepared = None
 
     def prepare(self, batch: RecordBatch) -> Iterator[None]:
         """Replays the next batch in steps, without a visible change; `take` then only publishes the result.
@@ -99,16 +105,15 @@ class CommittedImage:
             for record in records:
                 delta.replay(record)
                 yield
-            self._prepared = PendingBatch(
-                batch, delta.apply(_provenance(batch, batch.end_offset - 1)), (delta,)
-            )
+            image = delta.apply(_provenance(batch, batch.end_offset - 1))
+            self._prepared = PendingBatch(batch, image, (delta,))
 
     def take(
         self,
         batches: Iterable[RecordBatch],
-        own_link: Callable[[RecordBatch], PendingBatch | None] = lambda _: None,
+        own_batch: Callable[[RecordBatch], PendingBatch | None] = lambda _: None,
     ) -> Iterator[CommittedStep]:
-        """Loads the next committed batches.
+        """Loads the next committed batches. `own_batch` finds one that this node has replayed as the leader.
 
         Raises:
             InvariantViolated: a committed record cannot be decoded or replayed. The process must end.
@@ -119,23 +124,26 @@ class CommittedImage:
                     f"a batch at {batch.base_offset} is committed after one that ends at {self.end}"
                 )
             self.end = batch.end_offset
-            prepared, self._prepared = self._prepared, None
-            link = prepared if prepared is not None and prepared.batch is batch else own_link(batch)
-            if link is not None and not link.transactional:
-                yield from self._take_own(link)
+            replayed = self._prepared
+            self._prepared = None
+            if replayed is None or replayed.batch is not batch:
+                replayed = own_batch(batch)
+            if replayed is not None and not replayed.transactional:
+                yield from self._take_own(replayed)
             else:
                 yield from self._replay(batch)
         yield from self.flush()
 
-    def _take_own(self, link: PendingBatch) -> Iterator[CommittedStep]:
+    def _take_own(self, replayed: PendingBatch) -> Iterator[CommittedStep]:
         """Takes the image of a batch that is replayed already."""
         if self._transaction is None:
             yield from self.flush()
-            self.image, self.has_data = link.image, True
-            yield CommittedStep(link.image, link.deltas)
+            self.image = replayed.image
+            self.has_data = True
+            yield CommittedStep(replayed.image, replayed.deltas)
         else:
-            self._transaction.image = link.image
-            self._transaction.deltas += link.deltas
+            self._transaction.image = replayed.image
+            self._transaction.deltas += replayed.deltas
 
     def _replay(self, batch: RecordBatch) -> Iterator[CommittedStep]:
         try:
@@ -157,27 +165,31 @@ class CommittedImage:
             if not self.transaction_open:
                 self._reached = batch, batch.end_offset - 1
             return
-        for part, first, last, run in self._reader.split(batch.base_offset, records):
+        for part, first_offset, last_offset, part_records in self._reader.split(batch.base_offset, records):
             if part == "visible":
                 if self._delta is None:
                     self._delta = MetadataDelta(self.image)
-                self._delta.replay_all(run, first)
-                self._reached, self.has_data = (batch, last), True
-            elif self._transaction is None:  # it begins here
+                self._delta.replay_all(part_records, first_offset)
+                self._reached = (batch, last_offset)
+                self.has_data = True
+            elif self._transaction is None:  # a transaction begins here
                 yield from self.flush()
                 self._transaction = _Transaction(self.image)
             elif part == "held":
                 delta = MetadataDelta(self._transaction.image)
-                delta.replay_all(run, first)
-                self._transaction.image = delta.apply(_provenance(batch, last))
+                delta.replay_all(part_records, first_offset)
+                self._transaction.image = delta.apply(_provenance(batch, last_offset))
                 self._transaction.deltas.append(delta)
             elif part == "end":
-                ended, self._transaction = self._transaction, None
-                self.image = attrs.evolve(ended.image, provenance=_provenance(batch, last))
-                self.has_data = self.has_data or bool(ended.deltas)
+                ended = self._transaction
+                self._transaction = None
+                self.image = attrs.evolve(ended.image, provenance=_provenance(batch, last_offset))
+                if ended.deltas:
+                    self.has_data = True
                 yield CommittedStep(self.image, tuple(ended.deltas))
-            else:
-                self._transaction, self._reached = None, (batch, last)
+            else:  # it is aborted
+                self._transaction = None
+                self._reached = (batch, last_offset)
 
     def flush(self) -> Iterator[CommittedStep]:
         """Makes one image of the records that were replayed since the last one."""
@@ -185,7 +197,8 @@ class CommittedImage:
             return
         delta = self._delta if self._delta is not None else MetadataDelta(self.image)
         self.image = delta.apply(_provenance(*self._reached))
-        self._delta = self._reached = None
+        self._delta = None
+        self._reached = None
         yield CommittedStep(self.image, (delta,))
 
 

@@ -16,7 +16,7 @@ BROKER: Final = 4
 """Resource types, by Kafka's numbers."""
 
 Resource: TypeAlias = tuple[int, str]
-"""(type, name) of a resource; the default of all brokers has the name ""."""
+"""The type and the name of a resource. The default of all brokers has the name ""."""
 
 _NONE: Final[Map[str, str]] = Map()
 
@@ -31,15 +31,15 @@ class ConfigsImage:
     _order: SortedKeys[Resource] = attrs.field(repr=False, eq=False)
 
     def of(self, resource_type: int, name: str) -> Map[str, str]:
-        """The configs of one resource."""
+        """Returns the configs of one resource."""
         return self._resources.get((resource_type, name), _NONE)
 
     def resources(self) -> Iterator[tuple[Resource, Map[str, str]]]:
-        """(resource, configs) of all resources, sorted by type and name."""
+        """Yields each resource with its configs, sorted by type and name."""
         return ((resource, self._resources[resource]) for resource in self._order)
 
     def unordered(self) -> Iterator[tuple[Resource, Map[str, str]]]:
-        """As `resources`, in an order that differs between processes: for sums, never for decisions."""
+        """Yields the same as `resources`, in an order that differs between processes. No decision may depend on it."""
         return iter(self._resources.items())
 
     def __len__(self) -> int:
@@ -62,7 +62,8 @@ class ConfigsDelta:
         resource = (record.resource_type, record.resource_name)
         keys = self.changed.get(resource)
         if keys is None:
-            keys = self.changed[resource] = {}
+            keys = {}
+            self.changed[resource] = keys
         keys[record.name] = record.value
 
     def forget(self, resource: Resource) -> None:
@@ -72,15 +73,20 @@ class ConfigsDelta:
             self.changed[resource] = dict.fromkeys(keys)
 
     def apply(self) -> ConfigsImage:
-        resources, order = self._base._resources, self._base._order
-        removed, added = [], []
+        resources = self._base._resources
+        removed = []
+        added = []
         for resource, keys in self.changed.items():
             before = resources.get(resource, _NONE)
-            if after := patched(before, keys):
+            after = patched(before, keys)
+            if after:
                 resources = resources.set(resource, after)
                 if not before:
                     added.append(resource)
             elif before:
                 resources = resources.delete(resource)
                 removed.append(resource)
-        return ConfigsImage(resources, order.changed(removed, added) if removed or added else order)
+        order = self._base._order
+        if removed or added:
+            order = order.changed(removed, added)
+        return ConfigsImage(resources, order)

@@ -106,12 +106,14 @@ class MetadataDelta:
         interpret = _INTERPRETERS.get(type(record))
         if interpret is None:
             raise ReplayError(
-                _at(offset, f"the metadata image cannot replay a record of type {type(record).__name__}")
+                _with_offset(
+                    offset, f"the metadata image cannot replay a record of type {type(record).__name__}"
+                )
             )
         try:
             interpret(self, record)
-        except ReplayError as e:
-            raise ReplayError(_at(offset, str(e))) from None
+        except ReplayError as error:
+            raise ReplayError(_with_offset(offset, str(error))) from None
 
     def replay_all(self, records: Iterable[AnyRecord | Run], base_offset: int | None = None) -> None:
         """Replays records. `base_offset` is the offset of the first one, for error messages.
@@ -126,7 +128,7 @@ class MetadataDelta:
                 offset += len(record.flats) if type(record) is Run else 1
 
     def apply(self, provenance: Provenance) -> MetadataImage:
-        """The next image; shares everything that no record touched."""
+        """Returns the next image, which shares everything that no record has touched."""
         before = self.image
         return MetadataImage(
             provenance=provenance,
@@ -148,17 +150,17 @@ class MetadataDelta:
 
     @property
     def created_topics(self) -> Mapping[uuid.UUID, str]:
-        """id -> name of the topics that are new."""
+        """The names of the new topics, by id."""
         return {} if self._topics is None else self._topics.created
 
     @property
     def deleted_topics(self) -> Mapping[uuid.UUID, TopicImage]:
-        """id -> last state of each deleted topic; collected at each call."""
+        """The last state of each deleted topic, by id. It is collected anew at each call."""
         return {} if self._topics is None else self._topics.deleted()
 
     @property
     def changed_topics(self) -> Mapping[uuid.UUID, Mapping[int, PartitionRegistration]]:
-        """id -> number -> partition of all that were written, created ones included; decoded at each call."""
+        """Each written or created partition, by topic id and number. They are decoded anew at each call."""
         return {} if self._topics is None else self._topics.changed()
 
     @property
@@ -175,7 +177,7 @@ class MetadataDelta:
 
     @property
     def changed_configs(self) -> Mapping[Resource, Mapping[str, str | None]]:
-        """resource -> key -> value, None where it was deleted."""
+        """The new values by resource and key. A deleted key has None."""
         return {} if self._configs is None else self._configs.changed
 
     @property
@@ -183,7 +185,16 @@ class MetadataDelta:
         return {} if self._features is None else self._features.changed
 
     def changes(self) -> Changes:
-        """All changes as one value, for publishers."""
+        """Returns all changes as one value, for publishers."""
+        base = self.image
+        migration_changed = (
+            self._migration != base.migration
+            or self._migration_order != base.migration_order
+            or self._migration_claims != base.migration_claims
+        )
+        recoveries_changed = (
+            self._recoveries != base.recoveries or self._recovery_state != base.recovery_state
+        )
         return Changes(
             created_topics=self.created_topics,
             deleted_topics=self.deleted_topics,
@@ -196,11 +207,9 @@ class MetadataDelta:
             changed_acls={} if self._acls is None else self._acls.changed,
             changed_credentials={} if self._credentials is None else self._credentials.changed,
             changed_tokens={} if self._tokens is None else self._tokens.changed,
-            producer_ids_changed=self._producer_ids != self.image.producer_ids,
-            migration_changed=(self._migration, self._migration_order, self._migration_claims)
-            != (self.image.migration, self.image.migration_order, self.image.migration_claims),
-            recoveries_changed=self._recoveries != self.image.recoveries
-            or self._recovery_state != self.image.recovery_state,
+            producer_ids_changed=self._producer_ids != base.producer_ids,
+            migration_changed=migration_changed,
+            recoveries_changed=recoveries_changed,
         )
 
     # Records that no single sub-delta replays.
@@ -231,7 +240,7 @@ class MetadataDelta:
         self._migration_order = record
 
     def _replay_recovery(self, record: QuorumRecoveryRecord) -> None:
-        if any(one.recovery_id == record.recovery_id for one in self._recoveries):
+        if any(earlier.recovery_id == record.recovery_id for earlier in self._recoveries):
             raise ReplayError(f"{record} names a recovery id that was used before")
         self._recoveries = (*self._recoveries, record)
 
@@ -279,38 +288,39 @@ class MetadataDelta:
         return self._tokens
 
 
-def _at(offset: int | None, why: str) -> str:
+def _with_offset(offset: int | None, why: str) -> str:
     return why if offset is None else f"offset {offset}: {why}"
 
 
-_D = MetadataDelta
 _INTERPRETERS: Final[Mapping[type, Callable[[MetadataDelta, Any], object]]] = {
-    RegisterBrokerRecord: lambda d, r: d._cluster_delta().replay_register(r),
-    UnregisterBrokerRecord: lambda d, r: d._cluster_delta().replay_unregister(r),
-    TopicRecord: lambda d, r: d._topics_delta().replay_topic(r),
-    Run: lambda d, r: d._topics_delta().replay_run(r),
-    PartitionRecord: lambda d, r: d._topics_delta().replay_partition(r),
-    ConfigRecord: lambda d, r: d._configs_delta().replay(r),
-    PartitionChangeRecord: lambda d, r: d._topics_delta().replay_change(r),
-    FenceBrokerRecord: lambda d, r: d._cluster_delta().replay_fence(r),
-    UnfenceBrokerRecord: lambda d, r: d._cluster_delta().replay_fence(r),
-    RemoveTopicRecord: _D._replay_remove_topic,
-    DelegationTokenRecord: lambda d, r: d._tokens_delta().replay(r),
-    UserScramCredentialRecord: lambda d, r: d._credentials_delta().replay(r),
-    FeatureLevelRecord: lambda d, r: d._features_delta().replay(r),
-    ClientQuotaRecord: lambda d, r: d._quotas_delta().replay(r),
-    ProducerIdsRecord: _D._replay_producer_ids,
-    BrokerRegistrationChangeRecord: lambda d, r: d._cluster_delta().replay_change(r),
-    AccessControlEntryRecord: lambda d, r: d._acls_delta().replay(r),
-    RemoveAccessControlEntryRecord: lambda d, r: d._acls_delta().replay_remove(r),
-    NoOpRecord: lambda d, r: None,
-    ZkMigrationStateRecord: _D._replay_migration_state,
-    RemoveUserScramCredentialRecord: lambda d, r: d._credentials_delta().replay_remove(r),
-    RemoveDelegationTokenRecord: lambda d, r: d._tokens_delta().replay_remove(r),
-    RegisterControllerRecord: lambda d, r: d._cluster_delta().replay_register_controller(r),
-    UnregisterControllerRecord: lambda d, r: d._cluster_delta().replay_unregister_controller(r),
-    ClearElrRecord: lambda d, r: d._topics_delta().replay_clear_elr(r),
-    QuorumRecoveryRecord: _D._replay_recovery,
-    RecoveryStateRecord: _D._replay_recovery_state,
-    MigrationOrderRecord: _D._replay_migration_order,
+    RegisterBrokerRecord: lambda delta, record: delta._cluster_delta().replay_register(record),
+    UnregisterBrokerRecord: lambda delta, record: delta._cluster_delta().replay_unregister(record),
+    TopicRecord: lambda delta, record: delta._topics_delta().replay_topic(record),
+    Run: lambda delta, record: delta._topics_delta().replay_run(record),
+    PartitionRecord: lambda delta, record: delta._topics_delta().replay_partition(record),
+    ConfigRecord: lambda delta, record: delta._configs_delta().replay(record),
+    PartitionChangeRecord: lambda delta, record: delta._topics_delta().replay_change(record),
+    FenceBrokerRecord: lambda delta, record: delta._cluster_delta().replay_fence(record),
+    UnfenceBrokerRecord: lambda delta, record: delta._cluster_delta().replay_fence(record),
+    RemoveTopicRecord: MetadataDelta._replay_remove_topic,
+    DelegationTokenRecord: lambda delta, record: delta._tokens_delta().replay(record),
+    UserScramCredentialRecord: lambda delta, record: delta._credentials_delta().replay(record),
+    FeatureLevelRecord: lambda delta, record: delta._features_delta().replay(record),
+    ClientQuotaRecord: lambda delta, record: delta._quotas_delta().replay(record),
+    ProducerIdsRecord: MetadataDelta._replay_producer_ids,
+    BrokerRegistrationChangeRecord: lambda delta, record: delta._cluster_delta().replay_change(record),
+    AccessControlEntryRecord: lambda delta, record: delta._acls_delta().replay(record),
+    RemoveAccessControlEntryRecord: lambda delta, record: delta._acls_delta().replay_remove(record),
+    NoOpRecord: lambda _delta, _record: None,
+    ZkMigrationStateRecord: MetadataDelta._replay_migration_state,
+    RemoveUserScramCredentialRecord: lambda delta, record: delta._credentials_delta().replay_remove(record),
+    RemoveDelegationTokenRecord: lambda delta, record: delta._tokens_delta().replay_remove(record),
+    RegisterControllerRecord: lambda delta, record: delta._cluster_delta().replay_register_controller(record),
+    UnregisterControllerRecord: lambda delta, record: delta._cluster_delta().replay_unregister_controller(
+        record
+    ),
+    ClearElrRecord: lambda delta, record: delta._topics_delta().replay_clear_elr(record),
+    QuorumRecoveryRecord: MetadataDelta._replay_recovery,
+    RecoveryStateRecord: MetadataDelta._replay_recovery_state,
+    MigrationOrderRecord: MetadataDelta._replay_migration_order,
 }

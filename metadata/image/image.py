@@ -76,7 +76,7 @@ class MetadataImage:
         return self.provenance.offset
 
     def same_metadata(self, other: "MetadataImage") -> bool:
-        """Whether the images are equal apart from their provenance."""
+        """Tells whether the images are equal apart from their provenance."""
         return attrs.evolve(self, provenance=other.provenance) == other
 
 

@@ -33,11 +33,17 @@ from quorate.metadata.records import (
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord, array_head, encode_records
 
-_OF_TOPICS: Final = (TopicRecord, PartitionRecord, PartitionChangeRecord, RemoveTopicRecord, ClearElrRecord)
+_TOPIC_RECORDS: Final = (
+    TopicRecord,
+    PartitionRecord,
+    PartitionChangeRecord,
+    RemoveTopicRecord,
+    ClearElrRecord,
+)
 
 
 def format_of(batch: RecordBatch) -> int:
-    """The format of the snapshot that has this first data batch."""
+    """Returns the format of the snapshot that has this first data batch."""
     for number in CHUNKS_FORMAT, PACKED_FORMAT:
         begin = array_head(batch.record_count) + encode_records([format_block(number)])
         if not batch.is_control and batch.payload[: len(begin)] == begin:
@@ -50,25 +56,32 @@ class PackedReader:
 
     def __init__(self, snapshot_format: int) -> None:
         self.blocks = ChunkReader() if snapshot_format == CHUNKS_FORMAT else BlockReader()
-        self._skipped = 1
+        self._is_first_batch = True
 
     def read(self, batch: RecordBatch) -> Iterator[AnyRecord | Block]:
-        """The records and the topics of the next batch, in the order of format 1.
+        """Yields the records and the topics of the next batch, in the order of format 1.
 
         Raises:
             MalformedRecord: a record or a block cannot be read.
         """
-        records, self._skipped = batch.records()[self._skipped :], 0
+        records = batch.records()
+        if self._is_first_batch:
+            self._is_first_batch = False
+            records = records[1:]  # the first block only names the format
         for record in records:
             if isinstance(record, OpaqueRecord):
                 yield from self.blocks.read(record.data)
-            elif isinstance(record, _OF_TOPICS):
+            elif isinstance(record, _TOPIC_RECORDS):
                 raise MalformedRecord(f"a snapshot with blocks has no {type(record).__name__}")
             else:
                 yield record
 
     def finish(self) -> None:
-        """Raises: MalformedRecord: blocks are missing."""
+        """Checks that the snapshot may end here.
+
+        Raises:
+            MalformedRecord: blocks are missing.
+        """
         if not self.blocks.is_complete:
             raise MalformedRecord("the last block of the topics is missing")
 
@@ -81,12 +94,14 @@ class SnapshotLoad:
 
     def __init__(self, snapshot_id: OffsetAndEpoch) -> None:
         self.record_count = 0
-        """Of data records. Each topic and partition counts, in every format."""
+        """The number of data records so far. Each topic and partition counts, in every format."""
         self._id = snapshot_id
         self._image = MetadataImage.EMPTY
         self._append_time_ms = 0
         self._packed: PackedReader | None = None
+        """It is None for a snapshot in format 1."""
         self._topics: TopicsBuilder | None = None
+        """It exists from the first block to the last."""
 
     def steps(self, batches: Iterable[RecordBatch]) -> Iterator[None]:
         """Replays one batch per step.
@@ -107,7 +122,7 @@ class SnapshotLoad:
             ) from problem
 
     def image(self) -> MetadataImage:
-        """The image at the snapshot's end."""
+        """Returns the image at the snapshot's end."""
         return attrs.evolve(self._image, provenance=self._provenance())
 
     def _provenance(self) -> Provenance:
@@ -117,11 +132,16 @@ class SnapshotLoad:
 
     def _take(self, batch: RecordBatch) -> None:
         if batch.is_control:
-            if isinstance(header := batch.records()[0], SnapshotHeaderRecord):
-                self._append_time_ms = header.last_contained_log_timestamp
+            control = batch.records()[0]
+            if isinstance(control, SnapshotHeaderRecord):
+                self._append_time_ms = control.last_contained_log_timestamp
             return
-        if self._packed is None and not self.record_count and (found := format_of(batch)) != RECORDS_FORMAT:
-            self._packed, self._topics = PackedReader(found), TopicsBuilder()
+        is_first_data_batch = self._packed is None and self.record_count == 0
+        if is_first_data_batch:
+            snapshot_format = format_of(batch)
+            if snapshot_format != RECORDS_FORMAT:
+                self._packed = PackedReader(snapshot_format)
+                self._topics = TopicsBuilder()
         if self._packed is None:
             self._replay(records_and_runs(batch), batch)
             self.record_count += batch.record_count
@@ -130,15 +150,16 @@ class SnapshotLoad:
 
     def _take_packed(self, reader: PackedReader, batch: RecordBatch) -> None:
         records: list[AnyRecord] = []
-        for one in reader.read(batch):
-            if not isinstance(one, Block):
-                records.append(one)
+        for item in reader.read(batch):
+            if not isinstance(item, Block):
+                records.append(item)
             elif self._topics is not None:
-                self._topics.add(one)
+                self._topics.add(item)
         if reader.blocks.is_complete and self._topics is not None:
             topics = self._topics.finish()
             self.record_count += topics.topic_count + topics.partition_count
-            self._image, self._topics = attrs.evolve(self._image, topics=topics), None
+            self._image = attrs.evolve(self._image, topics=topics)
+            self._topics = None
         if records:
             self._replay(records, batch)
             self.record_count += len(records)

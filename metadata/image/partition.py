@@ -40,21 +40,21 @@ class PartitionRegistration:
         return bool(self.removing_replicas or self.adding_replicas)
 
     def directory(self, broker_id: int) -> uuid.UUID | None:
-        """The log directory of a broker's replica, or None if it holds none."""
+        """Returns the log directory of a broker's replica, or None if it holds none."""
         return self.directories[self.replicas.index(broker_id)] if broker_id in self.replicas else None
 
 
-def directories_for(directories: tuple[uuid.UUID, ...], replicas: int) -> tuple[uuid.UUID, ...]:
-    """As in Kafka, a record without directories means MIGRATING_DIRECTORY for every replica."""
-    return directories or (MIGRATING_DIRECTORY,) * replicas
+def directories_for(directories: tuple[uuid.UUID, ...], replica_count: int) -> tuple[uuid.UUID, ...]:
+    """Returns a directory for each replica. As in Kafka, a record without any means MIGRATING_DIRECTORY for all."""
+    return directories if directories else (MIGRATING_DIRECTORY,) * replica_count
 
 
 def partition_record(
     topic_id: uuid.UUID, index: int, partition: PartitionRegistration, version: int
 ) -> PartitionRecord:
-    """A partition as its record."""
+    """Returns a partition as its record."""
     # Version 0 has no directories, which means MIGRATING_DIRECTORY for every replica.
-    has_directories = version > 0 or any(d.int for d in partition.directories)
+    has_directories = version > 0 or _names_a_directory(partition)
     return PartitionRecord(
         version=version,
         partition_id=index,
@@ -74,15 +74,17 @@ def partition_record(
 
 
 def merge(before: PartitionRegistration, change: PartitionChangeRecord) -> PartitionRegistration:
-    """The partition after a change record. Every change raises the partition epoch. A record with a leader also raises
-    the leader epoch, even if the leader is the same.
+    """Returns the partition after a change record.
+
+    Every change raises the partition epoch. A record with a leader also raises the leader epoch, even if the leader is
+    the same.
 
     Raises:
         ReplayError: not one directory per replica, an unknown recovery state, or an epoch that overflows.
     """
-    if before.partition_epoch == LAST_EPOCH or (
-        before.leader_epoch == LAST_EPOCH and change.leader is not UNCHANGED
-    ):
+    leader_epoch = before.leader_epoch if change.leader is UNCHANGED else before.leader_epoch + 1
+    partition_epoch = before.partition_epoch + 1
+    if max(leader_epoch, partition_epoch) > LAST_EPOCH:
         raise ReplayError(f"{change} raises an epoch above {LAST_EPOCH}")
     replicas = before.replicas if change.replicas is UNCHANGED else change.replicas
     directories = directories_for(_named_directories(before, change), len(replicas))
@@ -100,8 +102,8 @@ def merge(before: PartitionRegistration, change: PartitionChangeRecord) -> Parti
         last_known_elr=_new(change.last_known_elr, before.last_known_elr),
         leader=_new(change.leader, before.leader),
         leader_recovery_state=_new(change.leader_recovery_state, before.leader_recovery_state),
-        leader_epoch=before.leader_epoch + (change.leader is not UNCHANGED),
-        partition_epoch=before.partition_epoch + 1,
+        leader_epoch=leader_epoch,
+        partition_epoch=partition_epoch,
     )
 
 
@@ -109,7 +111,11 @@ def _named_directories(before: PartitionRegistration, change: PartitionChangeRec
     if change.directories is not UNCHANGED:
         return change.directories
     # Below metadata.version 17 records have none, and the number of replicas changes without them.
-    return before.directories if any(d != MIGRATING_DIRECTORY for d in before.directories) else ()
+    return before.directories if _names_a_directory(before) else ()
+
+
+def _names_a_directory(partition: PartitionRegistration) -> bool:
+    return any(directory != MIGRATING_DIRECTORY for directory in partition.directories)
 
 
 def _new(given: Any, before: Any) -> Any:

@@ -10,9 +10,9 @@ V = TypeVar("V")
 
 
 def patched(base: Map[K, V], changes: Mapping[K, V | None]) -> Map[K, V]:
-    """The map with these keys set, or removed where the change is None. The base stays as it is."""
+    """Returns the map with these keys set, or removed where the change is None. The base stays as it is."""
     if len(changes) == 1:
-        # The write path: one record, one change.
+        # A single write changes one key, and that is cheaper without a mutation.
         for key, value in changes.items():
             if value is not None:
                 return base.set(key, value)

@@ -56,7 +56,7 @@ class AclsDelta:
         acl = convert_acl(record, Acl)
         if record.operation < 0:
             raise ReplayError(f"{record} has a negative operation")
-        if self._of(record.id) is not None:
+        if self._current(record.id) is not None:
             raise ReplayError(f"{record} creates a second ACL with that id")
         same = self._ids[acl] if acl in self._ids else self._base.ids.get(acl)
         if same is not None:
@@ -65,13 +65,13 @@ class AclsDelta:
         self._ids[acl] = record.id
 
     def replay_remove(self, record: RemoveAccessControlEntryRecord) -> None:
-        acl = self._of(record.id)
+        acl = self._current(record.id)
         if acl is None:
             raise ReplayError(f"{record} removes an ACL that does not exist")
         self.changed[record.id] = None
         self._ids[acl] = None
 
-    def _of(self, acl_id: uuid.UUID) -> Acl | None:
+    def _current(self, acl_id: uuid.UUID) -> Acl | None:
         return self.changed[acl_id] if acl_id in self.changed else self._base.by_id.get(acl_id)
 
     def apply(self) -> AclsImage:
@@ -105,18 +105,18 @@ class CredentialsImage:
     EMPTY: ClassVar["CredentialsImage"]
 
     by_user: Map[UserAndMechanism, ScramCredential] = attrs.field(repr=False)
-    """(user, mechanism) -> credential."""
+    """The credentials by user name and mechanism."""
 
     def of(self, user: str, mechanism: int) -> ScramCredential | None:
         return self.by_user.get((user, mechanism))
 
     def mechanisms_of(self, user: str) -> dict[int, ScramCredential]:
-        """mechanism -> credential of one user."""
+        """Returns the credentials of one user, by mechanism."""
         found = ((mechanism, self.by_user.get((user, mechanism))) for mechanism in SCRAM_MECHANISMS)
         return {mechanism: credential for mechanism, credential in found if credential is not None}
 
     def users(self) -> list[str]:
-        """Every user that has a credential, sorted."""
+        """Returns every user that has a credential, sorted."""
         return sorted({user for user, _ in self.by_user})
 
 
@@ -166,7 +166,7 @@ class DelegationToken:
 
 
 def token_hmac(token_id: str, secret: str) -> bytes:
-    """The HMAC of a delegation token, which the log does not contain (KIP-48)."""
+    """Returns the HMAC of a delegation token, which the log does not contain (KIP-48)."""
     return hmac.new(secret.encode(), token_id.encode(), "sha512").digest()
 
 
@@ -178,11 +178,11 @@ class TokensImage:
 
     by_id: Map[str, DelegationToken] = attrs.field(repr=False)
     hmac_indexes: dict[str, Map[bytes, str]] = attrs.field(factory=dict, repr=False, eq=False)
-    """A cache: secret -> HMAC -> token id. The log lacks the secret, so the first lookup builds the index.
+    """It caches token ids by secret and HMAC. The log lacks the secret, so the first lookup builds the index.
     Later images inherit it."""
 
     def id_of(self, given_hmac: bytes, secret: str) -> str | None:
-        """The id of the token that has this HMAC."""
+        """Returns the id of the token that has this HMAC."""
         if not self.by_id:  # `EMPTY` is shared, and must not collect secrets
             return None
         if secret not in self.hmac_indexes:
@@ -192,7 +192,7 @@ class TokensImage:
         return self.hmac_indexes[secret].get(given_hmac)
 
     def sorted(self) -> Iterator[tuple[str, DelegationToken]]:
-        """(id, token) of all, by id."""
+        """Yields each token's id and the token, sorted by id."""
         return ((token_id, self.by_id[token_id]) for token_id in sorted(self.by_id))
 
 

@@ -1,6 +1,6 @@
 """The images and the deltas of feature levels, client quotas and the producer id allocator."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import ClassVar, Final, TypeAlias
 
 import attrs
@@ -27,7 +27,7 @@ class FeaturesImage:
         return self.levels.get(METADATA_VERSION, LOWEST_METADATA_VERSION)
 
     def level(self, feature: str) -> int:
-        """The finalized level; 0 where the feature is not used."""
+        """Returns the finalized level, or 0 if the feature is not used."""
         return self.levels.get(feature, 0)
 
 
@@ -48,25 +48,25 @@ class FeaturesDelta:
             return  # As in Kafka: only the control record counts.
         if record.name == METADATA_VERSION and record.feature_level not in METADATA_VERSIONS:
             raise ReplayError(f"{record} has a metadata.version that this node does not know")
-        self.changed[record.name] = record.feature_level or None
+        self.changed[record.name] = None if record.feature_level == 0 else record.feature_level
 
     def apply(self) -> FeaturesImage:
         return FeaturesImage(patched(self._base.levels, self.changed))
 
 
 QuotaKey: TypeAlias = tuple[tuple[str, str | None], ...]
-"""(type, name) of each part of an entity, by type; a name of None is the default of that type."""
+"""The type and the name of each part of an entity, sorted by type. A name of None is the default of that type."""
 
 _NO_QUOTAS: Final[Map[str, float]] = Map()
 
 
 def quota_key(entity: tuple[QuotaEntity, ...]) -> QuotaKey:
-    """The key of a record's entity. If two parts have the same type, the later one wins."""
-    return tuple(sorted({e.entity_type: e.entity_name for e in entity}.items()))
+    """Returns the key of a record's entity. If two parts have the same type, the later one wins."""
+    return tuple(sorted({part.entity_type: part.entity_name for part in entity}.items()))
 
 
 def _by_name(key: QuotaKey) -> tuple[tuple[str, bool, str], ...]:
-    """None does not compare with text: the default of a type comes before its names."""
+    """Returns a sort key that puts the default of a type before its names, since None does not compare with text."""
     return tuple((kind, name is not None, name or "") for kind, name in key)
 
 
@@ -79,15 +79,15 @@ class QuotasImage:
     _entities: Map[QuotaKey, Map[str, float]] = attrs.field(repr=False)
 
     def of(self, entity: QuotaKey) -> Map[str, float]:
-        """The quotas of one entity."""
+        """Returns the quotas of one entity."""
         return self._entities.get(entity, _NO_QUOTAS)
 
     def unordered(self) -> Iterator[QuotaKey]:
-        """All entities, in an order that differs between processes."""
+        """Yields all entities, in an order that differs between processes."""
         return iter(self._entities)
 
     def entities(self) -> Iterator[tuple[QuotaKey, Map[str, float]]]:
-        """(entity, quotas) of all, sorted."""
+        """Yields each entity with its quotas, sorted."""
         return ((entity, self._entities[entity]) for entity in sorted(self._entities, key=_by_name))
 
     def __len__(self) -> int:
@@ -111,9 +111,10 @@ class QuotasDelta:
         quotas[record.key] = None if record.remove else record.value
 
     def apply(self) -> QuotasImage:
-        after: Mapping[QuotaKey, Map[str, float] | None] = {
-            entity: patched(self._base.of(entity), quotas) or None for entity, quotas in self.changed.items()
-        }
+        after: dict[QuotaKey, Map[str, float] | None] = {}
+        for entity, changes in self.changed.items():
+            quotas = patched(self._base.of(entity), changes)
+            after[entity] = quotas if quotas else None  # None removes the entity
         return QuotasImage(patched(self._base._entities, after))
 
 
@@ -126,7 +127,7 @@ class ProducerIdsImage:
     next_producer_id: int
 
     def after(self, record: ProducerIdsRecord) -> "ProducerIdsImage":
-        """The allocator after a record. It never goes back, or two producers would share an id."""
+        """Returns the allocator after a record. It never goes back, or two producers would share an id."""
         if record.next_producer_id <= self.next_producer_id:
             raise ReplayError(
                 f"{record} does not advance the next producer id beyond {self.next_producer_id}"

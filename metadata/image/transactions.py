@@ -23,7 +23,7 @@ _MARKERS: Final[dict[type, Part]] = {
 
 
 def is_marker(record: object) -> bool:
-    """Whether it begins, ends or aborts a transaction."""
+    """Tells whether a record begins, ends or aborts a transaction."""
     return type(record) in _MARKERS
 
 
@@ -35,17 +35,18 @@ class TransactionReader:
         """The offset at which the open transaction began."""
 
     def split(self, base_offset: int, records: Sequence[R]) -> Iterator[tuple[Part, int, int, Sequence[R]]]:
-        """The parts of the next batch: the kind, first offset, last offset and data records of each.
+        """Cuts the next batch into parts, and yields the kind, first offset, last offset and data records of each.
 
         Raises:
             ReplayError: a transaction inside a transaction, or an end without a beginning.
         """
-        first = offset = base_offset
-        run: list[R] = []
+        offset = base_offset
+        first = base_offset
+        data_records: list[R] = []
         for record in records:
             marker = _MARKERS.get(type(record))
             if marker is None:
-                run.append(record)
+                data_records.append(record)
                 offset += len(record.flats) if isinstance(record, Run) else 1
                 continue
             if marker == "begin" and self.began_at is not None:
@@ -54,11 +55,12 @@ class TransactionReader:
                 )
             if marker != "begin" and self.began_at is None:
                 raise ReplayError(f"offset {offset}: {record} outside of any transaction")
-            if run:
-                yield "visible" if marker == "begin" else "held", first, offset - 1, run
+            if data_records:
+                yield "visible" if marker == "begin" else "held", first, offset - 1, data_records
             self.began_at = offset if marker == "begin" else None
             yield marker, offset, offset, ()
-            first = offset = offset + 1
-            run = []
-        if run:
-            yield "visible" if self.began_at is None else "held", first, offset - 1, run
+            offset += 1
+            first = offset
+            data_records = []
+        if data_records:
+            yield "visible" if self.began_at is None else "held", first, offset - 1, data_records

@@ -47,7 +47,7 @@ RESOURCE_TYPES: Final = {2: "TOPIC", 4: "BROKER", 8: "BROKER_LOGGER", 16: "CLIEN
 _ENTITY_TYPES: Final = {"client-id": "clientId", "user": "user", "ip": "ip"}
 
 Sensitive: TypeAlias = Callable[[int, str], bool]
-"""(resource type, key) -> whether its value must not be shown."""
+"""It takes a resource type and a config key, and tells whether the value must not be shown."""
 
 
 @attrs.frozen
@@ -75,7 +75,7 @@ class NoSuchPath(LookupError):
 
 
 def browse(image: MetadataImage, sensitive: Sensitive) -> Directory:
-    """The root of an image."""
+    """Returns the root of an image."""
     return _fixed(
         {
             "provenance": lambda: Leaf(_provenance(image.provenance)),
@@ -100,7 +100,7 @@ def browse(image: MetadataImage, sensitive: Sensitive) -> Directory:
 
 
 def find(root: Directory, path: str) -> Node:
-    """The node at a path; slashes at either end do not matter.
+    """Returns the node at a path; slashes at either end do not matter.
 
     Raises:
         NoSuchPath: the path does not exist.
@@ -111,7 +111,8 @@ def find(root: Directory, path: str) -> Node:
         below = node.get(name) if isinstance(node, Directory) else None
         if below is None:
             raise NoSuchPath(_not_found_message(path, walked or "/", name, node))
-        node, walked = below, f"{walked}/{name}"
+        node = below
+        walked = f"{walked}/{name}"
     return node
 
 
@@ -119,15 +120,18 @@ def _not_found_message(path: str, walked: str, name: str, node: Node) -> str:
     if isinstance(node, Leaf):
         return f"{path}: {walked} is a value, there is nothing below it"
     names = node.names()
-    shown = ", ".join(names[:_NAMES_SHOWN]) + (", …" if len(names) > _NAMES_SHOWN else "")
-    return f"{path}: there is no {name!r} in {walked}" + (f", only {shown}" if names else ", which is empty")
+    missing = f"{path}: there is no {name!r} in {walked}"
+    if not names:
+        return f"{missing}, which is empty"
+    shown = names if len(names) <= _NAMES_SHOWN else [*names[:_NAMES_SHOWN], "…"]
+    return f"{missing}, only {', '.join(shown)}"
 
 
 _NAMES_SHOWN: Final = 10
 
 
 def matching(root: Directory, pattern: str) -> Iterator[tuple[str, Node]]:
-    """(path, node) of every match of a path with `*`, `?` and `[…]` in its parts."""
+    """Yields the path and the node of every match of a path with `*`, `?` and `[…]` in its parts."""
     found: list[tuple[str, Node]] = [("", root)]
     for part in _split(pattern):
         found = [step for path, node in found for step in _below(path, node, part)]
@@ -137,10 +141,12 @@ def matching(root: Directory, pattern: str) -> Iterator[tuple[str, Node]]:
 def _below(path: str, node: Node, part: str) -> Iterator[tuple[str, Node]]:
     if isinstance(node, Leaf):
         return
-    exact = node.get(part)
-    names = (
-        [part] if exact is not None else fnmatch.filter(node.names(), part) if set(part) & set("*?[") else []
-    )
+    if node.get(part) is not None:
+        names = [part]  # a name may itself contain a wildcard's character
+    elif any(wildcard in part for wildcard in "*?["):
+        names = fnmatch.filter(node.names(), part)
+    else:
+        return
     for name in names:
         below = node.get(name)
         if below is not None:
@@ -148,14 +154,14 @@ def _below(path: str, node: Node, part: str) -> Iterator[tuple[str, Node]]:
 
 
 def ls(node: Node) -> list[str]:
-    """The names in a directory; directories among them end in a slash. A value has none."""
+    """Returns the names in a directory; directories among them end in a slash. A value has none."""
     if isinstance(node, Leaf):
         return []
     return [f"{name}/" if isinstance(node.get(name), Directory) else name for name in node.names()]
 
 
 def cat(node: Node) -> Json:
-    """The value of a leaf, or everything below a directory as nested objects."""
+    """Returns the value of a leaf, or everything below a directory as nested objects."""
     if isinstance(node, Leaf):
         return node.value
     below = ((name, node.get(name)) for name in node.names())
@@ -163,7 +169,7 @@ def cat(node: Node) -> Json:
 
 
 def tree(node: Node, depth: int | None = None) -> Iterator[tuple[int, str, Json]]:
-    """(level, name, value) of everything below, top down; a directory's value is None, its name ends in a slash."""
+    """Yields the level, name and value of everything below, top down. A directory has a slash, and no value."""
     yield from _tree(node, 0, depth)
 
 
@@ -225,7 +231,7 @@ def _brokers(image: MetadataImage) -> Directory:
         found = None if number is None else image.cluster.brokers.get(NodeId(number))
         return None if found is None else Leaf(broker_json(found))
 
-    return Directory(lambda: [str(i) for i in sorted(image.cluster.brokers)], get)
+    return Directory(lambda: [str(node_id) for node_id in sorted(image.cluster.brokers)], get)
 
 
 def _controllers(image: MetadataImage) -> Directory:
@@ -234,11 +240,11 @@ def _controllers(image: MetadataImage) -> Directory:
         found = None if number is None else image.cluster.controllers.get(NodeId(number))
         return None if found is None else Leaf(controller_json(found))
 
-    return Directory(lambda: [str(i) for i in sorted(image.cluster.controllers)], get)
+    return Directory(lambda: [str(node_id) for node_id in sorted(image.cluster.controllers)], get)
 
 
 def broker_json(broker: BrokerRegistration) -> dict[str, Json]:
-    """A registration as a JSON value."""
+    """Returns a registration as a JSON value."""
     cordoned = broker.cordoned_log_dirs
     return {
         "id": broker.id,
@@ -250,13 +256,15 @@ def broker_json(broker: BrokerRegistration) -> dict[str, Json]:
         "fenced": broker.fenced,
         "inControlledShutdown": broker.in_controlled_shutdown,
         "isMigratingZkBroker": broker.is_migrating_zk_broker,
-        "directories": [uuid_to_text(d) for d in broker.log_dirs],
-        "cordonedDirectories": None if cordoned is None else [uuid_to_text(d) for d in cordoned],
+        "directories": [uuid_to_text(directory) for directory in broker.log_dirs],
+        "cordonedDirectories": None
+        if cordoned is None
+        else [uuid_to_text(directory) for directory in cordoned],
     }
 
 
 def controller_json(controller: ControllerRegistration) -> dict[str, Json]:
-    """A registration as a JSON value."""
+    """Returns a registration as a JSON value."""
     return {
         "id": controller.id,
         "incarnationId": uuid_to_text(controller.incarnation_id),
@@ -268,8 +276,13 @@ def controller_json(controller: ControllerRegistration) -> dict[str, Json]:
 
 def _listeners(node: BrokerRegistration | ControllerRegistration) -> Json:
     return [
-        {"name": e.name, "host": e.host, "port": e.port, "securityProtocol": e.security_protocol}
-        for e in node.listeners
+        {
+            "name": listener.name,
+            "host": listener.host,
+            "port": listener.port,
+            "securityProtocol": listener.security_protocol,
+        }
+        for listener in node.listeners
     ]
 
 
@@ -316,10 +329,10 @@ def _topic(topic: TopicImage) -> Directory:
 
 
 def partition_json(partition: PartitionRegistration) -> dict[str, Json]:
-    """A partition as a JSON value."""
+    """Returns a partition as a JSON value."""
     return {
         "replicas": list(partition.replicas),
-        "directories": [uuid_to_text(d) for d in partition.directories],
+        "directories": [uuid_to_text(directory) for directory in partition.directories],
         "isr": list(partition.isr),
         "removingReplicas": list(partition.removing_replicas),
         "addingReplicas": list(partition.adding_replicas),
@@ -354,7 +367,7 @@ def _quotas(image: MetadataImage) -> Directory:
 
 
 def _entity_name(entity: QuotaKey) -> str:
-    """As kafka-metadata-shell writes an entity: `user(alice)_clientId(app)`, an empty name for the default."""
+    """Names an entity as kafka-metadata-shell does: `user(alice)_clientId(app)`. The default has an empty name."""
     named = ((_ENTITY_TYPES.get(kind, kind), _escaped(name or "")) for kind, name in entity)
     return "_".join(f"{kind}({name})" for kind, name in named)
 
@@ -373,7 +386,7 @@ def _acls(image: MetadataImage) -> Directory:
             return None
         return None if found is None else Leaf(_acl_json(found))
 
-    return Directory(lambda: sorted(uuid_to_text(i) for i in image.acls.by_id), get)
+    return Directory(lambda: sorted(uuid_to_text(acl_id) for acl_id in image.acls.by_id), get)
 
 
 def _acl_json(acl: Acl) -> dict[str, Json]:
@@ -428,9 +441,10 @@ def _token_json(token: DelegationToken) -> dict[str, Json]:
 
 
 def _recoveries(image: MetadataImage) -> Directory:
-    """By recovery id, in the order in which they happened. The last one has its progress too."""
-    documents = {uuid_to_text(one.recovery_id): recovery_json(one) for one in image.recoveries}
-    if image.recoveries and (state := image.recovery_state) is not None:
+    """Lists the recoveries by id, in the order in which they happened. The last one has its progress too."""
+    documents = {uuid_to_text(recovery.recovery_id): recovery_json(recovery) for recovery in image.recoveries}
+    state = image.recovery_state
+    if image.recoveries and state is not None:
         documents[uuid_to_text(image.recoveries[-1].recovery_id)]["progress"] = {
             "formerVoters": state.former_voters,
             "holdsKafkaBrokers": state.holds_kafka_brokers,
@@ -457,12 +471,11 @@ def _migration_order(order: MigrationOrderRecord | None) -> Leaf:
 
 
 def recovery_json(recovery: QuorumRecoveryRecord) -> dict[str, Json]:
-    """The audit record of a recovery as a JSON value."""
+    """Returns the audit record of a recovery as a JSON value."""
+    previous_id = recovery.previous_recovery_id
     return {
         "recoveryId": uuid_to_text(recovery.recovery_id),
-        "previousRecoveryId": uuid_to_text(recovery.previous_recovery_id)
-        if recovery.previous_recovery_id.int
-        else None,
+        "previousRecoveryId": None if previous_id.int == 0 else uuid_to_text(previous_id),
         "kind": recovery.kind,
         "timeMs": recovery.time_ms,
         "operator": recovery.operator,

@@ -20,7 +20,7 @@ class UncleanElection(NamedTuple):
 
 
 def uncleanly_elected(before: PartitionRegistration, change: PartitionChangeRecord) -> int | None:
-    """The replica that this record elects uncleanly. Such a record changes more than the ISR and the leader."""
+    """Returns the replica that this record elects uncleanly, if any. Such a record changes more than ISR and leader."""
     if change.leader_recovery_state == RECOVERING and isinstance(change.leader, int) and change.leader >= 0:
         return change.leader
     if change.leader_recovery_state == RECOVERING and change.isr is not UNCHANGED:
@@ -29,7 +29,7 @@ def uncleanly_elected(before: PartitionRegistration, change: PartitionChangeReco
         return None
     # A cancelled reassignment that removes all complete replicas. Its new ISR leads now, or when its broker returns.
     removed = set(before.replicas).difference(change.replicas)
-    complete = before.isr or before.eligible_leader_replicas
+    complete = before.isr if before.isr else before.eligible_leader_replicas
     if removed != set(before.adding_replicas) or not removed.issuperset(complete):
         return None
-    return next((one for one in change.isr if one not in before.eligible_leader_replicas), None)
+    return next((replica for replica in change.isr if replica not in before.eligible_leader_replicas), None)

@@ -66,28 +66,29 @@ _Record = TypeVar("_Record")
 
 
 def image_records(image: MetadataImage) -> Iterator[AnyDataRecord]:
-    """The records that rebuild the image from the empty one."""
+    """Yields the records that rebuild the image from the empty one."""
     version = image.features.metadata_version
-    return _records_at(image, version, (one for topic in image.topics for one in _topic(topic, version)))
+    topics = (record for topic in image.topics for record in _topic(topic, version))
+    return _records_at(image, version, topics)
 
 
 def snapshot_records(image: MetadataImage) -> Iterator[AnyDataRecord | EncodedRecords]:
-    """The data of a snapshot in format 1: as `image_records`, with the partitions already encoded."""
+    """Yields the data of a snapshot in format 1: the records of `image_records`, with the partitions encoded."""
     version = image.features.metadata_version
-    topics = (one for topic in image.topics for one in _encoded_topic(topic, version))
+    topics = (record for topic in image.topics for record in _encoded_topic(topic, version))
     return _records_at(image, version, topics)
 
 
 def packed_snapshot_records(
     image: MetadataImage, block_bytes: int = BLOCK_BYTES
 ) -> Iterator[AnyDataRecord | OpaqueRecord]:
-    """The data of a snapshot in format 3."""
+    """Yields the data of a snapshot in format 3."""
     yield format_block(PACKED_FORMAT)
     yield from _records_at(image, image.features.metadata_version, topic_blocks(image.topics, block_bytes))
 
 
 def _records_at(
-    image: MetadataImage, version: int, of_topics: Iterable[_Record]
+    image: MetadataImage, version: int, topic_records: Iterable[_Record]
 ) -> Iterator[AnyDataRecord | _Record]:
     yield from _features(image.features)
     if image.migration is not MigrationState.NONE:
@@ -96,12 +97,12 @@ def _records_at(
         yield from _registration(broker_record(image.cluster.brokers[broker_id], version))
     for controller_id in sorted(image.cluster.controllers):
         yield controller_record(image.cluster.controllers[controller_id])
-    yield from of_topics
+    yield from topic_records
     yield from _small_parts(image)
 
 
 def _small_parts(image: MetadataImage) -> Iterator[AnyDataRecord]:
-    """The records after those of the topics."""
+    """Yields the records after those of the topics."""
     for (kind, resource), settings in image.configs.resources():
         for name in sorted(settings):
             yield ConfigRecord(resource_type=kind, resource_name=resource, name=name, value=settings[name])
@@ -121,12 +122,12 @@ def _small_parts(image: MetadataImage) -> Iterator[AnyDataRecord]:
 
 def _features(features: FeaturesImage) -> Iterator[AnyDataRecord]:
     # metadata.version comes first, since it determines how the other records are read.
-    for name in sorted(features.levels, key=lambda n: (n != METADATA_VERSION, n)):
+    for name in sorted(features.levels, key=lambda name: (name != METADATA_VERSION, name)):
         yield FeatureLevelRecord(name=name, feature_level=features.levels[name])
 
 
 def broker_record(broker: BrokerRegistration, metadata_version: int) -> RegisterBrokerRecord:
-    """A registration as its record."""
+    """Returns a registration as its record."""
     return RegisterBrokerRecord(
         version=record_version(RegisterBrokerRecord, metadata_version),
         broker_id=broker.id,
@@ -159,7 +160,7 @@ def _registration(record: RegisterBrokerRecord) -> Iterator[AnyDataRecord]:
 
 
 def controller_record(controller: ControllerRegistration) -> RegisterControllerRecord:
-    """A registration as its record."""
+    """Returns a registration as its record."""
     return RegisterControllerRecord(
         controller_id=controller.id,
         incarnation_id=controller.incarnation_id,
@@ -189,14 +190,17 @@ def _topic(topic: TopicImage, metadata_version: int) -> Iterator[AnyDataRecord]:
 
 def _encoded_topic(topic: TopicImage, metadata_version: int) -> Iterator[AnyDataRecord | EncodedRecords]:
     yield TopicRecord(name=topic.name, topic_id=topic.id)
-    for one in snapshot_runs(topic.flats(), metadata_version):
-        yield encode_run(one) if isinstance(one, Run) else one
+    for part in snapshot_runs(topic.flats(), metadata_version):
+        yield encode_run(part) if isinstance(part, Run) else part
 
 
 def snapshot_runs(flats: Iterator[FlatPartition], metadata_version: int) -> Iterator[PartitionRecord | Run]:
-    """A topic's Partition records, in the version that a snapshot has."""
+    """Yields a topic's Partition records, in the version that a snapshot has."""
     version = record_version(PartitionRecord, metadata_version)
-    while piece := [*islice(flats, _PIECE_RECORDS)]:
+    while True:
+        piece = [*islice(flats, _PIECE_RECORDS)]
+        if not piece:
+            return
         yield from in_version(piece, version)
 
 
@@ -216,12 +220,12 @@ def _producer_ids(producer_ids: ProducerIdsImage) -> Iterator[AnyDataRecord]:
 
 
 def _acls(image: MetadataImage) -> Iterator[AnyDataRecord]:
-    for acl_id in sorted(image.acls.by_id, key=lambda one: one.int):
+    for acl_id in sorted(image.acls.by_id, key=lambda acl_id: acl_id.int):
         yield acl_record(acl_id, image.acls.by_id[acl_id])
 
 
 def acl_record(acl_id: uuid.UUID, acl: Acl) -> AccessControlEntryRecord:
-    """An ACL as its record."""
+    """Returns an ACL as its record."""
     return convert_acl(acl, AccessControlEntryRecord, id=acl_id)
 
 
@@ -252,13 +256,14 @@ def _tokens(image: MetadataImage) -> Iterator[AnyDataRecord]:
 
 
 def digest(image: MetadataImage) -> bytes:
-    """The sum of the SHA-256 of every topic and of every other record. A million partitions take seconds.
+    """Sums the SHA-256 of every topic and of every other record. A million partitions take seconds.
 
     The provenance is excluded: equal metadata has an equal digest.
     """
     no_topics: tuple[AnyDataRecord, ...] = ()
     total = sum(
-        _hash((b"record", encode_payload([one]))) for one in _records_at(image, _DIGEST_LEVEL, no_topics)
+        _hash((b"record", encode_payload([record])))
+        for record in _records_at(image, _DIGEST_LEVEL, no_topics)
     )
     for topic in image.topics:
         total += _hash(chain((b"topic", topic.name.encode(), topic.key), chunk_contents(topic)))

@@ -18,6 +18,7 @@ from quorate.metadata.protocol.topics import (
     CreatableTopicResult,
     CreateTopicsRequest,
 )
+from quorate.metadata.protocol.writing import write_message
 from quorate.metadata.records import ConfigRecord, PartitionRecord, TopicRecord
 from tests.controller.cluster_state import ClusterState, config, directory, permit_only, rejection_code
 
@@ -431,3 +432,23 @@ def test_topic_ids_are_reproducible_from_the_seed() -> None:
 
     assert first == second
     assert first[0].topic_id != first[1].topic_id
+
+
+@pytest.mark.parametrize("version", [5, 7])
+def test_topics_that_share_a_list_of_configs_get_the_bytes_of_plain_lists(
+    cluster: ClusterState, version: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    wanted = [topic(f"t{number}", configs={"retention.ms": str(number % 2 + 1)}) for number in range(4)]
+    request = CreateTopicsRequest(topics=tuple(wanted), validate_only=True)
+
+    def written() -> bytearray:
+        out = bytearray()
+        cluster.rng.seed(1)
+        write_message(out, version, cluster.decide(create_topics, request).response, is_request=False)
+        return out
+
+    shared = written()
+    monkeypatch.setattr("quorate.controller.handlers.topics.Repeated", tuple)
+
+    assert shared == written()
+    assert shared.count(b"\x0dretention.ms\x022") == 2
