@@ -130,7 +130,7 @@ class _Role(NamedTuple):
     """All that a decision may know about one replica, beside its position."""
 
     may_lead: bool
-    """Without it, a fenced broker would be elected in the position of an active one."""
+    """The other fields imply this one today. It is here so that the key does not rely on how `admits_in` decides."""
     is_joining: bool
     """Without it, another replica that is out of sync would rejoin the ISR in the position of the unfenced broker."""
     is_leaving: bool

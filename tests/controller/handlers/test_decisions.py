@@ -133,6 +133,18 @@ def test_topics_with_different_min_isr_share_no_decision(cluster):
     assert [partition.eligible_leader_replicas for partition in after_broker_1_leaves(cluster)] == [(1,), ()]
 
 
+def test_topics_whose_replicas_limit_min_isr_differently_share_no_decision(cluster):
+    cluster.replay([FeatureLevelRecord(name=ELR_VERSION, feature_level=1)])
+    for topic, replicas in ("a", [1]), ("b", [1, 2]):
+        cluster.add_topic(topic, replicas)
+        configure(cluster, topic, "min.insync.replicas", "2")
+
+    assert [partition.eligible_leader_replicas for partition in after_broker_1_leaves(cluster)] == [
+        (1,),
+        (1,),
+    ]
+
+
 def test_partitions_with_different_patterns_share_no_decision(cluster):
     cluster.add_topic("a", [1, 2, 3])
     cluster.add_topic("b", [1, 2, 3], isr=(1, 3))
@@ -155,6 +167,30 @@ def test_replicas_with_different_roles_share_no_decision(cluster):
     cluster.set_broker(4, fenced=True)
 
     assert [partition.leader for partition in after_broker_1_leaves(cluster)] == [2, 5]
+
+
+def test_a_replica_that_stopped_uncleanly_shares_no_decision(cluster):
+    cluster.replay([FeatureLevelRecord(name=ELR_VERSION, feature_level=1)])
+    rows = cluster.add_topic("a", [1, 2], [1, 3]).rows
+    configure(cluster, "a", "min.insync.replicas", "2")
+    made = Decisions(Electorate(cluster.context()), stopped_uncleanly=(3,))
+
+    cluster.replay([as_record(made.decide(row, (1,))) for row in rows])
+
+    assert [partition.eligible_leader_replicas for _, partition in cluster.topic("a").partitions()] == [
+        (2,),
+        (),
+    ]
+
+
+def test_a_partition_that_lists_a_broker_twice_shares_no_decision(cluster):
+    returning = cluster.add_broker(7, lightweight=True)
+    cluster.add_topic("a", [1, 1, 7], isr=(1,))
+    cluster.add_topic("b", [1, 2, 7], isr=(1,))
+
+    cluster.replay(isr._given_to(cluster.context(), returning, all_rows(cluster)))
+
+    assert cluster.partition("b").isr == (1, 7)
 
 
 @pytest.mark.parametrize("eligible_before", [1, 2])
