@@ -414,6 +414,7 @@ def test_flags_that_every_jvm_reads_are_keys(read, monkeypatch, name):
         ("KAFKA_OPTS", "-Dzookeeper.superUser=sesame"),
         ("ANY_NAME", "-Xmx1g -Dzookeeper.superUser=sesame"),
         ("JAVA_OPTS", "@sesame"),
+        ("ZOOKEEPER_SERVER_OPTS", "@sesame"),
         ("JVMFLAGS", "-XX:VMOptionsFile=sesame"),
         ("JVMFLAGS", "-XX:Flags=sesame"),
         ("JDK_JAVA_OPTIONS", "-ea '@sesame'"),

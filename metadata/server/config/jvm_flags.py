@@ -35,7 +35,7 @@ _SAFEGUARD: Final = re.compile(
     r"|javax\.net\.ssl\.|jdk\.tls\.|com\.sun\.net\.ssl\.|org\.apache\.kafka\.)[\w.-]*)=?(?P<value>\S*)"
 )
 """Besides ZooKeeper's properties, it matches those that restrict Java's code, its TLS and Kafka's plugins."""
-_HOLDS_FLAGS: Final = re.compile(r"JVM_?FLAGS|(JAVA|JVM|KAFKA)\w*_OPT|EXTRA_ARGS")
+_HOLDS_FLAGS: Final = re.compile(r"JVM_?FLAGS|(JAVA|JVM|KAFKA|ZOO|ZK)\w*_OPT|EXTRA_ARGS")
 _FILE_OF_FLAGS: Final = re.compile(r"""(^|\s)["']?(@|-XX:(VMOptionsFile|Flags)=)\S""")
 _OUTPUT_OF_COMMAND: Final = re.compile(r"""(^|\s)["']?(\$\(|`)""")
 _RUNS_OTHER_TEXT: Final = frozenset({".", "source", "eval"})
