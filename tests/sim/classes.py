@@ -317,7 +317,12 @@ CLASSES: Final = (
         33,
         "the lasting fault of a minority stops a healthy majority",
         "our own",
-        ("confirmation_needs_dialling", "space_of_voters_is_unknown", "late_lookup_is_dropped"),
+        (
+            "confirmation_needs_dialling",
+            "announcement_counts_as_fetch",
+            "space_of_voters_is_unknown",
+            "late_lookup_is_dropped",
+        ),
     ),
 )
 

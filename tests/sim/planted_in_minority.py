@@ -6,7 +6,8 @@ import attrs
 
 from quorate.lab.sim import options
 from quorate.metadata.network.address_cache import AddressCache
-from quorate.metadata.raft.core import disk_health, replication
+from quorate.metadata.raft.core import disk_health, elections, replication
+from quorate.metadata.raft.core.roles import Follower
 from tests.sim.planted_bugs import planted
 
 
@@ -22,6 +23,37 @@ def one_low_member(seed):
 @planted("A leader can be confirmed only over connections that it dials.", within=2, worlds=one_way_firewall)
 def confirmation_needs_dialling():
     with patch.object(replication, "_round_to_confirm", lambda role, voter: 0):
+        yield
+
+
+def unreachable_leader(seed):
+    return options.WorldOptions(lasting_fault="leader_cannot_be_dialled")
+
+
+@planted(
+    "Both sides take BeginQuorumEpoch for a Fetch, so a leader that nobody can dial keeps its followers.",
+    within=2,
+    worlds=unreachable_leader,
+)
+def announcement_counts_as_fetch():
+    real = elections.on_begin_quorum_epoch
+
+    def on_request(core, token, request, now_ms):
+        real(core, token, request, now_ms)
+        if isinstance(core.role, Follower):
+            core.role.has_fetched = True
+            core.role.fetch_deadline_ms = now_ms + core.config.fetch_timeout_ms
+            core.role.suspect_at_ms = None
+
+    real_on_response = replication.on_begin_response
+
+    def on_response(core, voter_id, response, now_ms):
+        real_on_response(core, voter_id, attrs.evolve(response, receiving=True), now_ms)
+
+    with (
+        patch.object(elections, "on_begin_quorum_epoch", on_request),
+        patch.object(replication, "on_begin_response", on_response),
+    ):
         yield
 
 
