@@ -1,1 +1,1 @@
-"""What commands share: options, output, errors, requests to a cluster."""
+"""What commands share because they have a terminal: the parser, options, output and exit codes."""

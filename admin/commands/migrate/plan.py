@@ -122,6 +122,10 @@ def plan(
         is_live=found.seconds is not None,
         entropy=os.urandom,
     )
+    _plan_live(printer, found, options)
+
+
+def _plan_live(printer: Printer, found: LoadedTree, options: PlanOptions) -> None:
     with printer.progress("Planning"):
         started = time.perf_counter()
         reading = read(found.tree, options.reading)

@@ -5,7 +5,7 @@ import os
 import pathlib
 import shlex
 import socket
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Annotated, Any, Final
 
 import trio
@@ -129,10 +129,7 @@ def convert(
         inventories=taken,
         lost=frozenset(lost or ()),
         zookeeper=zookeeper,
-        secrets=(
-            *encoder_secrets(zookeeper_config, printer.warn),
-            *(one for path in files for one in secrets_of(path, printer.warn)),
-        ),
+        secrets=_secrets(printer, zookeeper_config, files),
         files=list(files.values()),
         is_java_store=is_java_store,
         choices=controller_choices(controller_security, controller_settings),
@@ -180,6 +177,16 @@ async def _run(
                 ]
             )
     return done
+
+
+def _secrets(
+    printer: Printer, zookeeper_config: pathlib.Path | None, broker_files: Iterable[pathlib.Path]
+) -> tuple[str, ...]:
+    """Returns every secret that may decrypt a broker's passwords; those of --zookeeper-config come first."""
+    secrets = encoder_secrets(zookeeper_config, printer.warn)
+    for path in broker_files:
+        secrets += secrets_of(path, printer.warn)
+    return secrets
 
 
 def _files(
