@@ -24,7 +24,7 @@ LIMIT_KEYS: Final = {
 }
 """The keys that set a field of `ServerLimits`."""
 _MIN_REQUEST_BYTES: Final = 64
-"""With a lower limit hardly any client could connect: its first message has 45 bytes."""
+"""A lower limit would keep clients from connecting: their first message alone has 45 bytes."""
 _MIN_TIMEOUT_MS: Final = 20
 _DEFAULT_TIMEOUT: Final = -1
 _SCHEME_NAMES: Final = ", ".join(sorted(SCHEMES))

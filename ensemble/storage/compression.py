@@ -17,7 +17,7 @@ _SNAPPY_HEAD_BYTES: Final = 16
 _LITERAL: Final = 0
 _SHORT_COPY: Final = 1
 _DISTANCE_BYTES: Final = {_SHORT_COPY: 1, 2: 2, 3: 4}
-"""For each kind of copy, the number of bytes after its tag."""
+"""The number of bytes that follow the tag of each kind of copy, and give its distance."""
 _LONGEST_SIZE_IN_TAG: Final = 60
 """If a literal's tag says 61 to 64, its size is in the next 1 to 4 bytes instead."""
 
