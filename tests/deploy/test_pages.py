@@ -1,4 +1,4 @@
-"""The commands of docs/getting-started.md, and of the three hosts in docs/deploy.md, run as printed.
+"""The commands of the README, of docs/getting-started.md, and of the three hosts in docs/deploy.md, run as printed.
 
 Only directories, addresses and ports are replaced.
 """
@@ -7,6 +7,7 @@ import contextlib
 import pathlib
 import random
 import re
+import shutil
 from collections.abc import Iterator
 from typing import Final
 
@@ -24,6 +25,9 @@ from tests.e2e.scraping import ask
 _PROMPT: Final = re.compile(r"^    \$ (.*)\n((?:    (?!\$ ).*\n)*)", re.MULTILINE)
 """A command, and the output below it."""
 _CLIENTS: Final = re.compile(r"clients +([\d.:]+)")
+_CONFIGURED_PORTS: Final = ("9092", "9093", "9094", "9095", "9192")
+_DEV_CLUSTER: Final = "## Start a cluster with one command"
+"""The heading that divides getting started into two parts, each with its own cluster."""
 _NETWORK: Final = "127.0.46."
 
 
@@ -31,6 +35,53 @@ _NETWORK: Final = "127.0.46."
 def stack() -> Iterator[contextlib.ExitStack]:
     with contextlib.ExitStack() as stack:
         yield stack
+
+
+def _steps_of_the_three_uses() -> list[tuple[str, str]]:
+    page = (ROOT / "docs/getting-started.md").read_text()
+    return _PROMPT.findall(page[: page.index(_DEV_CLUSTER)])
+
+
+def test_the_readme_shows_steps_of_getting_started_in_their_order() -> None:
+    """Only steps that look at the cluster or delete files are left out, so the next test covers the README too."""
+    readme = _PROMPT.findall((ROOT / "README.md").read_text())
+    optional = ("quorate topics describe ", "quorate log dump ", "rm ")
+    needed = [
+        (command, shown) for command, shown in _steps_of_the_three_uses() if not command.startswith(optional)
+    ]
+
+    assert [command for command, _ in readme] == [command for command, _ in needed]
+    for (command, in_readme), (_, in_page) in zip(readme, needed, strict=True):
+        assert in_readme in ("", in_page), command
+
+
+@pytest.mark.e2e
+@pytest.mark.slow
+def test_getting_started_runs_the_configs_creates_a_topic_migrates_and_cleans_up(
+    tmp_path: pathlib.Path, stack: contextlib.ExitStack
+) -> None:
+    held = stack.enter_context(HeldPorts())
+    free_ports = {port: str(held.reserve(random.Random())) for port in _CONFIGURED_PORTS}
+
+    def with_free_ports(text: str) -> str:
+        return re.sub(r"(?<=127\.0\.0\.1:)\d+", lambda port: free_ports[port[0]], text)
+
+    shutil.copytree(ROOT / "configs", tmp_path / "configs")
+    for pattern in ("controller-*.toml", "broker-*.toml"):
+        for config in (tmp_path / "configs").glob(pattern):
+            config.write_text(with_free_ports(config.read_text()))
+    terminal = Terminal("clone", tmp_path, stack)
+    steps = _steps_of_the_three_uses()
+
+    for command, shown in steps:
+        if command.startswith("kill "):
+            terminal.run("jobs -r | wc -l")
+            assert terminal.output.split() == ["5"], "a node has exited"
+        terminal.run(with_free_ports(command))
+        assert shows(terminal.output, shown), command
+
+    assert "quorate migrate demo" in dict(steps)
+    assert {path.name for path in tmp_path.iterdir()} == {"configs", "clone.screen"}
 
 
 @pytest.mark.e2e
@@ -42,7 +93,7 @@ def test_getting_started_leads_to_a_topic_a_failover_and_a_message(
         needs(program)
     page = (ROOT / "docs/getting-started.md").read_text().replace("/tmp/", f"{tmp_path}/")
     from_maven(*re.findall(r"--version (\S+)", page))  # a first download may outlast the waits below
-    (start, banner), *steps = _PROMPT.findall(page)
+    (start, banner), *steps = _PROMPT.findall(page[page.index(_DEV_CLUSTER) :])
     first, second = Terminal("first", tmp_path, stack), Terminal("second", tmp_path, stack)
 
     first.type(f"{start}; exit")
