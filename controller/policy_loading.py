@@ -1,12 +1,12 @@
 """Loads the policies that a configuration names (shell: it imports the operator's code)."""
 
-import importlib
 import importlib.metadata
 import inspect
 from typing import Any, Final
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.policy_checks import Policies
+from quorate.metadata.server.config.python_classes import import_class
 from quorate.metadata.server.config.settings import InvalidSettings, Problem
 
 CREATE_TOPIC_GROUP: Final = "quorate.create_topic_policy"
@@ -49,8 +49,8 @@ def _load(
                 key=key,
                 value=name,
                 why=f"This policy cannot be used: {type(error).__name__}: {error}. Name a Python class as "
-                f"package.module.Class, or an entry point of the group {group}; quorate.controller.policies "
-                "describes the interface. Java classes cannot be loaded.",
+                f"package.module.Class or package.module:Class, or an entry point of the group {group}; "
+                "quorate.controller.policies describes the interface. Java classes cannot be loaded.",
             )
         )
         return None
@@ -60,7 +60,4 @@ def _load(
 def _find(name: str, group: str) -> Any:
     for point in importlib.metadata.entry_points(group=group, name=name):
         return point.load()
-    module, dot, attribute = name.rpartition(".")
-    if not dot:
-        raise LookupError(f"there is no entry point {name!r}")
-    return getattr(importlib.import_module(module), attribute)
+    return import_class(name)

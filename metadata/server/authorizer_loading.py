@@ -1,11 +1,11 @@
 """Loads the authorizer that a configuration names (shell: it imports the operator's code)."""
 
-import importlib
 import inspect
 
 from quorate.metadata.server.access.authorizer import is_python_class
 from quorate.metadata.server.access.hook import AuthorizerHook
 from quorate.metadata.server.config.node import NodeConfig
+from quorate.metadata.server.config.python_classes import import_class
 from quorate.metadata.server.config.settings import InvalidSettings, Problem
 
 
@@ -17,9 +17,8 @@ def load_hook(config: NodeConfig) -> AuthorizerHook | None:
     """
     if not is_python_class(config.authorizer_class):
         return None
-    module, _, name = config.authorizer_class.partition(":")
     try:
-        authorizer = getattr(importlib.import_module(module), name)()
+        authorizer = import_class(config.authorizer_class)()
         method = getattr(authorizer, "authorize", None)
         if not callable(method) or inspect.iscoroutinefunction(method):
             raise TypeError("it needs a method authorize(context, actions) that is not async")
@@ -33,7 +32,8 @@ def load_hook(config: NodeConfig) -> AuthorizerHook | None:
             key="authorizer.class.name",
             value=config.authorizer_class,
             why=f"This authorizer cannot be used: {type(error).__name__}: {error}. Its module must be installed "
-            "beside Quorate or be on PYTHONPATH; quorate.metadata.acls.authorizers describes the interface.",
+            "beside Quorate or be on PYTHONPATH; quorate.metadata.acls.authorizers describes the interface. "
+            "Java classes cannot be loaded.",
         )
         raise InvalidSettings([problem]) from error
     return AuthorizerHook(authorizer, config.authorizer_timeout_ms)

@@ -250,9 +250,10 @@ class NeedsArguments:
 HERE = __name__
 
 
-def test_a_class_is_found_by_its_path_and_receives_the_configuration() -> None:
+@pytest.mark.parametrize("separator", [".", ":"])
+def test_a_class_is_found_by_its_path_and_receives_the_configuration(separator: str) -> None:
     found = load_policies(
-        config(alter_config_policy=f"{HERE}.Configured", static={"default.replication.factor": "3"})
+        config(alter_config_policy=f"{HERE}{separator}Configured", static={"default.replication.factor": "3"})
     )
 
     assert found.create_topic is None

@@ -16,6 +16,8 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 
 STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+_JAVA_PACKAGES: Final = ("com.", "io.", "kafka.", "net.", "org.")
+"""The usual beginnings of a Java class's name. Any other Java class fails later, when the node imports it."""
 
 USER: Final = "User"
 """The principal type of all clients."""
@@ -84,8 +86,13 @@ def parse_super_users(text: str) -> frozenset[str]:
 
 
 def is_python_class(name: str) -> bool:
-    """Whether it has the form `package.module:Class`. The colon tells it from a Java class without an import."""
-    module, _, attribute = name.partition(":")
+    """Tells whether the name is `package.module:Class` or `package.module.Class`, without importing it.
+
+    The second form is also Java's. So a Python package that is named like one of Java's needs the colon.
+    """
+    if ":" not in name and name.startswith(_JAVA_PACKAGES):
+        return False
+    module, _, attribute = name.rpartition(":" if ":" in name else ".")
     return all(part.isidentifier() for part in (*module.split("."), attribute))
 
 

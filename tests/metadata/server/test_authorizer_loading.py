@@ -13,6 +13,8 @@ from tests.metadata.server.access import authorizers
     ("name", "why"),
     [
         ("no_such_module:Rules", "No module named 'no_such_module'"),
+        ("de.example.Rules", "No module named 'de'.*Java classes cannot be loaded"),
+        ("org.example:Rules", "No module named 'org"),
         ("builtins:object", "needs a method authorize"),
         (f"{authorizers.__name__}:Asynchronous", "not async"),
         (f"{authorizers.__name__}:ConfiguredAsynchronously", "configure must not be async"),
@@ -24,7 +26,9 @@ def test_an_unusable_authorizer_prevents_the_start(name, why):
         load_hook(config(authorizer_class=name))
 
 
-def test_an_authorizer_gets_its_own_keys_and_clients_cannot_describe_them(tmp_path):
+@pytest.mark.parametrize("separator", [":", "."])
+def test_an_authorizer_gets_its_own_keys_and_clients_cannot_describe_them(tmp_path, monkeypatch, separator):
+    monkeypatch.setattr(authorizers.NoSecrets, "configs", {}, raising=False)
     file = tmp_path / "controller.properties"
     values = {
         "process.roles": "controller",
@@ -33,7 +37,7 @@ def test_an_authorizer_gets_its_own_keys_and_clients_cannot_describe_them(tmp_pa
         "controller.listener.names": "CONTROLLER",
         "controller.quorum.bootstrap.servers": "127.0.0.1:9093",
         "metadata.log.dir": str(tmp_path),
-        "authorizer.class.name": f"{authorizers.__name__}:NoSecrets",
+        "authorizer.class.name": f"{authorizers.__name__}{separator}NoSecrets",
         "authorizer.token": "${env:TOKEN}",
         "config.providers": "env",
         "config.providers.env.class": "org.apache.kafka.common.config.provider.EnvVarConfigProvider",
