@@ -58,8 +58,8 @@ def sentences(publication: Publication) -> Iterator[str]:
     image = publication.image
     if publication.cause is not Cause.LOG:
         yield (
-            f"{publication.cause.value}: {len(image.cluster.brokers)} brokers, {image.topics.topic_count} topics, "
-            f"{image.topics.partition_count} partitions"
+            f"{publication.cause.value} (brokers: {len(image.cluster.brokers)}, topics: {image.topics.topic_count}, "
+            f"partitions: {image.topics.partition_count})"
         )
         return
     deltas = publication.deltas

@@ -232,7 +232,7 @@ class PeerLinks:
         if failure.kind is not FailureKind.CLOSED and not was_sought:  # CLOSED: by this node, not by the peer
             self._outcomes[peer.endpoint.host, peer.endpoint.port] = failure.text
         if failure.kind in _LOGGED and not was_sought and not (is_another_node and peer.replica is None):
-            self._warn_once(peer.endpoint, failure.text)
+            self._warn_once("request to peer failed", peer.endpoint, failure.text)
         self._tell(RequestFailed(request.correlation, _FAILURES.get(failure.kind, PeerFailure.TIMED_OUT)))
 
     def last_said(self) -> dict[Address, str]:
@@ -261,14 +261,14 @@ class PeerLinks:
                 "it cannot authorize this node at present: if that lasts, super.users of all nodes must name the "
                 "principal as which this node authenticates there (its log has it)"
             )
-        self._warn_once(peer, why)
+        self._warn_once("unusable response from peer", peer, why)
         return why
 
-    def _warn_once(self, peer: Endpoint, why: str) -> None:
+    def _warn_once(self, event: str, peer: Endpoint, why: str) -> None:
         where = (peer.host, peer.port)
         if self._warned.get(where) != why:
             self._warned[where] = why
-            _log.warning("unusable response from peer", peer=f"{peer.host}:{peer.port}", why=why)
+            _log.warning(event, peer=f"{peer.host}:{peer.port}", why=why)
 
     def _tell(self, event: Event) -> None:
         if self._submit is not None:

@@ -82,7 +82,7 @@ def test_the_log_says_what_changed() -> None:
         [RemoveTopicRecord(topic_id=topic(1).topic_id), *(topic(n) for n in range(2, 9))],
     )
     assert [list(sentences(one)) for one in changes] == [
-        ["the first image: 0 brokers, 0 topics, 0 partitions"],
+        ["the first image (brokers: 0, topics: 0, partitions: 0)"],
         ["created 1 topic: t1"],
         ["broker 1 registered with epoch 7"],
         ["broker 1 is unfenced"],

@@ -87,8 +87,8 @@ class RecoveryReport:
     def lines(self) -> tuple[str, ...]:
         lines = [
             (
-                f"the log holds offsets {self.start} to {self.end.offset}, last epoch {self.end.epoch}: "
-                f"{self.batches} batches in {self.segments} segments, {len(self.snapshots)} snapshots"
+                f"the log holds offsets {self.start} to {self.end.offset}, last epoch {self.end.epoch} "
+                f"(batches: {self.batches}, segments: {self.segments}, snapshots: {len(self.snapshots)})"
             )
         ]
         if self.torn is not None:

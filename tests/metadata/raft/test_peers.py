@@ -321,6 +321,19 @@ async def test_an_authorization_failure_at_a_peer_is_logged_with_a_remedy() -> N
         assert "super.users" in logs[0]["why"]
 
 
+async def test_a_refused_connection_is_not_logged_as_a_response() -> None:
+    other = Peer(NodeId(3), Endpoint("CONTROLLER", "other.example", 9093))
+    async with connected() as (links, _):
+        links.refuses = ConnectFailed(FailureKind.REFUSED, "nothing listens there")
+        with structlog.testing.capture_logs() as logs:
+            links.send(vote(2, other))
+            await trio.testing.wait_all_tasks_blocked()
+
+        assert [(line["event"], line["peer"]) for line in logs] == [
+            ("request to peer failed", "other.example:9093")
+        ]
+
+
 async def test_the_last_outcome_at_each_peer_is_reported() -> None:
     other = Peer(NodeId(3), Endpoint("CONTROLLER", "other.example", 9093))
     async with connected() as (links, remote):

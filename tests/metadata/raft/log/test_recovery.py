@@ -457,3 +457,9 @@ def test_recovery_rejects_an_invalid_header_with_a_matching_crc(tmp_path: Path) 
     overwrite(segment(tmp_path), BATCH, pack_prefix(Offset(0), BATCH, Offset(0), bytes(data)) + bytes(data))
     with pytest.raises(CorruptLog):
         open_log(tmp_path)
+
+
+def test_the_report_labels_its_counts_so_that_a_count_of_one_reads_well(tmp_path: Path) -> None:
+    _, report = reopened(tmp_path)
+
+    assert report.lines()[0].endswith("(batches: 0, segments: 1, snapshots: 0)")
