@@ -18,35 +18,51 @@ def _group(name: str, summary: str) -> Entry:
     return Entry(name, summary, f"{name}:app")
 
 
-GROUPS: Final = (
-    Entry(
-        "demo",
-        "Start a cluster, kill its leader, check that no write is lost.",
-        "failover:app",
-        package="demos",
+_SECTIONS: Final = {
+    "Try it out": (
+        Entry(
+            "demo",
+            "Start a cluster, kill its leader, check that no write is lost.",
+            "failover:app",
+            package="demos",
+        ),
+        _group("dev", "Run a cluster on loopback for development until stopped."),
+        _group("lab", "Explore Raft, Paxos and quorums interactively in a browser."),
     ),
-    _group("dev", "Run a cluster on loopback for development until stopped."),
-    _group("lab", "Explore Raft, Paxos and quorums interactively in a browser."),
-    _group("storage", "Format, inspect, recover and restore metadata directories."),
-    _group("controller", "Run a controller."),
-    _group("broker", "Run a broker."),
-    _group("kafka", "Run Apache Kafka's own brokers on this quorum."),
-    Entry("console", "Show a cluster and its history in the browser.", "console:console"),
-    _group("quorum", "Show quorum status; add, remove and replace voters."),
-    _group("topics", "List, create, describe, alter and delete topics."),
-    _group("brokers", "List, describe and unregister brokers."),
-    _group("partitions", "Reassign partitions and elect leaders."),
-    _group("configs", "Describe and alter dynamic configs."),
-    _group("acls", "List, add and remove ACLs."),
-    _group("quotas", "Describe and alter client quotas."),
-    _group("users", "Manage SCRAM credentials."),
-    _group("tokens", "Create, renew, expire and describe delegation tokens."),
-    _group("features", "Describe, upgrade and downgrade feature levels."),
-    _group("log", "Dump, follow, verify, compare and export metadata logs."),
-    _group("snapshot", "Back up cluster metadata and verify backups."),
-    _group("image", "Browse the metadata as a tree."),
-    _group("migrate", "Migrate a cluster from ZooKeeper, verify it, or roll back."),
-    _group("zookeeper", "Run a ZooKeeper server; browse, dump and load an ensemble."),
+    "Run controllers and brokers": (
+        _group("storage", "Format, inspect, recover and restore metadata directories."),
+        _group("controller", "Run a controller."),
+        _group("broker", "Run a broker."),
+        _group("kafka", "Run Apache Kafka's own brokers on this quorum."),
+    ),
+    "Administer a cluster": (
+        _group("quorum", "Show quorum status; add, remove and replace voters."),
+        _group("topics", "List, create, describe, alter and delete topics."),
+        _group("brokers", "List, describe and unregister brokers."),
+        _group("partitions", "Reassign partitions and elect leaders."),
+        _group("configs", "Describe and alter dynamic configs."),
+        _group("acls", "List, add and remove ACLs."),
+        _group("quotas", "Describe and alter client quotas."),
+        _group("users", "Manage SCRAM credentials."),
+        _group("tokens", "Create, renew, expire and describe delegation tokens."),
+        _group("features", "Describe, upgrade and downgrade feature levels."),
+    ),
+    "Inspect and back up metadata": (
+        Entry("console", "Show a cluster and its history in the browser.", "console:console"),
+        _group("log", "Dump, follow, verify, compare and export metadata logs."),
+        _group("snapshot", "Back up cluster metadata and verify backups."),
+        _group("image", "Browse the metadata as a tree."),
+    ),
+    "Leave or replace ZooKeeper": (
+        _group("migrate", "Migrate a cluster from ZooKeeper, verify it, or roll back."),
+        _group("zookeeper", "Run a ZooKeeper server, hold a lock, browse and copy znodes."),
+    ),
+}
+"""The headings of `quorate --help`, each with the commands below it."""
+GROUPS: Final = tuple(entry for entries in _SECTIONS.values() for entry in entries)
+_WHERE_THE_MANUAL_IS: Final = (
+    "Some messages name a page of the manual, such as docs/recovery.md. "
+    "The pages are not installed: read them in Quorate's source repository."
 )
 
 
@@ -54,7 +70,9 @@ def root() -> Any:
     """The parser of the whole command line."""
     app = lazy_group(
         GROUPS,
+        sections=_SECTIONS,
         name="quorate",
+        epilog=_WHERE_THE_MANUAL_IS,
         pretty_exceptions_enable=False,
         context_settings={"help_option_names": ["-h", "--help"]},
     )
@@ -68,7 +86,7 @@ def _quorate(
         bool, typer.Option("--debug", help="Show stack traces. Accepted anywhere in the command line.")
     ] = False,
 ) -> None:
-    """A Kafka-KRaft-style metadata quorum: controllers, brokers and admin tools.
+    """A metadata quorum for Kafka, and a ZooKeeper ensemble for locks and leader elections.
 
     Exit codes: 0 success, 1 refused or failed, 2 usage error, 3 timeout, 10 unhealthy.
     """

@@ -47,12 +47,22 @@ _PHRASES: Final[Mapping[tuple[str, ...], tuple[str, ...]]] = {
     ("status",): ("quorum", "status"),
 }
 """The first words of another tool's command line, and ours."""
-_OTHER_SCRIPTS: Final = {
+_NO_COMMANDS: Final = {
     "kafka-server-stop": "send SIGTERM to the node; `quorate storage info CONFIG` shows its process id",
     "zookeeper-server-start": "run `quorate zookeeper start --directory DATA_DIR --listen HOST:PORT`",
     "zookeeper-server-stop": "send SIGTERM to the process of `quorate zookeeper start`",
+    "lock": "did you mean `quorate zookeeper lock`?",
+    "locks": "did you mean `quorate zookeeper lock`?",
 }
-"""Kafka's scripts without a command here, and the remedy."""
+"""Kafka's scripts and likely guesses that are no command here, and the remedy."""
+_MISSING_OPTIONS: Final = {
+    (
+        "format",
+        "--cluster-id",
+    ): "for a new cluster, create an id with `quorate storage random-uuid`, and give it to "
+    "every node;\nfor an existing cluster, `quorate quorum status` shows the id",
+}
+"""The remedy for a command's required option, where the user may not know how to get a value."""
 _CONFIG_OPTIONS: Final = ("--config", "-c")
 """How Kafka's tools name a node's file, or a client's."""
 _SUBJECTS: Final = {
@@ -136,8 +146,17 @@ class AliasGroup(typer.core.TyperGroup):
         if not ctx.resilient_parsing:  # a shell that completes
             args = self._command_first(args, is_root=ctx.parent is None)
             if ctx.parent is None and args:
-                _reject_server_script(ctx, args[0], args[1:])
+                _reject_with_remedy(ctx, args[0], args[1:])
         return super().parse_args(ctx, args)
+
+    def invoke(self, ctx: Any) -> Any:
+        try:
+            return super().invoke(ctx)
+        except typer.BadParameter as error:
+            remedy = _missing_option_remedy(error)
+            if remedy is None:
+                raise
+            raise UsageErrorWithRemedy(error.format_message(), remedy, error.ctx) from error
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         name, command, rest = super().resolve_command(ctx, args)
@@ -192,6 +211,12 @@ def wants_json(args: Sequence[str]) -> bool:
     """Whether --output is json, anywhere in a command line that could not be parsed."""
     found = [token.words for token in _tokens(args, dict.fromkeys(COMMON, True)) if token.name in _OUTPUT]
     return bool(found) and "".join(found[-1]).endswith("json")
+
+
+def _missing_option_remedy(error: Any) -> str | None:
+    if type(error).__name__ != "MissingParameter":  # typer does not export this class
+        return None
+    return _MISSING_OPTIONS.get((error.ctx.command.name, error.param.opts[0]))
 
 
 def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
@@ -262,10 +287,10 @@ def _script_name(word: str) -> str:
     return pathlib.PurePath(word).name.removesuffix(".sh")
 
 
-def _reject_server_script(ctx: Any, first: str, rest: Sequence[str]) -> None:
-    """Kafka's scripts that start and stop servers get the line to type."""
+def _reject_with_remedy(ctx: Any, first: str, rest: Sequence[str]) -> None:
+    """Says what to type instead of Kafka's scripts that start and stop servers, or of a likely guess."""
     name = _script_name(first)
-    remedy = _start_remedy(rest, None) if name == "kafka-server-start" else _OTHER_SCRIPTS.get(name)
+    remedy = _start_remedy(rest, None) if name == "kafka-server-start" else _NO_COMMANDS.get(name)
     if remedy is not None:
         raise UsageErrorWithRemedy(f"No such command {first!r}.", remedy, ctx)
 

@@ -6,7 +6,7 @@ group, for typer.
 """
 
 import importlib
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import attrs
@@ -39,8 +39,13 @@ class Entry:
         return command
 
 
-def lazy_group(entries: Sequence[Entry], **settings: Any) -> typer.Typer:
-    """The `app` of such a group; `settings` are typer's."""
+def lazy_group(
+    entries: Sequence[Entry], *, sections: Mapping[str, Sequence[Entry]] | None = None, **settings: Any
+) -> typer.Typer:
+    """Returns the `app` of such a group; `settings` are typer's.
+
+    With `sections`, the help lists the entries under these headings.
+    """
     by_name = {entry.name: entry for entry in entries}
 
     class LazyGroup(AliasGroup):
@@ -49,10 +54,25 @@ def lazy_group(entries: Sequence[Entry], **settings: Any) -> typer.Typer:
         def load(self, name: str, command: Any) -> Any:
             return by_name[name].load() if name in by_name else command
 
+        def format_commands(self, ctx: Any, formatter: Any) -> None:
+            if sections is None:
+                super().format_commands(ctx, formatter)
+            else:
+                _format_sections(sections, formatter)
+
     app = typer.Typer(cls=LazyGroup, rich_markup_mode=None, no_args_is_help=True, **settings)
     for entry in entries:
         app.command(entry.name, help=entry.summary)(_placeholder)
     return app
+
+
+def _format_sections(sections: Mapping[str, Sequence[Entry]], formatter: Any) -> None:
+    """Writes the list of commands. Names are padded, so that the summaries of all sections share one column."""
+    width = max(len(entry.name) for entries in sections.values() for entry in entries)
+    with formatter.section("Commands"):
+        for heading, entries in sections.items():
+            with formatter.section(heading):
+                formatter.write_dl([(entry.name.ljust(width), entry.summary) for entry in entries])
 
 
 def _placeholder() -> None:

@@ -38,7 +38,7 @@ def error_document(code: ErrorCode, message: str | None) -> dict[str, Any] | Non
     return {"code": code.name.upper(), "message": message}
 
 
-def check_items(verb: str, errors: Sequence[ItemError], total: int) -> None:
+def check_items(verb: str, errors: Sequence[ItemError], total: int, remedy: str | None = None) -> None:
     """Raises an error if items were rejected. `verb` is what did not happen, as in "created".
 
     Raises:
@@ -51,10 +51,11 @@ def check_items(verb: str, errors: Sequence[ItemError], total: int) -> None:
     kind: type[CommandError] = TimedOut if timed_out else Refused
     if total == 1:
         were = "were" if errors[0].many else "was"
-        raise kind(f"{_capital(errors[0].item)} {were} not {verb}.", why=errors[0].text())
+        raise kind(f"{_capital(errors[0].item)} {were} not {verb}.", why=errors[0].text(), remedy=remedy)
     raise kind(
         f"{len(errors)} of {total} items were not {verb}.",
         why="\n".join(f"{error.item}: {error.text()}" for error in errors),
+        remedy=remedy,
     )
 
 

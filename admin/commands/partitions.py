@@ -48,7 +48,7 @@ from quorate.metadata.protocol.topics import (
 )
 
 app = command_group("Reassign partitions and elect leaders.")
-reassign = command_group("Reassign partitions to other brokers.")
+reassign = command_group("Reassigns partitions to other brokers.")
 app.add_typer(reassign, name="reassign")
 
 ReassignmentFile = Annotated[

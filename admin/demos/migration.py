@@ -56,7 +56,7 @@ KafkaOption = Annotated[
 
 
 def demo(page: PageOption = _PAGE, members: MembersOption = 1, kafka: KafkaOption = None) -> None:
-    """Demo: migrates a cluster under load, and rolls one back.
+    """Migrates a demo cluster under load, and rolls one back.
 
     Needs no setup, and takes a minute or two. All processes and data are removed at the end, also after Ctrl-C. The
     report stays.

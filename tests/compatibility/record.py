@@ -26,7 +26,7 @@ def commands(words: tuple[str, ...] = ()) -> Iterator[tuple[str, list[str]]]:
         env={**os.environ, "COLUMNS": "80"},
     ).stdout
     _, _, below = shown.partition("\nCommands:\n")
-    names = re.findall(r"^  ([\w-]+)(?:  |$)", below, re.MULTILINE)
+    names = re.findall(r"^ {2,4}([\w-]+)(?:  |$)", below, re.MULTILINE)
     for name in names:
         yield from commands((*words, name))
     if not names:

@@ -17,12 +17,12 @@ app = lazy_group(
         Entry("rollback", "Rolls the cluster back to ZooKeeper.", "migrate.steps:rollback"),
         Entry(
             "offline",
-            "Move a stopped Apache Kafka cluster off ZooKeeper.",
+            "Moves a stopped Apache Kafka cluster off ZooKeeper.",
             "migrate.offline:app",
         ),
         Entry(
             "demo",
-            "Demo: migrates a cluster under load, and rolls one back.",
+            "Migrates a demo cluster under load, and rolls one back.",
             "migration:demo",
             package="demos",
         ),

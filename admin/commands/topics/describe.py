@@ -111,7 +111,10 @@ def _print_described(session: CommandSession, described: Sequence[_Described], k
         for one in shown
         if one.topic.error_code is not ErrorCode.none
     ]
-    check_items("described", errors, len(shown))
+    remedy = None
+    if any(error.code in ABSENT for error in errors):
+        remedy = "`quorate topics list` shows the topics that exist, and `quorate topics create` adds one"
+    check_items("described", errors, len(shown), remedy)
 
 
 async def _names_to_describe(

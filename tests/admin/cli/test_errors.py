@@ -79,6 +79,7 @@ def check(run):
     ("name", "line"),
     [
         ("misspelt-group", "topcis list"),
+        ("lock-without-group", "lock /jobs/nightly -- true"),
         ("misspelt-command", "topics creat"),
         ("misspelt-option", "topics create --topics orders"),
         ("missing-option", "storage format controller.toml"),

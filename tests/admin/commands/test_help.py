@@ -1,6 +1,7 @@
 """The help of every command: golden texts, and rules for all of them."""
 
 import os
+import re
 
 import pytest
 import typer
@@ -42,6 +43,15 @@ def test_help_of_each_group_matches_its_golden_text(group):
 
     assert not any("..." in text.partition("\nCommands:")[2] for _, text in texts), "a summary is cut off"
     check_golden(f"help-{group.name}", "\n\n".join(f"$ {path} --help\n{text}" for path, text in texts) + "\n")
+
+
+@pytest.mark.parametrize("group", app.GROUPS, ids=lambda group: group.name)
+def test_every_summary_in_a_list_of_subcommands_begins_like_shows(group):
+    for path, text in _texts(group.name, group.load(), _root_context()):
+        listed = text.partition("\nCommands:\n")[2]
+        verbs = re.findall(r"^  [\w-]+ +(\S+?),? ", listed, re.MULTILINE)
+
+        assert [verb for verb in verbs if not verb.endswith("s")] == [], path
 
 
 def test_top_level_help_matches_its_golden_text():

@@ -651,3 +651,10 @@ def test_a_broker_cannot_become_a_voter(ask, cluster, command):
     for options in ((), ("--address", cluster["brokers"][0]["address"])):
         code, refused = ask(f"quorum {command} 101 --dry-run", *options)
         assert (code, refused["error"]["what"]) == (1, "Node 101 is a broker.")
+
+
+def test_describing_an_absent_topic_says_how_to_find_the_topics(run, bootstrap):
+    ran = run("topics", "describe", "nope", "--bootstrap", bootstrap)
+
+    assert ran.code == 1
+    assert "what to do: `quorate topics list` shows the topics that exist" in ran.err

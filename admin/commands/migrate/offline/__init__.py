@@ -34,6 +34,6 @@ app = lazy_group(
             "migrate.offline.revert:revert",
         ),
     ),
-    help="Move a stopped Apache Kafka cluster off ZooKeeper.",
+    help="Moves a stopped Apache Kafka cluster off ZooKeeper.",
     add_completion=False,
 )
