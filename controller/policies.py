@@ -10,7 +10,7 @@ A policy is a class that the controllers' configuration names:
             if request.replication_factor is not None and request.replication_factor < self.least:
                 raise PolicyViolation(f"{request.name} needs {self.least} replicas")
 
-`create.topic.policy.class.name` is its dotted path (`our_policies.ThreeReplicas`) or the name of an entry point in the
+`create.topic.policy.class.name` is `module.Class`, `module:Class`, or the name of an entry point in the
 group `quorate.create_topic_policy`; likewise `alter.config.policy.class.name` and `quorate.alter_config_policy`. A
 controller creates it without arguments at startup and passes the keys and values of its configuration file to
 `configure`. The active controller calls `validate` in its event loop, after all of Kafka's own checks: it must be fast,

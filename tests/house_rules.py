@@ -104,7 +104,12 @@ class Repository:
         self.tracked = tracked
         self.source = self._modules_in(*packages)
         self.tests = self._modules_in("tests")
-        self.modules = [*self.source, *self.tests, *self._modules_in("benchmarks")]
+        self.modules = [
+            *self.source,
+            *self.tests,
+            *self._modules_in("benchmarks"),
+            *self._modules_in("tools/pages"),
+        ]
         self.source_folders = sorted({module.path.parent for module in self.source})
 
     def _modules_in(self, *folders: str) -> list[Module]:

@@ -18,6 +18,7 @@ can see, apart from the ids of their brokers. Those inputs are the following, ea
    Otherwise [4, 2, 5] would elect broker 2 although it is fenced, because [4, 7, 9] has elected broker 7.
 5. **The order of the brokers' ids**, but only if the partition has several eligible leader replicas, before the change
    or after it. They are listed by id, so [4, 7, 9] and [4, 9, 7] list the same two brokers by different positions.
+   A stored list can be in another order if it was imported from another controller. A decision then sorts it.
 
 The epochs are no part of this, because a change does not name them: replay raises them.
 
@@ -73,13 +74,13 @@ from quorate.metadata.records import PartitionChangeRecord
 Rule: TypeAlias = Callable[[PartitionView], Target | None]
 """It returns the target of a partition, or None if the partition is to be left alone.
 
-Its answer is reused for all partitions that are alike. So it must not read epochs, which its argument hides. And it may
-tell brokers apart only by their positions and their roles: it may look for the `Electorate`'s joining or leaving
+Its answer is reused for all partitions that are alike. So it must not read epochs, which its argument's type hides.
+And it may tell brokers apart only by their positions and roles: it may look for the `Electorate`'s joining or leaving
 broker, but not for any other id. tests/controller/handlers/test_decisions.py holds every rule to that.
 """
 
 _STILL_SERVING: Final = 2**40
-"""It is above the number of any departure."""
+"""The controller numbers the brokers in the order in which they leave service. This is above all such numbers."""
 
 
 @attrs.frozen
@@ -134,7 +135,7 @@ class _Role(NamedTuple):
     is_joining: bool
     """Without it, another replica that is out of sync would rejoin the ISR in the position of the unfenced broker."""
     is_leaving: bool
-    """Without it, a partition would be left alone because another has some other inactive broker in that position."""
+    """Without it, broker 4 would stay in the ISR of [7, 4] when it leaves, because a fenced 5 has stayed in [7, 5]."""
     stopped_uncleanly: bool
     """Without it, a replica that may have lost the end of its log would become eligible to lead."""
     served_until: int

@@ -123,8 +123,8 @@ def remove_unclean_incarnation(context: Context, broker_id: int) -> BrokerChange
     Returns None if that takes more than one operation. Then `remove_unclean_replicas` does it in slices.
     """
     if not context.keeps_eligible_leaders:
-        # The broker is in a list that has outlasted the feature. As the last member of an ISR it stays, so the
-        # partitions that have it are no measure of the work that is left.
+        # Eligible leader replicas are disabled, but partitions still have such lists from before. The broker then stays
+        # in an ISR whose last member it is, so the partitions that have it are no measure of the work that is left.
         return None
     rows, has_more = _first_in_sync_or_eligible(context, broker_id)
     if has_more:
@@ -221,16 +221,16 @@ class Stages(NamedTuple):
 def find_partitions(newest: Newest, broker_id: int, size: int) -> Stages:
     """Finds the partitions that may have to change for the broker's state, a slice at a time."""
     image = newest()
-    is_misplaced = _is_misplaced(image, broker_id)
+    has_outdated_isrs = _has_outdated_isrs(image, broker_id)
 
     def awaits_broker(pattern: Pattern, position: int) -> bool:
         is_leaderless = (Trait.LEADERLESS, WHOLE_PARTITION) in pattern.traits
-        return is_leaderless or (is_misplaced and position not in pattern.isr)
+        return is_leaderless or (has_outdated_isrs and position not in pattern.isr)
 
     if image.cluster.is_active(broker_id):
-        if is_misplaced or image.topics.table.count(Trait.LEADERLESS) > 0:
+        if has_outdated_isrs or image.topics.table.count(Trait.LEADERLESS) > 0:
             return Stages(led=iter(()), others=replicas_on(newest, broker_id, awaits_broker, size))
-    elif is_misplaced:
+    elif has_outdated_isrs:
         search = InSyncSearch(newest, broker_id, size)
         return Stages(led=search.led(), others=search.followed())
     return Stages(led=iter(()), others=iter(()))
@@ -258,11 +258,11 @@ def brokers_with_pending_changes(image: MetadataImage) -> list[int]:
     brokers = image.cluster.brokers.values()
     stopping = [broker.id for broker in brokers if broker.in_controlled_shutdown and not broker.fenced]
     with_replicas = image.topics.brokers_with_replicas()
-    pending = [broker_id for broker_id in with_replicas if _is_misplaced(image, broker_id)]
+    pending = [broker_id for broker_id in with_replicas if _has_outdated_isrs(image, broker_id)]
     return sorted({*stopping, *pending})
 
 
-def _is_misplaced(image: MetadataImage, broker_id: int) -> bool:
+def _has_outdated_isrs(image: MetadataImage, broker_id: int) -> bool:
     """Tells whether some ISR disagrees with the broker's state.
 
     A broker that is not active belongs in no ISR, and an active lightweight one in those of all its partitions.
@@ -315,6 +315,7 @@ def _where(context: Context, rows: Slice, wanted: Callable[[PartitionRegistratio
 
 def _taken_from(context: Context, broker_id: int, rows: Slice) -> Records:
     """Returns a change for each partition that has the broker in its ISR."""
+    # After a migration or a recovery, ISRs name brokers that have yet to register, and must not lose them meanwhile.
     is_expected = context.broker(broker_id) is None or broker_id in context.image.awaited_brokers
 
     def target(partition: PartitionView) -> Target | None:

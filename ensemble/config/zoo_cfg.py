@@ -108,9 +108,11 @@ def _read_metrics_address(keys: KeyReader) -> Address | None:
 
 def _check_ports_differ(keys: KeyReader, config: MemberConfig) -> None:
     """Notes a problem for two listeners that could not both be opened. Port 0 is any free one, and never collides."""
-    quorum_address = config.quorum_listen_address or config.address(config.member_id)
+    quorum_address = None
+    if config.member_id in config.settings.servers:  # its line may be missing, or may have been rejected
+        quorum_address = config.quorum_listen_address or config.address(config.member_id)
     configured = {
-        f"server.{config.member_id}": None if config.is_standalone else quorum_address,
+        f"server.{config.member_id}": quorum_address,
         "clientPort": config.client_address,
         "secureClientPort": config.secure_client_address,
         "metricsProvider.httpPort": config.metrics_address,

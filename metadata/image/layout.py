@@ -51,7 +51,9 @@ DIRECTORIES: Final = 12
 ELIGIBLE: Final = 13
 LAST_KNOWN: Final = 14
 
-NO_ELR: Final = (((), ()), ())
+_TWO_EMPTY_LISTS: Final = ((), ())  # in version 2
+_NO_FIELDS: Final = ()  # in earlier versions
+NO_ELR: Final = (_TWO_EMPTY_LISTS, _NO_FIELDS)
 """`flat[ELIGIBLE:]` is one of these if the partition has no eligible leader replicas, and no last known ones."""
 
 # --- PartitionChange ----------------------------------------------------------------------------------------
@@ -63,7 +65,10 @@ FlatChange: TypeAlias = tuple[
     tuple[bytes, ...] | None,  # since version 1: directories
     *tuple[Brokers | None, ...],  # since version 2: eligible, last known
 ]  # fmt: skip
-"""A PartitionChange record of any version. A field is None if it stays unchanged."""
+"""A PartitionChange record. A field is None if it stays unchanged.
+
+An earlier version is a shorter tuple, so its later fields are read by slices, which may be empty.
+"""
 
 NEW_ISR: Final = 4
 NEW_LEADER: Final = 5

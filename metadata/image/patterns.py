@@ -8,7 +8,7 @@ or more replicas may each have a pattern of their own, of about 800 bytes.
 A position counts among the partition's *members*: first its replicas, then any other brokers that it names, and last
 NO_LEADER. So the members of the first example are (7, 4, 9, -1), and without a leader its pattern has "leader 3".
 
-Rows point to their patterns, which have no numbers that could run out. A pattern is freed when neither a row nor a
+Rows point to their patterns. A pattern is freed when neither a row nor a
 bounded cache has it, and any thread may read it. Equal patterns are one object unless two threads make them at once;
 nothing but speed and memory depends on that.
 """
@@ -149,6 +149,7 @@ def picker(positions: Numbers) -> Picker:
 
 # A pattern's marks have one byte for each replica, in which these bits may be set. Then each trait of the partition
 # has a byte with its number, which is below both bits and above 0. So the two kinds of byte cannot be confused.
+# Three replicas, of which the second is out of sync, in a partition with the trait 5, have the marks 00 40 00 05.
 _REPLICA_BITS: Final = {Trait.OUT_OF_SYNC: 0x40, Trait.ELIGIBLE: 0x80}
 _BOTH_BITS: Final = sum(_REPLICA_BITS.values())
 _PARTITION_TRAITS: Final = tuple(trait for trait in Trait if trait > Trait.ELIGIBLE)

@@ -237,7 +237,7 @@ class Table:
     """How many of a broker's replicas have a trait. The traits of partitions are counted under NO_LEADER.
 
     Invariant: it equals a count of the rows, and has no zeros. A partition from ZooKeeper may list a broker twice. The
-    second listing counts as a replica that is out of sync, which costs a needless search.
+    second listing may count as a replica that is out of sync, which costs a needless search.
     """
 
     def count(self, trait: Trait, broker_id: int = NO_LEADER) -> int:
@@ -302,7 +302,7 @@ class TableEdit:
             gap = _first_gap(page.patterns)
             end = min(begin + len(gap), count)
             page.write(gap.start, new, begin, end)
-            # The gap was the first, and is filled from its start. If a slot is still free, one from its last on is.
+            # No slot before the gap is free. If the gap was not filled completely, its last slot still is.
             has_free_slot = FREE in page.patterns[gap.stop - 1 :]
             self._full[page_number] = len(page.patterns) == PAGE_ROWS and not has_free_slot
             first_row = page_number * PAGE_ROWS + gap.start
@@ -347,7 +347,7 @@ class TableEdit:
     ) -> bool:
         """Tries to change a row by going from its pattern to the next. An argument of None means unchanged.
 
-        This is a shortcut for `merge` and `replace`. In unusual cases it leaves the row alone, and returns False.
+        This is a shortcut for `partition.merge` and `replace`. In unusual cases it does nothing, and returns False.
         """
         page_number, slot = divmod(row, PAGE_ROWS)
         page = self._with_own_states(page_number)

@@ -52,6 +52,11 @@ def test_the_defaults_are_zookeepers(read):
     assert (config.max_connections_per_host, config.whitelist, config.metrics_address) == (60, {"srvr"}, None)
 
 
+def test_an_invalid_own_server_line_beside_a_valid_one_is_reported(read):
+    with pytest.raises(InvalidSettings, match=r"server\.2"):
+        read("server.1=zk1:2888:3888\nserver.2=junk\n")
+
+
 def test_a_file_from_windows_with_spaces_is_read(read):
     config, _ = read(
         SERVERS.replace("=", " = ").replace("\n", " \r\n"),
