@@ -10,6 +10,7 @@ import attrs
 from quorate.metadata.configs.codes import ConfigType
 from quorate.metadata.records.batch import MAX_BATCH_RECORDS
 from quorate.metadata.server.config.node import NodeConfig
+from quorate.metadata.server.config.python_classes import dotted_name
 from quorate.metadata.server.config.settings import (
     Reader,
     at_least,
@@ -42,9 +43,9 @@ class ControllerConfig(NodeConfig):
         "unclean.leader.election.interval.ms", allowed=at_least(1), unit="ms"
     )
     delete_topic_enable: bool = setting("delete.topic.enable")
-    create_topic_policy: str | None = setting("create.topic.policy.class.name")
+    create_topic_policy: str | None = setting("create.topic.policy.class.name", respell=dotted_name)
     """The name of a policy class: see `controller.policies`."""
-    alter_config_policy: str | None = setting("alter.config.policy.class.name")
+    alter_config_policy: str | None = setting("alter.config.policy.class.name", respell=dotted_name)
     remote_log_storage_system_enable: bool = setting("remote.log.storage.system.enable")
     quota_window_num: int = setting("controller.quota.window.num")
     quota_window_size_ms: int = setting(

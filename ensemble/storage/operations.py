@@ -69,11 +69,13 @@ def _kind_of(entry: Entry) -> str:
     changes = entry.transaction.changes
     if entry.error is not ErrorCode.OK:
         return "REFUSED"
-    if not changes:
-        return "SYNC"
-    if len(changes) > 1:
-        return "MULTI"
-    return _OPS[type(changes[0])]
+    match changes:
+        case []:
+            return "SYNC"
+        case [only_change]:
+            return _OPS[type(only_change)]
+        case _:
+            return "MULTI"
 
 
 def _change_fields(change: transactions.Change, reveal: bool) -> Fields:

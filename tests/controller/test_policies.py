@@ -7,6 +7,7 @@ from typing import Any
 import attrs
 import pytest
 
+from quorate.admin.cli.node_files import load_controller
 from quorate.controller.handlers.configs import alter_configs, incremental_alter_configs
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.handlers.topics import create_topics
@@ -248,6 +249,20 @@ class NeedsArguments:
 
 
 HERE = __name__
+
+
+@pytest.mark.parametrize("separator", [".", ":"])
+@pytest.mark.parametrize("key", ["create.topic.policy.class.name", "alter.config.policy.class.name"])
+def test_a_controllers_file_may_name_a_policy_in_either_form(tmp_path, key: str, separator: str) -> None:
+    path = tmp_path / "controller.properties"
+    path.write_text(
+        "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://127.0.0.1:9093\n"
+        "controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers=127.0.0.1:9093\n"
+        f"metadata.log.dir={tmp_path / 'data'}\n{key}={HERE}{separator}Configured\n"
+    )
+    found = load_policies(load_controller(path))
+
+    assert (found.create_topic is None, found.alter_config is None) == ("alter" in key, "create" in key)
 
 
 @pytest.mark.parametrize("separator", [".", ":"])

@@ -4,6 +4,11 @@ import importlib
 from typing import Any
 
 
+def dotted_name(name: str) -> str:
+    """Returns `module.Class` for `module:Class`. Kafka's keys of the type "class" accept no colon."""
+    return name.replace(":", ".", 1)
+
+
 def import_class(name: str) -> Any:
     """Returns the class that is named as `package.module.Class` or as `package.module:Class`.
 

@@ -208,6 +208,8 @@ class Setting:
     """Quorate's default, if it differs from Kafka's."""
     required: bool = False
     unit: str = ""
+    respell: Callable[[str], str] | None = None
+    """Rewrites a spelling that only Quorate accepts into the one that Kafka's definition of the key parses."""
     convert: Callable[[Any], Any] | None = None
     """Converts the parsed value to the field's value; raises ValueError with the reason."""
 
@@ -235,6 +237,8 @@ class Setting:
             InvalidConfigValue: it has the wrong type, or is out of range.
             ValueError: `convert` rejects it.
         """
+        if self.respell is not None and text is not None:
+            text = self.respell(text)
         value: ConfigValue = self.definition.parse(text)
         return value if self.convert is None or value is None else self.convert(value)
 
@@ -249,12 +253,21 @@ def setting(
     default: str | None = None,
     required: bool = False,
     unit: str = "",
+    respell: Callable[[str], str] | None = None,
     convert: Callable[[Any], Any] | None = None,
     secret: bool = False,
 ) -> Any:
     """A field for one of Kafka's keys, with Kafka's type, default and documentation."""
     return _field(
-        Setting(key=key, narrowed=allowed, default=default, required=required, unit=unit, convert=convert),
+        Setting(
+            key=key,
+            narrowed=allowed,
+            default=default,
+            required=required,
+            unit=unit,
+            respell=respell,
+            convert=convert,
+        ),
         shown=not secret,
     )
 
