@@ -22,6 +22,7 @@ from quorate.controller.policy_loading import load_policies
 from quorate.controller.recovery_guard import RecoveryGuard
 from quorate.controller.self_registration import keep_registered
 from quorate.controller.server import ControllerServer
+from quorate.controller.standby import StandbyIdentity
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.ids import Endpoint, random_uuid
@@ -31,6 +32,7 @@ from quorate.metadata.network.supervision import supervise
 from quorate.metadata.protocol import brokers, cluster, raft
 from quorate.metadata.protocol.table import prepare_codecs
 from quorate.metadata.raft.fetch_codec import RequestReader
+from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.log.directory import OpenDirectory
 from quorate.metadata.records import AnyDataRecord, features
 from quorate.metadata.server.bootstrap_check import warn_of_other_quorums
@@ -38,6 +40,8 @@ from quorate.metadata.server.converted_snapshots import OlderReaderService
 from quorate.metadata.server.image_machine import SNAPSHOT_FORMATS
 from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
 from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots
+from quorate.metadata.server.kafka_controllers.dialect import KafkaDialect
+from quorate.metadata.server.kafka_controllers.snapshots import choose_converter
 from quorate.metadata.server.node_certificates import NodeCertificates
 from quorate.metadata.server.old_objects import freeze_as_topics_change
 from quorate.metadata.server.queries.read_scheduler import ReadScheduler
@@ -121,7 +125,8 @@ async def _run(
     rng = random.Random()
     active = _active(config, directory.meta.cluster_id, rng, policies)
     machine = ControllerMachine(active, wall_ms=wall_ms)
-    parts = _node_parts(config, certificates, directory, bound, machine, rng)
+    identity = StandbyIdentity(config, machine)
+    parts = _node_parts(config, certificates, directory, bound, machine, identity, rng)
     migration = _migration(config, certificates, zookeeper, directory, machine, rng)
     active.step(BootstrapRead(cast(tuple[AnyDataRecord, ...], directory.bootstrap)), now_ms())
     scheduler = ReadScheduler()
@@ -146,6 +151,7 @@ async def _run(
         await nursery.start(parts.links.run, parts.node.submit)
         await nursery.start(parts.node.run)
         await _compare_quorums(nursery, config, parts, bound)
+        supervise(nursery, "comparing its id with those of Kafka's voters", identity.run, parts.login)
         nursery.start_soon(scheduler.run)
         supervise(nursery, "serving Kafka's brokers", kafka.run)
         supervise(nursery, "converting snapshots for earlier releases", older_readers.run)
@@ -182,6 +188,7 @@ def _node_parts(
     directory: OpenDirectory,
     bound: list[BoundListener],
     machine: ControllerMachine,
+    identity: StandbyIdentity,
     rng: random.Random,
 ) -> NodeParts:
     """The Raft node around the machine; the two refer to each other."""
@@ -194,6 +201,9 @@ def _node_parts(
         endpoints=_voter_endpoints(config, bound),
         auto_join=config.auto_join,
         login=certificates.login(),
+        limits=ReplicaLimits(observer_outlives_replay=True),
+        kafka=KafkaDialect(identity.may_name_itself),
+        convert_snapshot=choose_converter,
     )
     machine.node = parts.node
     machine.run_on(parts.node)

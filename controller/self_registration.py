@@ -2,6 +2,9 @@
 
 If the committed image does not have this incarnation with these listeners, a ControllerRegistration is sent to the
 active controller. Repeated registrations are harmless.
+
+A standby beside Apache Kafka's voters does not register, because it must write nothing to their log. Below
+metadata.version 33 Kafka could not remove the registration, and it would limit every later upgrade of a feature.
 """
 
 import random
@@ -40,7 +43,11 @@ async def keep_registered(
         if _is_registered(machine.image, registration):
             pause = _FIRST_PAUSE_S
             await trio.sleep(_POLL_INTERVAL_S)
-        elif await _register(leader := machine.node.leader, registration, security):
+        elif not machine.node.is_voter and _has_voter_of_kafka(machine):
+            await trio.sleep(_POLL_INTERVAL_S)
+        elif await _register(
+            leader := machine.node.leader, registration, security, is_voter=machine.node.is_voter
+        ):
             await trio.sleep(pause)
             # Each success writes a record, and the image may be far behind.
             pause = min(_LONGEST_PAUSE_S, pause * 2)
@@ -50,6 +57,11 @@ async def keep_registered(
                 while machine.node.leader == leader:  # noqa: ASYNC110  only while it is not registered
                     await trio.sleep(_FIRST_PAUSE_S)
             pause = min(_LONGEST_PAUSE_S, pause * 2) if machine.node.leader == leader else _FIRST_PAUSE_S
+
+
+def _has_voter_of_kafka(machine: ControllerMachine) -> bool:
+    registered = machine.image.cluster.controllers
+    return any(one in registered and not registered[one].is_quorate for one in machine.node.voters.last.ids)
 
 
 def _is_registered(image: MetadataImage, registration: ControllerRegistrationRequest) -> bool:
@@ -64,7 +76,11 @@ def _is_registered(image: MetadataImage, registration: ControllerRegistrationReq
 
 
 async def _register(
-    leader: LeaderAndEpoch, registration: ControllerRegistrationRequest, security: ClientSecurity | None
+    leader: LeaderAndEpoch,
+    registration: ControllerRegistrationRequest,
+    security: ClientSecurity | None,
+    *,
+    is_voter: bool,
 ) -> bool:
     if leader.endpoint is None:
         return False
@@ -77,6 +93,9 @@ async def _register(
             security=security,
         )
     except ConnectFailed:
+        return False
+    if connection.is_to_kafkas_controller and not is_voter:
+        await connection.discard()
         return False
     async with trio.open_nursery() as nursery:
         nursery.start_soon(connection.run)

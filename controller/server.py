@@ -29,6 +29,7 @@ from quorate.metadata.protocol import brokers, cluster, configs, envelope, migra
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records import MigrationState
+from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
 from quorate.metadata.server.authorizer_loading import load_hook
 from quorate.metadata.server.converted_snapshots import OlderReaderService
@@ -149,6 +150,10 @@ class ControllerServer:
             (*self.serves, cluster.ApiVersionsRequest.api_key),
             kraft_version=self._node.voters.kraft_version,
         )
+        if self._node.replay_problem is not None:
+            # A leader of either kind adds no voter that lacks this feature. As a voter this node would exit.
+            supported = tuple(one for one in response.supported_features if one.name != KRAFT_VERSION)
+            response = attrs.evolve(response, supported_features=supported)
         return self._raft.with_identity(response)
 
     def handle(self, call: Call) -> None:
@@ -185,7 +190,7 @@ class ControllerServer:
     def _observers(self) -> frozenset[ReplicaKey]:
         """Without Apache Kafka's brokers, which are recognised by the form of their Fetch: its directory id need not be
         one that they register."""
-        return self._node.live_observers() - self._kafka.brokers
+        return self._node.live_observers() - self._kafka.replicas
 
     def _voter_id_conflict(self, node_id: int) -> str | None:
         """Why a controller with this id may not become a voter. The Raft core does not know brokers.

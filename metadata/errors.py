@@ -171,6 +171,10 @@ class InvariantViolated(FatalError):
     """An invariant does not hold. The process ends."""
 
 
+class CannotReplay(InvariantViolated):
+    """A committed record or a snapshot cannot be decoded or replayed. Only a standby controller survives it."""
+
+
 class LogSetBack(InvariantViolated):
     """This node's log and the quorum's contradict each other (`raft.core.set_back`). The text is the evidence."""
 

@@ -17,7 +17,7 @@ from quorate.metadata.network.connection import (
     FailureKind,
     connect,
 )
-from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse, MetadataRequest
+from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse
 from quorate.metadata.protocol.own_tags import COMMAND_CLIENT_ID, SOFTWARE_NAME
 
 CLIENT_ID: Final = COMMAND_CLIENT_ID
@@ -80,11 +80,6 @@ async def call_node(address: Address, request: Any, options: RequestOptions) -> 
             return await connection.call(request, options.timeout_ms)
     except (ConnectFailed, CallFailed) as error:
         return error.failure
-
-
-def is_kafka_controller(versions: ApiVersionsResponse) -> bool:
-    """Apache Kafka's controllers are the only nodes that do not offer Metadata."""
-    return all(api.api_key != MetadataRequest.api_key for api in versions.api_keys)
 
 
 def is_member(versions: ApiVersionsResponse) -> bool:

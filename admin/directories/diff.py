@@ -22,7 +22,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.recovery import RecoveryReport
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.kafka_format import KafkaRecordBatch, decoded, encode_batch
+from quorate.metadata.records.kafka_format import decoded, encode_batch
 from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
 
 FIRST_SHOWN: Final = 20
@@ -147,14 +147,13 @@ def compare_logs(
 
 
 def _equal(one: RecordBatch, other: RecordBatch) -> bool:
-    """A batch of Quorate equals one of Kafka if Kafka's brokers would get the same records from both."""
-    if type(one) is type(other):
+    """Batches in different forms are equal if Kafka's nodes would get the same records from both."""
+    if type(one) is type(other) and one.wraps_kafka_batch == other.wraps_kafka_batch:
         return one.data == other.data
-    ours, kafkas = (other, one) if isinstance(one, KafkaRecordBatch) else (one, other)
-    if in_kafkas_form(ours) == kafkas.data:
+    if in_kafkas_form(one) == in_kafkas_form(other):
         return True
     # A batch that was imported from Kafka has the same records, but Kafka may have framed them differently.
-    return encode_batch(decoded(ours)) == encode_batch(decoded(kafkas))
+    return encode_batch(decoded(one)) == encode_batch(decoded(other))
 
 
 def _batches(directory: pathlib.Path, log: RecoveryReport, start: Offset) -> Iterator[RecordBatch]:

@@ -37,8 +37,6 @@ from quorate.metadata.raft.log.snapshot_files import FileSnapshotWriter
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records import (
     AbortTransactionRecord,
-    AnyRecord,
-    KRaftVersionRecord,
     SnapshotHeaderRecord,
     VotersRecord,
     features,
@@ -47,6 +45,7 @@ from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import cut_if_too_large, sealed
 from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED, describe_level
 from quorate.metadata.records.kafka_format import KafkaBatch
+from quorate.metadata.server.kafka_controllers.snapshots import header_from_kafka
 
 _APPENDED_AT_ONCE: Final = 64
 
@@ -303,7 +302,7 @@ def _write_snapshot(files: RealFiles, directory: pathlib.Path, source: KraftDire
         if isinstance(first, SnapshotHeaderRecord):
             time_ms = first.last_contained_log_timestamp
             composer = SnapshotComposer(source.snapshot_id, wall_ms=time_ms)
-            writer.append(_header(composer, time_ms, batch.records))
+            writer.append(header_from_kafka(composer, time_ms, batch.records))
         elif composer is not None and not batch.is_control:
             for part in composer.data(batch.records):
                 writer.append(part)
@@ -315,14 +314,6 @@ def _write_snapshot(files: RealFiles, directory: pathlib.Path, source: KraftDire
         )
     writer.append(composer.footer())
     writer.finish()
-
-
-def _header(composer: SnapshotComposer, time_ms: int, records: Sequence[AnyRecord]) -> RecordBatch:
-    return composer.header(
-        last_contained_log_timestamp=time_ms,
-        kraft_version=next((one for one in records if isinstance(one, KRaftVersionRecord)), None),
-        voters=next((one for one in records if isinstance(one, VotersRecord)), None),
-    )
 
 
 def check_copy(directory: pathlib.Path, copy: MetadataImage, source: MetadataImage, name: str) -> None:

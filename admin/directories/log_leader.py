@@ -8,7 +8,7 @@ from typing import Any, Final, cast
 import attrs
 import trio
 
-from quorate.admin.client.node_client import API_VERSIONS, is_kafka_controller
+from quorate.admin.client.node_client import API_VERSIONS
 from quorate.admin.client.quorum_view import NO_REPLICA, describe_quorum
 from quorate.admin.client.session import Session
 from quorate.admin.directories.image import LoadedSnapshot
@@ -176,7 +176,7 @@ async def find_leader(session: Session) -> Leader:
         address=address,
         epoch=Epoch(partition.leader_epoch),
         cluster_id=await session.cluster_id() or "",
-        is_kafka=is_kafka_controller(versions),
+        is_kafka=versions.is_from_kafkas_controller,
         is_member=any(api.api_key == ForwardRequest.api_key for api in versions.api_keys),
         high_watermark=partition.high_watermark,
         voters=tuple(_address_of(session, response, one.replica_id) for one in partition.current_voters),

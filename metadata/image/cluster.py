@@ -23,7 +23,7 @@ from quorate.metadata.records import (
     UnregisterControllerRecord,
     VersionRange,
 )
-from quorate.metadata.records.features import LIGHTWEIGHT, UNREGISTERED
+from quorate.metadata.records.features import LIGHTWEIGHT, SNAPSHOT_FORMAT, UNREGISTERED
 
 _NO_FEATURES: Final[Map[str, VersionRange]] = Map()
 
@@ -82,6 +82,11 @@ class ControllerRegistration:
     zk_migration_ready: bool
     listeners: tuple[BrokerEndpoint, ...]
     features: Map[str, VersionRange] = _NO_FEATURES
+
+    @property
+    def is_quorate(self) -> bool:
+        """Tells whether it has the mark of Quorate's controllers. Apache Kafka's and those of release 0.1 lack it."""
+        return SNAPSHOT_FORMAT in self.features
 
     def listener(self, name: str) -> BrokerEndpoint | None:
         """Returns the controller's listener with that name, or None."""

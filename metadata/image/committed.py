@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 import attrs
 
-from quorate.metadata.errors import InvariantViolated
+from quorate.metadata.errors import CannotReplay, InvariantViolated
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
@@ -116,7 +116,7 @@ class CommittedImage:
         """Loads the next committed batches. `own_batch` finds one that this node has replayed as the leader.
 
         Raises:
-            InvariantViolated: a committed record cannot be decoded or replayed. The process must end.
+            CannotReplay: a committed record cannot be decoded or replayed. No further batch may be taken.
         """
         for batch in batches:
             if batch.base_offset != self.end:
@@ -149,7 +149,7 @@ class CommittedImage:
         try:
             yield from self.replay(batch, () if batch.is_control else records_and_runs(batch))
         except (ReplayError, MalformedRecord) as error:
-            raise InvariantViolated(
+            raise CannotReplay(
                 f"the committed batch at offset {batch.base_offset}, epoch {batch.epoch}, cannot be replayed: "
                 f"{error}. A newer release wrote it, or this node's disk is damaged. Upgrade the node, "
                 "or give it a new directory so that it fetches the log again."

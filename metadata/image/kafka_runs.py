@@ -38,13 +38,8 @@ from quorate.metadata.image.layout import (
 from quorate.metadata.image.runs import Run, as_record
 from quorate.metadata.records import RECOVERED, AnyRecord
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.kafka_format import (
-    FRAME_VERSION,
-    encode_entries,
-    encode_entry,
-    encode_record,
-    seal_entries,
-)
+from quorate.metadata.records.kafka_format import seal_entries
+from quorate.metadata.records.kafka_records import FRAME_VERSION, encode_entries, encode_entry, encode_record
 from quorate.metadata.steps import Steps
 
 LARGE_BATCH_RECORDS: Final = 64

@@ -5,7 +5,7 @@ from typing import Final
 
 import attrs
 
-from quorate.metadata.errors import InvariantViolated
+from quorate.metadata.errors import CannotReplay
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.chunks import CHUNKS_FORMAT, ChunkReader
 from quorate.metadata.image.delta import MetadataDelta
@@ -107,7 +107,7 @@ class SnapshotLoad:
         """Replays one batch per step.
 
         Raises:
-            InvariantViolated: a record that cannot be decoded or replayed.
+            CannotReplay: a record that cannot be decoded or replayed.
         """
         try:
             for batch in batches:
@@ -116,7 +116,7 @@ class SnapshotLoad:
             if self._packed is not None:
                 self._packed.finish()
         except (MalformedRecord, ReplayError) as problem:
-            raise InvariantViolated(
+            raise CannotReplay(
                 f"snapshot {self._id} cannot be replayed: {problem}. A newer release wrote it, or it is "
                 "damaged. Start the release that wrote it"
             ) from problem

@@ -46,7 +46,7 @@ from quorate.metadata.image.layout import (
 from quorate.metadata.image.partition import PartitionRegistration, directories_for, partition_record
 from quorate.metadata.memo import Memo, small_entry
 from quorate.metadata.records import RECOVERED, RECOVERING, AnyRecord, PartitionChangeRecord, PartitionRecord
-from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.batch import WRAPPED_ENTRIES_AT, RecordBatch
 from quorate.metadata.records.cbor_rows import FORMS
 from quorate.metadata.records.codec import EncodedRecords, array_head, decode_payload, join_payload
 from quorate.metadata.steps import Steps, finish
@@ -57,6 +57,7 @@ RUN_RECORDS: Final = 250
 
 _FEW_RECORDS: Final = 4
 """Smaller batches go to the codec, so that most commands never compile the regular expressions."""
+_KAFKAS_RECORDS_IN_A_STEP: Final = 50
 _LONGEST_LIST: Final = 5
 """The regular expressions spell out each length of a list, up to this one."""
 
@@ -222,11 +223,24 @@ def records_and_runs(batch: RecordBatch) -> Sequence[AnyRecord | Run]:
 
 def read_in_steps(batch: RecordBatch) -> Steps[Sequence[AnyRecord | Run]]:
     """Does the work of `records_and_runs`, a run in each step."""
+    if batch.wraps_kafka_batch and not batch.is_control:
+        return (yield from _read_kafkas(batch))
     if not batch.is_control and any(head in batch.data for head in _TAILS):
         # If anything is wrong, the codec reads the batch again, and raises the error that describes it.
         with suppress(ValueError, LookupError):
             return (yield from _read(bytes(batch.payload), batch.record_count))
     return batch.records()
+
+
+def _read_kafkas(batch: RecordBatch) -> Steps[list[AnyRecord | Run]]:
+    from quorate.metadata.records.kafka_records import read_entries  # slow, and most processes never need it
+
+    records: list[AnyRecord | Run] = []
+    for record in read_entries(batch.data, WRAPPED_ENTRIES_AT, batch.record_count, is_control=False):
+        records.append(record)
+        if len(records) % _KAFKAS_RECORDS_IN_A_STEP == 0:
+            yield
+    return records
 
 
 def _read(payload: bytes, record_count: int) -> Steps[list[AnyRecord | Run]]:

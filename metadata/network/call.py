@@ -23,7 +23,13 @@ from quorate.metadata.network.workers import Worker
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse
 from quorate.metadata.protocol.convert import UnencodableValue
 from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse
-from quorate.metadata.protocol.error_responses import error_response, hides_error, retriable_code
+from quorate.metadata.protocol.error_responses import (
+    code_for_kafkas_raft,
+    error_response,
+    hides_error,
+    is_from_kafkas_raft,
+    retriable_code,
+)
 from quorate.metadata.protocol.framing import framed, with_correlation_id
 from quorate.metadata.protocol.own_tags import COMMAND_CLIENT_ID
 from quorate.metadata.protocol.principal import decode_principal, encode_principal
@@ -281,6 +287,8 @@ class Call:
             raise RequestRejected(code, message or code.name)
         if message is not None and len(message) * self.elements > _MAX_MESSAGES_BYTES:
             message = None
+        if is_from_kafkas_raft(self.request, is_from_quorate=self.own_tags):
+            code = code_for_kafkas_raft(code)
         return error_response(self.request, code, message)
 
     def summary(self) -> str:

@@ -267,6 +267,10 @@ class Connection:
         peer = self.peer
         return None if peer.replica_id < 0 else ReplicaKey(NodeId(peer.replica_id), peer.replica_directory_id)
 
+    @cached_property
+    def is_to_kafkas_controller(self) -> bool:
+        return self.peer.is_from_kafkas_controller
+
     @property
     def is_open(self) -> bool:
         """Whether new requests belong on this connection."""

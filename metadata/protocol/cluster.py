@@ -76,6 +76,11 @@ class ApiVersionsResponse:
     log_began_ms: int = own_tag(10_004, "int64", default=-1)
     """The age of its log (`ElectionState.log_began_ms`)."""
 
+    @property
+    def is_from_kafkas_controller(self) -> bool:
+        """Apache Kafka's controllers are the only nodes that neither name a quorum nor offer Metadata."""
+        return not self.quorum_name and all(api.api_key != MetadataRequest.api_key for api in self.api_keys)
+
 
 @attrs.frozen(kw_only=True)
 class MetadataRequestTopic:

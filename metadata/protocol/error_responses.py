@@ -44,6 +44,15 @@ _RETRIABLE: Final[dict[type, ErrorCode]] = {
 }
 
 
+_FATAL_TO_KAFKAS_RAFT: Final = (ErrorCode.invalid_request, ErrorCode.cluster_authorization_failed)
+_BETWEEN_VOTERS: Final = (
+    raft.VoteRequest,
+    raft.BeginQuorumEpochRequest,
+    raft.EndQuorumEpochRequest,
+    raft.UpdateRaftVoterRequest,
+)
+
+
 def retriable_code(request: object) -> ErrorCode:
     """The code that tells the sender of this request that it was not served now, and may be served later."""
     return _RETRIABLE.get(type(request), ErrorCode.request_timed_out)
@@ -52,10 +61,17 @@ def retriable_code(request: object) -> ErrorCode:
 def code_for_kafkas_raft(code: ErrorCode) -> ErrorCode:
     """What a Raft request of a Kafka node gets in place of this code, at the top or for its partition.
 
-    Two codes end that node's process. INVALID_REQUEST is never sent. CLUSTER_AUTHORIZATION_FAILED is sent, as by
-    Kafka's controllers, because it always stands for a real denial: undecided requests get `retriable_code`.
+    Two codes end that node's process, so one wrong `super.users` here would stop all of Kafka's controllers and
+    brokers. With UNKNOWN_SERVER_ERROR they log an error and ask again. The real reason is in this node's log.
     """
-    return ErrorCode.unknown_server_error if code is ErrorCode.invalid_request else code
+    return ErrorCode.unknown_server_error if code in _FATAL_TO_KAFKAS_RAFT else code
+
+
+def is_from_kafkas_raft(request: object, *, is_from_quorate: bool) -> bool:
+    """Tells whether the Raft client of one of Kafka's nodes may have sent the request."""
+    if isinstance(request, _BETWEEN_VOTERS):
+        return not is_from_quorate
+    return raft.is_in_kafkas_form(request)
 
 
 def hides_error(request: object, version: int, code: ErrorCode) -> bool:
@@ -81,8 +97,6 @@ def error_response(request: Any, code: ErrorCode, message: str | None = None) ->
     Where the API has no error of its own, every item that the request names carries it. The message goes where
     the version has a field for it.
     """
-    if raft.is_in_kafkas_form(request):
-        code = code_for_kafkas_raft(code)
     kind: type = type(request)
     return _builder_of(kind)(request, code, message)
 

@@ -5,7 +5,7 @@ The work is done in slices of a few milliseconds, whatever the size of the state
 
 from collections.abc import Callable, Iterator, Sequence
 
-from quorate.metadata.errors import check
+from quorate.metadata.errors import CannotReplay, check
 from quorate.metadata.ids import FIRST_OFFSET, LOG_START, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.log_interface import Log
 from quorate.metadata.raft.core.state import CoreState
@@ -34,6 +34,8 @@ class Applier:
         """The offset after the last applied record."""
         self.committed: Offset | None = None
         """The high watermark; the replica sets it."""
+        self.halted_by: CannotReplay | None = None
+        """Why an observer applies nothing more. Its state stays as it was before that record."""
         self._core = core
         self._log = log
         self._machine = machine
@@ -60,9 +62,23 @@ class Applier:
         return (self._core.log.newest_snapshot or LOG_START).offset
 
     def run_slice(self) -> bool:
-        """True if more is left."""
+        """Returns whether more is left.
+
+        Raises:
+            CannotReplay: a record cannot be replayed, and this replica is a voter or is of no use without its state.
+        """
         if self.applied == self.committed and self._loading is None:
             return False
+        if self.halted_by is None:
+            try:
+                return self._apply_slice()
+            except CannotReplay as error:
+                self.halted_by = error
+        if self._core.is_voter or not self._limits.observer_outlives_replay:
+            raise self.halted_by
+        return False
+
+    def _apply_slice(self) -> bool:
         limits = self._limits
         until = self._now_ms() + limits.apply_ms
         start = self._core.log.start
@@ -106,7 +122,11 @@ class Applier:
                 yield from self._machine.prepare(group[0])
             self.applied = group[-1].end_offset
             high_watermark = max(self.committed or self.applied, self._core.leader_high_watermark)
-            self._machine.on_committed(group, high_watermark)  # first: requests wait for it
+            try:
+                self._machine.on_committed(group, high_watermark)  # first: requests wait for it
+            except CannotReplay:
+                self.applied = group[0].base_offset
+                raise
             self._schedule.applied(sum([len(batch.data) for batch in group]))
             yield
 

@@ -19,6 +19,7 @@ from quorate.metadata.raft.core.effects import (
     ReadResult,
     SendRequest,
     SendResponse,
+    SnapshotChunk,
 )
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import SnapshotInstalled, Token
@@ -39,6 +40,10 @@ class EffectHandler(Protocol):
 
     def wait_for_flush(self) -> None:
         """Returns when no flush is running: the log must not be truncated during one."""
+        ...
+
+    def write_snapshot_chunk(self, chunk: SnapshotChunk) -> None:
+        """Stores the next part of the leader's snapshot."""
         ...
 
     def append_time_before(self, offset: Offset) -> int:
@@ -90,8 +95,7 @@ def effect_steps(effects: Effects, handler: EffectHandler) -> Iterator[DiskCall 
     if effects.truncate_to is not None:
         yield partial(_truncate, handler, effects.truncate_to)
     if effects.snapshot_chunk is not None:
-        chunk = effects.snapshot_chunk
-        yield partial(handler.log.write_snapshot_chunk, chunk.snapshot_id, chunk.position, chunk.data)
+        yield partial(handler.write_snapshot_chunk, effects.snapshot_chunk)
     installed = None
     if effects.install_snapshot is not None:
         yield partial(_install, handler, effects.install_snapshot)

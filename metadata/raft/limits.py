@@ -27,4 +27,6 @@ class ReplicaLimits:
     """A suspended replica drops the requests beyond this many: their senders have timed out long ago."""
     last_free_bytes: int | None = None
     """Below its free-space floor a replica goes on until so much is left, or a quarter of the floor. None: it stops."""
+    observer_outlives_replay: bool = False
+    """Whether an observer that meets a record which it cannot replay goes on copying the log. Otherwise it ends."""
     snapshot_batch: BatchLimit = SNAPSHOT_BATCH

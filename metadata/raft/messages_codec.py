@@ -6,7 +6,7 @@ its recovery id as topic id in Fetch responses: in Kafka, too, the topic id dist
 """
 
 import uuid
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final, TypeVar, assert_never
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated, RemoteProtocolError, RequestRejected
@@ -24,7 +24,7 @@ from quorate.metadata.ids import (
 )
 from quorate.metadata.protocol import raft as wire
 from quorate.metadata.raft.core import messages as raft
-from quorate.metadata.records.batch import CorruptBatch, decode_batches
+from quorate.metadata.records.batch import CorruptBatch, RecordBatch, decode_batches
 
 WireRequest = (
     wire.VoteRequest
@@ -481,19 +481,24 @@ def response_from_wire(response: WireResponse, listener: str) -> raft.Response:
             leader = _leader(ended.leader_id, ended.leader_epoch, response.node_endpoints, listener)
             return raft.EndQuorumEpochResponse(leader=leader, error=ended.error_code)
         case wire.FetchResponse():
-            return _fetched_from_wire(response, listener)
+            return fetched_from_wire(response, listener)
         case wire.FetchSnapshotResponse():
             return _snapshot_from_wire(response, listener)
         case _:
             assert_never(response)
 
 
-def _fetched_from_wire(response: wire.FetchResponse, listener: str) -> raft.FetchResponse:
+def fetched_from_wire(
+    response: wire.FetchResponse,
+    listener: str,
+    read: Callable[[bytes], Iterable[RecordBatch]] = decode_batches,
+) -> raft.FetchResponse:
+    """Converts a response that is no error as a whole. `read` cuts its records into batches."""
     topic = _only_response(response.responses)
     data = _only_response(topic.partitions)
     current, diverging, snapshot = data.current_leader, data.diverging_epoch, data.snapshot_id
     try:
-        batches = tuple(decode_batches(data.records or b""))
+        batches = tuple(read(data.records or b""))
     except CorruptBatch as problem:
         raise RemoteProtocolError(f"a Fetch response has damaged batches: {problem}") from None
     return raft.FetchResponse(

@@ -26,6 +26,7 @@ from quorate.metadata.raft.core.log_interface import Log
 from quorate.metadata.raft.disk.disk_calls import DiskCall
 from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.raft.disk.flush_thread import FlushThread
+from quorate.metadata.raft.fetched_snapshot import ChooseConverter
 from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.replica import Replica
 from quorate.metadata.raft.retention import RetentionLimits
@@ -73,6 +74,7 @@ class RaftNode(Replica):
         limits: ReplicaLimits | None = None,
         disk_speed: DiskSpeed | None = None,
         check_files: Callable[[], None] = lambda: None,
+        convert_snapshot: ChooseConverter | None = None,
     ) -> None:
         """`check_files` raises StorageFailed if the files of the log were removed or replaced."""
         super().__init__(
@@ -83,6 +85,7 @@ class RaftNode(Replica):
             free_space_floor_bytes=free_space_floor_bytes,
             retention_limits=retention_limits,
             limits=limits,
+            convert_snapshot=convert_snapshot,
         )
         self.flushes = FlushThread(log.flush, self._on_flushed, speed=disk_speed)
         self._elections = elections

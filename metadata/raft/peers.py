@@ -4,13 +4,15 @@ One link per address and expected replica, connected on demand. A peer reports i
 another replica gets no requests (`core.addresses`). A link never retries: the core decides whether and when to do so,
 and needs to know immediately that a connection was refused (REFUSED) or broke (RESET).
 
+The form of a fetch belongs to the connection: one of Apache Kafka's controllers is asked in its `Dialect`.
+
 The response to a fetch is awaited while its bytes arrive (`core.transfers`). If the core has given up on it, the
 connection is closed: the rest would take the link, and later requests would wait for it.
 """
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 import structlog
 import trio
@@ -80,6 +82,16 @@ Submit = Callable[[Event], None]
 _log = structlog.get_logger(__name__)
 
 
+class Dialect(Protocol):
+    """How to fetch from Apache Kafka's controllers. All other requests are the same for both kinds."""
+
+    def fetch_to_wire(self, request: FetchRequest | FetchSnapshotRequest, cluster_id: str) -> Any: ...
+
+    def response_from_wire(self, response: Any, listener: str) -> Response:
+        """Raises: RemoteProtocolError: the response cannot be used."""
+        ...
+
+
 class PeerLinks:
     """All links of one node. `run` owns their tasks; `send` may be called once it has started."""
 
@@ -91,7 +103,10 @@ class PeerLinks:
         listener: str,
         request_timeout_ms: int,
         security: ClientSecurity | None = None,
+        kafka: Dialect | None = None,
     ) -> None:
+        """A node without the dialect `kafka` sends nothing to Kafka's controllers."""
+        self._kafka = kafka
         self._node_id = node_id
         self._client_id = f"raft-client-{node_id}"
         self._cluster_id = cluster_id
@@ -154,14 +169,7 @@ class PeerLinks:
 
     def _put(self, connection: Connection, request: SendRequest) -> None:
         """Writes a request to an open connection and reports its result."""
-        endpoint, found = request.peer.endpoint, connection.replica
-        if not (request.peer.accepts(found) or (found and self._is_another_log(connection))):
-            wanted = request.peer.replica
-            why = (
-                _no_voter(request.peer, found)
-                if wanted is None
-                else _wrong_replica(endpoint, wanted, None).failure
-            )
+        if (why := self._why_not(connection, request.peer)) is not None:
             _pass_over(connection)
             self.fail(request, why)
             return
@@ -175,20 +183,42 @@ class PeerLinks:
             return
         on_response = partial(self._on_response, connection, request)
         asked = request.request
-        is_fetch = isinstance(asked, FetchRequest)
-        if is_fetch or isinstance(asked, FetchSnapshotRequest):
-            connection.send(
-                asked if is_fetch else request_to_wire(asked, self._cluster_id),
-                on_response,
-                timeout_ms=self._timeout_ms,
-                codec=self._fetches if is_fetch else None,
-                longest_ms=LONGEST_TRANSFER_MS,
-                on_arriving=partial(self._on_arriving, connection, request.correlation),
-            )
-        else:
+        if not isinstance(asked, FetchRequest | FetchSnapshotRequest):
             connection.send(
                 request_to_wire(asked, self._cluster_id), on_response, timeout_ms=self._timeout_ms
             )
+            return
+        codec = None
+        if self._kafka is not None and connection.is_to_kafkas_controller:
+            message = self._kafka.fetch_to_wire(asked, self._cluster_id)
+        elif isinstance(asked, FetchRequest):
+            message = asked
+            codec = self._fetches
+        else:
+            message = request_to_wire(asked, self._cluster_id)
+        connection.send(
+            message,
+            on_response,
+            timeout_ms=self._timeout_ms,
+            codec=codec,
+            longest_ms=LONGEST_TRANSFER_MS,
+            on_arriving=partial(self._on_arriving, connection, request.correlation),
+        )
+
+    def _why_not(self, connection: Connection, peer: Peer) -> Failure | None:
+        """Returns why the process at the other end must not get a request for this peer, or None if it may."""
+        found = connection.replica
+        is_accepted = peer.accepts(found) or (found is not None and self._is_another_log(connection))
+        if connection.is_to_kafkas_controller:
+            if self._kafka is None:
+                return _cannot_follow_kafka(peer.endpoint)
+            if peer.is_guess:
+                is_accepted = False  # any of them would respond, and be taken for that voter from then on
+        if is_accepted:
+            return None
+        if peer.replica is None:
+            return _no_voter(peer, found)
+        return _wrong_replica(peer.endpoint, peer.replica, None).failure
 
     def _on_arriving(self, connection: Connection, correlation: Correlation, bytes_per_s: int) -> None:
         if correlation == self._awaited_fetch:
@@ -198,9 +228,8 @@ class PeerLinks:
 
     def _on_response(self, connection: Connection, request: SendRequest, received: Any) -> None:
         endpoint = request.peer.endpoint
-        response = (
-            received if isinstance(received, FetchResponse | Failure) else self._read(endpoint, received)
-        )
+        is_read = isinstance(received, FetchResponse | Failure)
+        response = received if is_read else self._read(connection, endpoint, received)
         if isinstance(response, Failure):
             _pass_over(connection)
             self.fail(request, response)
@@ -213,8 +242,10 @@ class PeerLinks:
             self._warned.pop((endpoint.host, endpoint.port), None)
         self._tell(ResponseReceived(request.correlation, response))
 
-    def _read(self, endpoint: Endpoint, received: Any) -> Response | Failure:
+    def _read(self, connection: Connection, endpoint: Endpoint, received: Any) -> Response | Failure:
         try:
+            if self._kafka is not None and connection.is_to_kafkas_controller:
+                return self._kafka.response_from_wire(received, self._listener)
             return response_from_wire(received, self._listener)
         except RemoteProtocolError as error:
             why = self._warn_unusable(endpoint, received, error)
@@ -285,6 +316,14 @@ def _kraft_versions(connection: Connection) -> tuple[int, int] | None:
 def _pass_over(connection: Connection) -> None:
     if connection.route.age_s >= _STAYS_S:
         connection.pass_over()
+
+
+def _cannot_follow_kafka(endpoint: Endpoint) -> Failure:
+    text = (
+        f"{Address(endpoint.host, endpoint.port)} is one of Apache Kafka's controllers, which only Quorate's "
+        "controllers can follow. This node can join once all voters are Quorate's"
+    )
+    return Failure(kind=FailureKind.UNREACHABLE, written=False, text=text)
 
 
 def _no_voter(peer: Peer, found: ReplicaKey | None) -> Failure:

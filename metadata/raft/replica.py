@@ -16,7 +16,7 @@ from quorate.metadata.raft.applier import Applier
 from quorate.metadata.raft.core import pacing, replication
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.disk_health import is_draining
-from quorate.metadata.raft.core.effects import Flush, ReadResult, SendRequest
+from quorate.metadata.raft.core.effects import Flush, ReadResult, SendRequest, SnapshotChunk
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import (
     CommitAwaited,
@@ -43,6 +43,7 @@ from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.disk.free_space import FreeSpace, NoRoom
 from quorate.metadata.raft.effects_executor import effect_steps
+from quorate.metadata.raft.fetched_snapshot import ChooseConverter, FetchedSnapshot
 from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.retention import RetentionLimits
 from quorate.metadata.raft.snapshot_writer import SnapshotSchedule, Snapshotter, SnapshotWrite
@@ -81,6 +82,7 @@ class Replica(ABC):
         free_space_floor_bytes: int = 0,
         retention_limits: RetentionLimits | None = None,
         limits: ReplicaLimits | None = None,
+        convert_snapshot: ChooseConverter | None = None,
     ) -> None:
         self.id: NodeId = core.id
         self.config: QuorumConfig = core.config
@@ -104,6 +106,7 @@ class Replica(ABC):
             core, log, machine, schedule, limits, self.now_ms, on_loaded_slice=self.on_loaded_slice
         )
         self._append_times = AppendTimes(log)
+        self._fetched_snapshot = FetchedSnapshot(log, convert_snapshot)
         self._inbox: deque[Event] = deque()
         self._core_due_ms: int | None = None  # cached until the next step
         self._core_asked = False
@@ -119,6 +122,7 @@ class Replica(ABC):
         self._last_read_id = 0
         self._confirmed: list[tuple[Offset, Callable[[bool], None]]] = []  # wait until this offset is applied
         self._reported_leader = LeaderAndEpoch(Epoch(-1))
+        self._has_reported_halt = False
         self.active_epoch: Epoch | None = None
         """The epoch in which this replica leads and its state machine is active; None if it is not."""
 
@@ -168,7 +172,9 @@ class Replica(ABC):
             busy = self._applier.run_slice()
             if self._confirmed:
                 busy |= self._serve_confirmed_reads()
-        if self.snapshots.is_due(now):
+        if self._applier.halted_by is not None:
+            self._report_halt()
+        elif self.snapshots.is_due(now):
             self._begin_snapshot(now)
         return busy
 
@@ -227,6 +233,14 @@ class Replica(ABC):
                 is_time_up = self.now_ms() >= until
         self._confirmed = waiting
         return is_left
+
+    def _report_halt(self) -> None:
+        if not self._has_reported_halt:
+            self._has_reported_halt = True
+            self.report_error(
+                "this node has stopped replaying: it still copies the log, but writes no snapshot and cannot vote",
+                why=self.replay_problem,
+            )
 
     def _report_leader(self) -> None:
         leader, reported = self._core.leader_and_epoch, self._reported_leader
@@ -413,6 +427,10 @@ class Replica(ABC):
         return self._core.leads
 
     @property
+    def is_voter(self) -> bool:
+        return self._core.is_voter
+
+    @property
     def election(self) -> ElectionState:
         return self._core.election
 
@@ -442,6 +460,12 @@ class Replica(ABC):
         return self._applier.is_loading or self._core.replaying
 
     @property
+    def replay_problem(self) -> str | None:
+        """Says why this observer has stopped replaying its log; None if it has not."""
+        error = self._applier.halted_by
+        return None if error is None else str(error)
+
+    @property
     def snapshot_end(self) -> Offset:
         """The end offset of the newest snapshot; 0 without one."""
         return self._applier.snapshot_end
@@ -454,7 +478,9 @@ class Replica(ABC):
         return live_observers(self._core, self.now_ms())
 
     def readiness(self) -> dict[str, str | None]:
-        return readiness_checks(self._core, self.applied, self.now_ms(), self.flush_overdue_ms)
+        checks = readiness_checks(self._core, self.applied, self.now_ms(), self.flush_overdue_ms)
+        checks["metadata"] = self.replay_problem or checks["metadata"]
+        return checks
 
     def metrics(self) -> ReplicaMetrics:
         return replica_metrics(self._core, self.now_ms())
@@ -471,6 +497,9 @@ class Replica(ABC):
     def wait_for_flush(self) -> None:
         check(self._core.log.end.offset >= self.applied, "the log is truncated below the applied offset")
         self.join_flush()
+
+    def write_snapshot_chunk(self, chunk: SnapshotChunk) -> None:
+        self._fetched_snapshot.write(chunk)
 
     def append_time_before(self, offset: Offset) -> int:
         return self._append_times.before(offset, self._core.log.generation)

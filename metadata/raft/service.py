@@ -4,15 +4,24 @@ A `Listener` with a `RaftService` is all that a replica needs to be reached by i
 one inside its own service, and calls `handle` for Raft's requests.
 """
 
+from typing import Any
+
 import attrs
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse, SupportedFeatureKey
+from quorate.metadata.protocol.error_responses import code_for_kafkas_raft, is_from_kafkas_raft
 from quorate.metadata.protocol.raft import RAFT_REQUESTS
 from quorate.metadata.protocol.table import offered
-from quorate.metadata.raft.core.messages import FetchResponse, Response
+from quorate.metadata.raft.core.messages import (
+    FetchResponse,
+    Request,
+    Response,
+    UpdateVoterRequest,
+    VoteRequest,
+)
 from quorate.metadata.raft.fetch_codec import ResponseWriter
 from quorate.metadata.raft.messages_codec import request_from_wire, response_to_wire
 from quorate.metadata.raft.node import RaftNode
@@ -65,6 +74,8 @@ class RaftService:
                     )
                 elif isinstance(response, FetchResponse) and call.own_tags:
                     self._fetch_responses.send(call, response)
+                elif is_from_kafkas_raft(call.request, is_from_quorate=call.own_tags):
+                    call.respond(response_to_wire(_harmless_to_kafka(message, response)))
                 else:
                     call.respond(response_to_wire(response))
             except Exception as error:  # noqa: BLE001  `fail` decides
@@ -74,8 +85,18 @@ class RaftService:
             message = call.raft_message or request_from_wire(call.request)
         except RequestRejected as rejection:
             call.reject(rejection.code, rejection.message)
-        else:
-            self._node.receive(message, call.request.cluster_id, respond)
+            return
+        if isinstance(message, UpdateVoterRequest) and not call.own_tags:
+            message = attrs.evolve(message, is_from_kafka=True)
+        self._node.receive(message, call.request.cluster_id, respond)
+
+
+def _harmless_to_kafka(request: Request, response: Any) -> Response:
+    """Returns the response without the error codes and the leaders that would end Kafka's controller."""
+    asking_id = request.candidate.id if isinstance(request, VoteRequest) else None
+    leader = response.leader.for_kafka(asking_id)
+    harmless: Response = attrs.evolve(response, leader=leader, error=code_for_kafkas_raft(response.error))
+    return harmless
 
 
 class _FetchResponses:

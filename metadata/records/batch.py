@@ -8,6 +8,10 @@ so every reader checks the leader's CRC.
 
 `length` counts everything after itself; the crc covers everything after itself. The payload is one canonical
 CBOR array of records (`codec`). One offset per record, control records included.
+
+A batch that one of Apache Kafka's controllers has sealed is stored in format 2: its payload is that whole batch. So its
+boundaries and its unknown fields survive, Kafka's nodes get their own bytes back, and no acknowledgement waits for
+decoding. Kafka limits a batch by bytes only, so format 2 has no limit of records.
 """
 
 import struct
@@ -24,6 +28,7 @@ from quorate.metadata.records.codec import MalformedRecord, decode_payload, enco
 from quorate.metadata.values import value_class
 
 BATCH_FORMAT: Final = 1
+WRAPPING_FORMAT: Final = 2
 CONTROL: Final = 0b0000_0001
 MAX_BATCH_BYTES: Final = 8 * 1024 * 1024
 """Kafka's largest metadata batch. Both formats of a controller's batch stay within it."""
@@ -36,6 +41,11 @@ _AFTER_CRC: Final = struct.Struct(">BBqiIq")
 _LENGTH_AND_CRC: Final = struct.Struct(">II")
 HEADER_BYTES: Final = _HEADER.size
 _UNCOUNTED: Final = 4  # the length field does not count itself
+_KAFKAS_HEADER: Final = struct.Struct(">qii41xi")
+"""It has the fields of Kafka's batch header that ours repeats: base offset, length, epoch and record count."""
+_KAFKAS_UNCOUNTED: Final = 12
+WRAPPED_ENTRIES_AT: Final = HEADER_BYTES + _KAFKAS_HEADER.size
+"""The position of Kafka's first record in the data of a batch in format 2."""
 
 
 class CorruptBatch(ValueError):
@@ -46,10 +56,10 @@ class CorruptBatch(ValueError):
 class RecordBatch:
     """One sealed batch.
 
-    Guarantees, checked by `seal` and `decode` only:
+    Guarantees, checked by `seal`, `wrap` and `decode` only:
     1. `data` is exactly the encoded batch and its CRC fits; 2. `record_count` ≥ 1;
-    3. the payload was produced by `codec.encode_payload`, of control records if and only if `is_control`, or is
-       rejected when `records` is read.
+    3. the payload was produced by `codec.encode_payload` or by Kafka, of control records if and only if `is_control`,
+       or is rejected when `records` is read.
     """
 
     base_offset: Offset
@@ -75,6 +85,11 @@ class RecordBatch:
     def payload(self) -> memoryview:
         return memoryview(self.data)[HEADER_BYTES:]
 
+    @property
+    def wraps_kafka_batch(self) -> bool:
+        """Tells whether the payload is one whole batch in Kafka's form."""
+        return self.data[_LENGTH_AND_CRC.size] == WRAPPING_FORMAT
+
     def records(self) -> tuple[AnyRecord, ...]:
         """The records, decoded at each call.
 
@@ -83,6 +98,8 @@ class RecordBatch:
                 than the header's, or control records in a data batch (or the reverse), which one reader would see
                 and another not.
         """
+        if self.wraps_kafka_batch:
+            return self._kafkas_records(WRAPPED_ENTRIES_AT)
         found = decode_payload(self.payload)
         is_control = self.is_control
         for record in found:
@@ -93,6 +110,19 @@ class RecordBatch:
                 f"batch at {self.base_offset} holds {len(found)} records, its header says {self.record_count}"
             )
         if is_control:
+            self._check_voters(found)
+        return found
+
+    def _kafkas_records(self, position: int) -> tuple[AnyRecord, ...]:
+        from quorate.metadata.records.kafka_records import (
+            read_entries,  # slow, and most processes never need it
+        )
+
+        try:
+            found = tuple(read_entries(self.data, position, self.record_count, is_control=self.is_control))
+        except MalformedRecord as error:
+            raise MalformedRecord(f"the batch at offset {self.base_offset}: {error}") from error
+        if self.is_control:
             self._check_voters(found)
         return found
 
@@ -169,6 +199,19 @@ class RecordBatch:
         return cls(base_offset, epoch, append_time_ms, record_count, is_control, data)
 
     @classmethod
+    def wrap(cls, kafkas: "RecordBatch") -> Self:
+        """Returns the batch in format 2 that stores one of Kafka's, with the same offsets, epoch and time.
+
+        Raises:
+            CorruptBatch: it is too large, or its offset, epoch or count is impossible.
+        """
+        attributes = CONTROL if kafkas.is_control else 0
+        fields = (kafkas.base_offset, kafkas.epoch, kafkas.record_count, kafkas.append_time_ms)
+        tail = _AFTER_CRC.pack(WRAPPING_FORMAT, attributes, *fields) + kafkas.data
+        length = _LENGTH_AND_CRC.size + len(tail) - _UNCOUNTED
+        return cls.decode(_LENGTH_AND_CRC.pack(length, crc32c(tail)) + tail)
+
+    @classmethod
     def decode(cls, buffer: bytes | memoryview, position: int = 0) -> Self:
         """Reads the batch that starts at `position`; later bytes are ignored.
 
@@ -188,15 +231,22 @@ class RecordBatch:
         actual = crc32c(view[_LENGTH_AND_CRC.size : size])
         if actual != crc:
             raise CorruptBatch(f"crc is {actual:#010x}, the header says {crc:#010x}")
-        if (
-            form != BATCH_FORMAT
-            or attributes & ~CONTROL
-            or base_offset < 0
-            or epoch < 0
-            or not 0 < count <= MAX_BATCH_RECORDS
-        ):
+        if form == BATCH_FORMAT:
+            is_possible = 0 < count <= MAX_BATCH_RECORDS
+        else:
+            is_possible = form == WRAPPING_FORMAT and _wraps(data, base_offset, epoch, count)
+        if not is_possible or attributes & ~CONTROL or base_offset < 0 or epoch < 0:
             raise CorruptBatch("impossible batch header")
         return cls(Offset(base_offset), Epoch(epoch), time_ms, count, bool(attributes & CONTROL), data)
+
+
+def _wraps(data: bytes, base_offset: int, epoch: int, count: int) -> bool:
+    """Tells whether the payload is exactly one batch of Kafka with these header fields."""
+    entry_bytes = len(data) - WRAPPED_ENTRIES_AT
+    if not 0 < count <= entry_bytes:
+        return False
+    length = len(data) - HEADER_BYTES - _KAFKAS_UNCOUNTED
+    return _KAFKAS_HEADER.unpack_from(data, HEADER_BYTES) == (base_offset, length, epoch, count)
 
 
 def decode_batches(buffer: bytes | memoryview) -> Iterator[RecordBatch]:

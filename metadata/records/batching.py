@@ -87,7 +87,9 @@ def cut_if_too_large(records: Sequence[Record]) -> Iterable[EncodedRecords]:
 
 def cut_snapshot_batch(batch: RecordBatch) -> Iterable[RecordBatch]:
     """A stored batch as batches that fit Kafka's form, at the same offsets. Earlier releases cut by count only."""
-    if batch.is_control or _rough_size(batch.record_count, len(batch.payload)) <= SNAPSHOT_BATCH.max_bytes:
+    if batch.is_control or batch.wraps_kafka_batch:
+        return (batch,)
+    if _rough_size(batch.record_count, len(batch.payload)) <= SNAPSHOT_BATCH.max_bytes:
         return (batch,)
     parts = cut_into_batches(batch.records(), SNAPSHOT_BATCH)
     return sealed(parts, batch.base_offset, batch.epoch, batch.append_time_ms)

@@ -28,6 +28,8 @@ class QuorumService:
         remarks = [*status.remarks, *(self._leader_remarks() if status.leads else ())]
         if (waited_ms := node.flush_overdue_ms) is not None:
             remarks.append(f"controller {node.id} has a stalled disk: {overdue(waited_ms)}")
+        if node.replay_problem is not None:
+            remarks.append(f"controller {node.id} has stopped replaying: {node.replay_problem}")
         if node.is_stalled and status.leads:
             status = attrs.evolve(status, leads=False, leader_id=NodeId(-1))
         return describe_quorum_response(attrs.evolve(status, remarks=tuple(remarks)), request)

@@ -36,13 +36,15 @@ from quorate.metadata.protocol import brokers
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.disk.disk_speed import DiskSpeed
+from quorate.metadata.raft.fetched_snapshot import ChooseConverter
 from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.log.directory import OpenDirectory, discard_copy, open_directory
 from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.metadata.raft.log.identity import MetaProperties
 from quorate.metadata.raft.log.layout import IMAGE_CACHE
 from quorate.metadata.raft.log.segments import LogConfig
 from quorate.metadata.raft.node import RaftNode, Transport
-from quorate.metadata.raft.peers import PeerLinks
+from quorate.metadata.raft.peers import Dialect, PeerLinks
 from quorate.metadata.raft.replica import Superseded
 from quorate.metadata.raft.retention import RetentionLimits
 from quorate.metadata.raft.snapshot_writer import SnapshotSchedule
@@ -215,10 +217,50 @@ def assemble(
     login: ClientLogin,
     limits: ReplicaLimits | None = None,
     transport: Transport | None = None,
+    kafka: Dialect | None = None,
+    convert_snapshot: ChooseConverter | None = None,
 ) -> NodeParts:
     """Builds the Raft node and its peer links on an open directory. `endpoints`: where other voters reach it."""
     meta = directory.meta
-    quorum = QuorumConfig(
+    quorum = _quorum_config(
+        config, meta, rng, is_controller=is_controller, endpoints=endpoints, auto_join=auto_join
+    )
+    links = PeerLinks(
+        node_id=config.node_id,
+        cluster_id=quorum_name(meta.cluster_id, meta.recovery_id),
+        listener=quorum.listener,
+        request_timeout_ms=config.request_timeout_ms,
+        security=login,
+        kafka=kafka,
+    )
+    schedule = SnapshotSchedule.of(config.node_id, config.snapshot_after_bytes, config.snapshot_interval_ms)
+    node = RaftNode(
+        core=RaftCore(quorum, directory.election, directory.log.summary(), rng),
+        log=directory.log,
+        elections=directory.elections,
+        transport=transport or links,
+        machine=machine,
+        schedule=schedule,
+        free_space_floor_bytes=config.free_space_floor_bytes,
+        disk_speed=DiskSpeed(config.slow_flush_ms),
+        retention_limits=RetentionLimits.of(config.retention_bytes, config.retention_ms),
+        limits=limits,
+        check_files=directory.check_files,
+        convert_snapshot=convert_snapshot,
+    )
+    return NodeParts(directory=directory, node=node, links=links, login=login)
+
+
+def _quorum_config(
+    config: QuorumSettings,
+    meta: MetaProperties,
+    rng: random.Random,
+    *,
+    is_controller: bool,
+    endpoints: tuple[Endpoint, ...],
+    auto_join: bool,
+) -> QuorumConfig:
+    return QuorumConfig(
         replica=ReplicaKey(config.node_id, meta.directory_id),
         cluster_id=meta.cluster_id,
         recovery_id=meta.recovery_id,
@@ -241,28 +283,6 @@ def assemble(
         snapshot_max_bytes=config.fetch_snapshot_max_bytes,
         snapshot_format=PACKED_FORMAT,
     )
-    links = PeerLinks(
-        node_id=config.node_id,
-        cluster_id=quorum_name(meta.cluster_id, meta.recovery_id),
-        listener=quorum.listener,
-        request_timeout_ms=config.request_timeout_ms,
-        security=login,
-    )
-    schedule = SnapshotSchedule.of(config.node_id, config.snapshot_after_bytes, config.snapshot_interval_ms)
-    node = RaftNode(
-        core=RaftCore(quorum, directory.election, directory.log.summary(), rng),
-        log=directory.log,
-        elections=directory.elections,
-        transport=transport or links,
-        machine=machine,
-        schedule=schedule,
-        free_space_floor_bytes=config.free_space_floor_bytes,
-        disk_speed=DiskSpeed(config.slow_flush_ms),
-        retention_limits=RetentionLimits.of(config.retention_bytes, config.retention_ms),
-        limits=limits,
-        check_files=directory.check_files,
-    )
-    return NodeParts(directory=directory, node=node, links=links, login=login)
 
 
 def make_listeners(

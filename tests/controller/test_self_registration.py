@@ -4,18 +4,23 @@ import random
 from types import SimpleNamespace
 from unittest import mock
 
+import attrs
+import pytest
 import trio
+from immutables import Map
 
 from quorate.controller import self_registration
 from quorate.metadata.ids import Endpoint
+from quorate.metadata.image.cluster import ClusterImage, ControllerRegistration
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.metadata.records.features import SNAPSHOT_FORMAT
 
 
 async def test_a_new_leader_ends_the_backoff_and_starts_it_again(autojump_clock, monkeypatch) -> None:
-    node, attempts_s = SimpleNamespace(leader=LeaderAndEpoch(0)), []
+    node, attempts_s = SimpleNamespace(leader=LeaderAndEpoch(0), is_voter=True), []
 
-    async def fail(leader, *_):
+    async def fail(leader, *_, is_voter):
         if leader.endpoint is not None:
             attempts_s.append(trio.current_time() - 60)
         return False
@@ -36,8 +41,32 @@ async def test_a_new_leader_ends_the_backoff_and_starts_it_again(autojump_clock,
 
 async def test_a_controller_whose_image_lags_backs_off_after_a_success(autojump_clock, monkeypatch) -> None:
     monkeypatch.setattr(self_registration, "_register", register := mock.AsyncMock(return_value=True))
-    machine = SimpleNamespace(node=SimpleNamespace(leader=LeaderAndEpoch(1)), image=MetadataImage.EMPTY)
+    machine = SimpleNamespace(
+        node=SimpleNamespace(leader=LeaderAndEpoch(1), is_voter=True), image=MetadataImage.EMPTY
+    )
     with trio.move_on_after(10):
         await self_registration.keep_registered(machine, None, random.Random(0))
 
     assert register.call_count == 10
+
+
+@pytest.mark.parametrize(
+    ("is_voter", "voters_features", "registers"),
+    [(False, {}, False), (True, {}, True), (False, {SNAPSHOT_FORMAT: 0}, True)],
+)
+async def test_a_standby_does_not_register_beside_a_voter_of_kafka(
+    autojump_clock, monkeypatch, is_voter, voters_features, registers
+) -> None:
+    monkeypatch.setattr(self_registration, "_register", register := mock.AsyncMock(return_value=True))
+    voter = ControllerRegistration(
+        id=2, incarnation_id=None, zk_migration_ready=False, listeners=(), features=Map(voters_features)
+    )
+    image = attrs.evolve(MetadataImage.EMPTY, cluster=ClusterImage(Map(), Map({2: voter})))
+    voters = SimpleNamespace(last=SimpleNamespace(ids=(2,)))
+    node = SimpleNamespace(leader=LeaderAndEpoch(1), is_voter=is_voter, voters=voters)
+    with trio.move_on_after(10):
+        await self_registration.keep_registered(
+            SimpleNamespace(node=node, image=image), None, random.Random(0)
+        )
+
+    assert register.called is registers

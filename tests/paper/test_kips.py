@@ -294,14 +294,15 @@ def test_the_loser_of_an_election_returns_to_its_previous_leader() -> None:
     assert rig.role == "follower"
 
 
-def test_a_peer_without_pre_vote_support_counts_as_a_rejection() -> None:
-    """Beyond KIP-996, which falls back to a real candidacy."""
+def test_a_peer_without_pre_vote_support_counts_as_granting() -> None:
+    """KIP-996 falls back to a real candidacy. The leader's own answer is still awaited for a moment."""
     rig = following()
     rig.step(TimePassed(), 2_000)
     for one, _ in rig.sent(VoteRequest):
         rig.step(RequestFailed(one.correlation, PeerFailure.UNSUPPORTED))
-    assert rig.epoch == 4
-    assert rig.role == "follower"
+    assert (rig.epoch, rig.role) == (4, "prospective")
+    rig.until_timeout()
+    assert (rig.epoch, rig.role) == (5, "candidate")
 
 
 # ---- suspicion (ours)

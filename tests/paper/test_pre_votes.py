@@ -218,15 +218,13 @@ def test_the_backoff_after_many_lost_elections_is_bounded() -> None:
 
 
 def test_a_pre_vote_can_be_won_although_one_peer_does_not_support_it() -> None:
-    """KIP-996, mixed versions: those that can be asked may still be a majority."""
+    """KIP-996, mixed versions: a peer that cannot be asked counts as one grant, and not as a majority."""
     rig = asking(FIVE)
     asked = {one.peer.id: one for one, _ in rig.sent(VoteRequest)}
-    for node in (4, 5):
-        rig.step(RequestFailed(asked[NodeId(node)].correlation, PeerFailure.UNSUPPORTED))
+    rig.step(RequestFailed(asked[NodeId(5)].correlation, PeerFailure.UNSUPPORTED))
     assert rig.role == "prospective"
-    for node in (2, 3):
-        response = VoteResponse(leader=LeaderAndEpoch(Epoch(4)), granted=True)
-        rig.step(ResponseReceived(asked[NodeId(node)].correlation, response))
+    response = VoteResponse(leader=LeaderAndEpoch(Epoch(4)), granted=True)
+    rig.step(ResponseReceived(asked[NodeId(2)].correlation, response))
     assert rig.role == "candidate"
 
 

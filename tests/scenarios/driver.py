@@ -184,6 +184,9 @@ class ScriptedNode:
     def wait_for_flush(self) -> None:
         """A flush that runs proves nothing after a cut: the generation says so."""
 
+    def write_snapshot_chunk(self, chunk) -> None:
+        self.log.write_snapshot_chunk(chunk.snapshot_id, chunk.position, chunk.data)
+
     def append_time_before(self, offset: Offset) -> int:
         return append_time_before(self.log, offset)
 

@@ -28,6 +28,7 @@ A broker serves reads from its own image and forwards writes to the active contr
 client. For a forwarded API, a broker offers the versions that the controller also supports.
 
 Super users need no ACLs. A denied request gets CLUSTER_AUTHORIZATION_FAILED, or the corresponding topic or group error.
+Only the Raft requests of Kafka's own nodes get UNKNOWN_SERVER_ERROR in its place, because those nodes would exit.
 Lists omit topics without DESCRIBE. READ, WRITE, DELETE and ALTER imply DESCRIBE; ALTER_CONFIGS implies
 DESCRIBE_CONFIGS.
 

@@ -7,8 +7,8 @@ address that the voter advertises, the address in the log, the bootstrap servers
 - *Node id and directory id identify a replica, its address does not.* Each request to a voter names both
   (`Peer.replica`). The connection compares them with what the process reports when it opens. Two quorums formatted with
   the same cluster id have the same name: without this check a voter would follow the other quorum's leader and truncate
-  committed records. Nodes of commit 0491d6f do not report their identity: they are accepted only at the address in the
-  log or at the one they advertise (`Peer.must_identify`).
+  committed records. Kafka's controllers and nodes of release 0.1 do not report their identity: they are accepted only
+  at the address in the log or at the one they advertise (`Peer.must_identify`).
 - *An observer asks any voter of its own log* (`Peer.voters`): a bootstrap server may belong to the other quorum, whose
   records would be appended after ours.
 - *Vote and BeginQuorumEpoch carry the directory id of the receiving voter.* It is checked before anything else, also
@@ -245,6 +245,16 @@ def own_endpoint(core: CoreState) -> Endpoint | None:
     sole = core.voters.ids == (core.id,)
     moved = mine in core.found_at and logged not in core.found_at
     return mine if sole or moved else logged
+
+
+def announced(core: CoreState, role: Leader) -> tuple[Endpoint, ...]:
+    """Returns the address of this epoch, and the leader's addresses in the log for other listeners.
+
+    Kafka's controller exits if its leader announces no address for the listener that it uses itself.
+    """
+    entry = core.voters.voters.get(core.id)
+    others = [one for one in (entry.endpoints if entry else ()) if one.name != core.config.listener]
+    return (*others,) if role.endpoint is None else (role.endpoint, *others)
 
 
 def reports_old_endpoint(core: CoreState, role: Leader) -> bool:

@@ -331,15 +331,13 @@ def on_vote_failure(
     if not isinstance(role, Prospective | Candidate) or request.epoch != core.election.epoch:
         return
     if failure is PeerFailure.UNSUPPORTED:
-        # No pre-vote support counts as a rejection: falling back to a real vote would disrupt a live leader.
-        _count(role, peer.id, granted=False)
-        if isinstance(role, Prospective) and _cannot_win(core, role):
-            _pre_votes_lost(core, role, now_ms)
-            return
-    else:
-        role.resend_at_ms[peer.id] = now_ms + (
-            1 if failure is PeerFailure.WRONG_REPLICA else _REFUSED_RETRY_MS
-        )
+        # Kafka 3.9 has no pre-vote. If that counted as a rejection, a voter that alone has the last commit could never
+        # stand, and nobody else could win.
+        if isinstance(role, Prospective) and request.pre_vote:
+            _count(role, peer.id, granted=True)
+            _maybe_stand(core, role, now_ms)
+        return
+    role.resend_at_ms[peer.id] = now_ms + (1 if failure is PeerFailure.WRONG_REPLICA else _REFUSED_RETRY_MS)
     if not isinstance(role, Prospective):
         return
     if failure in _LEADER_GONE and role.leader is not None and role.leader.leader_id == peer.id:
@@ -590,7 +588,7 @@ def announce_to(core: CoreState, role: Leader, peer: Peer, now_ms: int) -> Corre
         epoch=core.election.epoch,
         leader_id=core.id,
         voter=core.voters.key(peer.id),
-        endpoints=() if role.endpoint is None else (role.endpoint,),
+        endpoints=addresses.announced(core, role),
         new_endpoint=addresses.new_endpoint(core),
         leader_directory_id=core.config.replica.directory_id,
         history_id=core.election.history_id,

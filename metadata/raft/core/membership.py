@@ -159,9 +159,8 @@ def on_update_voter(core: CoreState, token: Token, request: UpdateVoterRequest, 
         return
     for place in (endpoint, known):
         if place is not None:
-            asked = core.send(
-                Peer(request.voter.id, place, request.voter, must_identify=True), VersionsRequest(), now_ms
-            )
+            peer = Peer(request.voter.id, place, request.voter, must_identify=not request.is_from_kafka)
+            asked = core.send(peer, VersionsRequest(), now_ms)
             role.trials[asked] = trial
             trial.open.add(asked)
             trial.at_new = trial.at_new or asked

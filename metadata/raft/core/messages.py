@@ -29,6 +29,12 @@ class LeaderAndEpoch:
     directory_id: uuid.UUID | None = attrs.field(default=None, eq=False)
     """The leader's directory id, if the sender knows it."""
 
+    def for_kafka(self, receiver_id: NodeId | None) -> "LeaderAndEpoch":
+        """Leaves out a leader without an endpoint, and the receiver itself as leader: either would end Kafka's node."""
+        if self.endpoint is None or self.leader_id == receiver_id:
+            return LeaderAndEpoch(self.epoch)
+        return self
+
     def __str__(self) -> str:
         return f"epoch {self.epoch}, leader {'unknown' if self.leader_id is None else self.leader_id}"
 
@@ -230,6 +236,8 @@ class UpdateVoterRequest:
     endpoints: tuple[Endpoint, ...]
     kraft_versions: tuple[int, int]
     history_id: int | None = None
+    is_from_kafka: bool = attrs.field(default=False, repr=False)
+    """Kafka's controllers report no identity, so the test of their new address cannot ask for one."""
 
 
 @attrs.frozen(kw_only=True)

@@ -81,6 +81,19 @@ class SnapshotComposer:
             self._data_records += part.record_count
             yield self._seal(part.record_count, part.payload, is_control=False)
 
+    def sealed_data(self, batch: RecordBatch) -> RecordBatch:
+        """Adds a data batch that is sealed already.
+
+        Raises:
+            BadSnapshot: it does not have the next offset and the snapshot's epoch.
+        """
+        if (batch.base_offset, batch.epoch) != (self._next, self._id.epoch):
+            raise BadSnapshot(f"a batch at {batch.base_offset}@{batch.epoch} does not continue the snapshot")
+        self._data_records += batch.record_count
+        self._next = batch.end_offset
+        self._digest.update(batch.data)
+        return batch
+
     def footer(self) -> RecordBatch:
         check(self._next > 0, "a snapshot begins with its header")
         footer = SnapshotFooterRecord(record_count=self._data_records, digest=self._digest.digest())

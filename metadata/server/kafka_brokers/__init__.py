@@ -1,4 +1,4 @@
-"""Serves the metadata log to Apache Kafka's brokers.
+"""Serves the metadata log to Apache Kafka's brokers, and to its controllers in a mixed quorum, which fetch alike.
 
 Offsets, epochs and batch boundaries are those of Quorate's own format; the Raft core sees ordinary observers. A batch
 is converted at its first Fetch, and cached (12 MiB of them): twenty brokers cost one conversion.
@@ -14,9 +14,8 @@ log. Each was tested on real brokers, 3.9 and 4.x:
 - An unknown record type or version, or bytes after a record: exit. Versions depend on metadata.version, a broker that
   does not support the level is not registered, and Quorate's own records are NoOps.
 - LeaderChange of version 1: exit, since it is always parsed as version 0. It always has version 0 here.
-- INVALID_REQUEST for a Fetch: exit. It is UNKNOWN_SERVER_ERROR here (`error_responses.code_for_kafkas_raft`).
-- CLUSTER_AUTHORIZATION_FAILED for a Fetch: exit. Only a real denial has that code. A request that cannot be decided
-  now gets BROKER_NOT_AVAILABLE.
+- INVALID_REQUEST or CLUSTER_AUTHORIZATION_FAILED for a Fetch: exit. Both are UNKNOWN_SERVER_ERROR here
+  (`error_responses.code_for_kafkas_raft`). A request that cannot be decided now gets BROKER_NOT_AVAILABLE.
 - A leader without an endpoint, the broker itself as leader, or another leader for a known epoch: exit. The first two
   are not reported; the endpoint is that of the listener that the broker uses.
 - No Voters record, or one with another listener's name: it never registers, and exits after 60 s. The record is the

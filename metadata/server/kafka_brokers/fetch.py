@@ -9,7 +9,7 @@ batches would change offsets.
 Some responses end a broker's process (`kafka_brokers/__init__.py` has the list). Whatever the core returns, a response
 here never has:
 
-- INVALID_REQUEST, which a broker treats as a bug of its own and exits;
+- INVALID_REQUEST or CLUSTER_AUTHORIZATION_FAILED, after which a broker exits;
 - a leader without an endpoint: a broker that was configured with bootstrap servers exits;
 - records that start at another offset than the fetch offset;
 - no records field: a broker retries without backoff, for ever.
@@ -43,6 +43,7 @@ from quorate.metadata.raft.messages_codec import (
 )
 from quorate.metadata.records import AnyRecord, LeaderChangeRecord, LeaderChangeVoter
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, RecordBatch
+from quorate.metadata.records.kafka_format import KafkaRecordBatch
 from quorate.metadata.steps import Steps, finish
 
 CACHE_BYTES: Final = MAX_BATCH_BYTES + 4 * 1024 * 1024
@@ -97,7 +98,7 @@ class KafkaBatches:
         """The number of conversions."""
 
     def __contains__(self, batch: RecordBatch) -> bool:
-        return (batch.base_offset, batch.epoch) in self._kept
+        return batch.wraps_kafka_batch or (batch.base_offset, batch.epoch) in self._kept
 
     def within(self, batches: Sequence[RecordBatch], records: int) -> Sequence[RecordBatch]:
         """The first batches whose conversion costs no more than that of so many records; maybe none.
@@ -105,6 +106,8 @@ class KafkaBatches:
         The cached ones count as used, so that converting the others does not evict them.
         """
         for count, batch in enumerate(batches):
+            if batch.wraps_kafka_batch:
+                continue
             if batch in self:
                 self._kept.move_to_end((batch.base_offset, batch.epoch))
             else:
@@ -119,7 +122,9 @@ class KafkaBatches:
             self._keep(batch, (yield from self._steps(batch)))
 
     def bytes_of(self, batch: RecordBatch) -> bytes:
-        """A committed batch in Kafka's format; offset and epoch identify a batch for ever (Raft's log matching)."""
+        """Returns a batch in Kafka's format. Offset and epoch identify a batch for ever (Raft's log matching)."""
+        if batch.wraps_kafka_batch:
+            return bytes(batch.payload)
         key = (batch.base_offset, batch.epoch)
         if key not in self._kept:
             self._keep(batch, finish(self._steps(batch)))
@@ -141,7 +146,11 @@ class KafkaBatches:
 
 
 def in_kafkas_form(batch: RecordBatch) -> bytes:
-    """A batch in Kafka's format, with the same offsets, epoch and time."""
+    """Returns a batch of any form in Kafka's, with the same offsets, epoch and time."""
+    if isinstance(batch, KafkaRecordBatch):
+        return batch.data
+    if batch.wraps_kafka_batch:
+        return bytes(batch.payload)
     return finish(_convert(batch))
 
 
@@ -174,7 +183,7 @@ def fetched_to_kafka(
     if found and found[0].base_offset != asked.offset:
         # The offset is inside a batch: the broker's log is not a copy of this one, whatever its epochs are.
         found, error = (), ErrorCode.offset_out_of_range
-    leader = _reachable(response.leader, asked.replica.id)
+    leader = response.leader.for_kafka(asked.replica.id)
     response = attrs.evolve(response, leader=leader, error=error, history_id=None)
     return fetched_to_wire(response, METADATA_TOPIC_ID, b"".join(map(batches.bytes_of, found)))
 
@@ -182,17 +191,10 @@ def fetched_to_kafka(
 def snapshot_to_kafka(response: raft.FetchSnapshotResponse, replica: NodeId) -> wire.FetchSnapshotResponse:
     """The core's response; size and data are already those of the converted snapshot."""
     response = attrs.evolve(
-        response, leader=_reachable(response.leader, replica), error=code_for_kafkas_raft(response.error)
+        response, leader=response.leader.for_kafka(replica), error=code_for_kafkas_raft(response.error)
     )
     converted = response_to_wire(response)
     if not isinstance(converted, wire.FetchSnapshotResponse):
         raise InvariantViolated("the response to a FetchSnapshot is not a FetchSnapshotResponse")
     topic = attrs.evolve(converted.topics[0], name=METADATA_TOPIC)
     return attrs.evolve(converted, topics=(topic,))
-
-
-def _reachable(leader: raft.LeaderAndEpoch, broker_id: NodeId) -> raft.LeaderAndEpoch:
-    """Removes a leader without endpoint, and the broker itself as leader: either would end a broker."""
-    if leader.endpoint is None or leader.leader_id == broker_id:
-        return raft.LeaderAndEpoch(leader.epoch)
-    return leader

@@ -1,6 +1,8 @@
 """Serves the metadata log to Kafka's own brokers: converts their requests and the core's responses (shell).
 
-The core sees ordinary observers. It decides what a broker gets, and how long it waits. Snapshot chunks are read from
+Kafka's controllers are served here too. A commit waits for a voter, so the responses to voters are converted first.
+
+The core sees ordinary replicas. It decides what a broker gets, and how long it waits. Snapshot chunks are read from
 the converted snapshot, whose positions differ.
 
 A response with few new records is converted at once. Others are converted by a task, in slices, and carry only as many
@@ -79,8 +81,8 @@ class KafkaBrokerService:
         self._ahead: Sequence[RecordBatch] = ()
         """What follows the last response that was cut."""
         self._converter = trio.lowlevel.ParkingLot()
-        self.brokers: set[ReplicaKey] = set()
-        """The replicas that fetch here: brokers, since Kafka's controllers are never in this quorum."""
+        self.replicas: set[ReplicaKey] = set()
+        """The replicas that fetch in Kafka's form: Kafka's brokers, and its controllers."""
 
     async def run(self) -> None:
         """Runs until cancelled: converts batches and snapshots, and sends the delayed responses."""
@@ -111,7 +113,7 @@ class KafkaBrokerService:
             call.reject(rejection.code, rejection.message)
 
     def _fetch(self, call: Call, asked: FetchRequest) -> None:
-        self._check_replica(asked.replica)
+        self._remember(asked.replica)
         self._check_not_refused(call, asked)
         self._node.receive(asked, self._quorum_name(call), call.guard(partial(self._fetched, call, asked)))
 
@@ -124,7 +126,10 @@ class KafkaBrokerService:
         elif not self._send_if_cheap(call, asked, response):
             # A broker that has timed out closes its connection, and asks again on another.
             self._unconverted = deque(one for one in self._unconverted if one[0].connected())
-            self._unconverted.append((call, asked, response))
+            if self._node.voters.last.contains(asked.replica):
+                self._unconverted.appendleft((call, asked, response))
+            else:
+                self._unconverted.append((call, asked, response))
             self._converter.unpark()
 
     def _send_if_cheap(self, call: Call, asked: FetchRequest, response: FetchResponse) -> bool:
@@ -183,7 +188,7 @@ class KafkaBrokerService:
             self._converter.unpark()
 
     def _fetch_snapshot(self, call: Call, asked: FetchSnapshotRequest) -> None:
-        self._check_replica(asked.replica)
+        self._remember(asked.replica)
         self._check_not_refused(call, asked)
         respond = partial(self._send_chunk, call, asked)
         self._snapshots.fetch(self._node, call, asked, self._quorum_name(call), respond)
@@ -205,20 +210,11 @@ class KafkaBrokerService:
         cluster_id: str | None = call.request.cluster_id
         return self._node.quorum_name if cluster_id == self._cluster_id else cluster_id
 
-    def _check_replica(self, replica: ReplicaKey) -> None:
-        """Rejects voters: a voter's Fetch acknowledges batches, and those must be in Quorate's format.
-
-        Raises:
-            RequestRejected: UNKNOWN_TOPIC_ID, as for a log that does not exist.
-        """
-        if self._node.voters.last.contains(replica):
-            raise RequestRejected(
-                ErrorCode.unknown_topic_id,
-                f"controller {replica.id} is a voter; voters do not fetch the log in Kafka's form",
-            )
-        if len(self.brokers) >= self._node.config.replicas_max:
-            self.brokers.clear()  # live brokers return with their next Fetch
-        self.brokers.add(replica)
+    def _remember(self, replica: ReplicaKey) -> None:
+        if len(self.replicas) >= self._node.config.replicas_max:
+            # Live brokers return with their next Fetch.
+            self.replicas = set(filter(self._node.voters.last.contains, self.replicas))
+        self.replicas.add(replica)
 
     def _check_not_refused(self, call: Call, asked: FetchRequest | FetchSnapshotRequest) -> None:
         """A refused broker learns neither the leader nor the epoch, so its disk stays as it is.

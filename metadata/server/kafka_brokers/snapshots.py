@@ -16,7 +16,8 @@ from quorate.metadata.raft.disk.free_space import FreeSpace
 from quorate.metadata.records import AnyDataRecord, AnyRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import SNAPSHOT_BATCH, cut_snapshot_batch
-from quorate.metadata.records.kafka_format import encode_entries, encode_record, seal_entries
+from quorate.metadata.records.kafka_format import seal_entries
+from quorate.metadata.records.kafka_records import encode_entries, encode_record
 from quorate.metadata.server.converted_snapshots import ConvertedSnapshots
 from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
 from quorate.metadata.server.snapshot_formats import PackedContent, stored_format

@@ -9,7 +9,7 @@ from typing import Final
 from cbor2 import loads
 
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.records import ControlRecord, kafka_format
+from quorate.metadata.records import ControlRecord, kafka_records
 from quorate.metadata.records.batch import CorruptBatch, decode_batches
 from quorate.metadata.records.cbor_rows import FORMS
 from quorate.metadata.records.codec import MalformedRecord, decode_payload, encode_payload
@@ -28,7 +28,7 @@ def payload(data: bytes, _: Path) -> None:
             # The generated code has its checks inline; the converters are their general form.
             assert repr(converter.unpack(value)) == repr(getattr(record, name))
         is_control = isinstance(record, ControlRecord)
-        (kafka_format.encode_control if is_control else kafka_format.encode_record)(record)
+        (kafka_records.encode_control if is_control else kafka_records.encode_record)(record)
     with contextlib.suppress(ReplayError):
         replayed(records)
 

@@ -14,7 +14,7 @@ from quorate.admin.errors import Refused
 from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.raft.log import layout
 from quorate.metadata.raft.log.errors import StorageRefused
-from quorate.metadata.records import ControlRecord, kafka_format
+from quorate.metadata.records import ControlRecord, kafka_format, kafka_records
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord, encode_payload
 from tests.fuzz.target import SEPARATOR, Parser, Target
@@ -29,14 +29,14 @@ _ERRORS: Final = (StorageRefused, Refused, MalformedRecord, CorruptBatch)
 
 
 def record(data: bytes, _: Path) -> None:
-    found = kafka_format.decode_record(data)
-    written = kafka_format.encode_record(found)
-    assert _in_our_form(kafka_format.decode_record(written)) == _in_our_form(found)
+    found = kafka_records.decode_record(data)
+    written = kafka_records.encode_record(found)
+    assert _in_our_form(kafka_records.decode_record(written)) == _in_our_form(found)
 
 
 def control_record(data: bytes, _: Path) -> None:
-    found = kafka_format.decode_control(data[:4], data[4:])
-    assert _in_our_form(kafka_format.decode_control(*kafka_format.encode_control(found))) == _in_our_form(
+    found = kafka_records.decode_control(data[:4], data[4:])
+    assert _in_our_form(kafka_records.decode_control(*kafka_records.encode_control(found))) == _in_our_form(
         found
     )
 
@@ -126,12 +126,12 @@ def _checkpoint_seeds() -> Iterator[bytes]:
 
 
 def _record_seeds() -> list[bytes]:
-    return [kafka_format.encode_record(one) for _, one in examples() if not isinstance(one, ControlRecord)]
+    return [kafka_records.encode_record(one) for _, one in examples() if not isinstance(one, ControlRecord)]
 
 
 def _control_seeds() -> list[bytes]:
     return [
-        b"".join(kafka_format.encode_control(one)) for _, one in examples() if isinstance(one, ControlRecord)
+        b"".join(kafka_records.encode_control(one)) for _, one in examples() if isinstance(one, ControlRecord)
     ]
 
 

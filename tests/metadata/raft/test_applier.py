@@ -3,6 +3,9 @@
 from itertools import count
 from random import Random
 
+import pytest
+
+from quorate.metadata.errors import CannotReplay
 from quorate.metadata.ids import Epoch, NodeId, Offset, ReplicaKey
 from quorate.metadata.raft.applier import Applier
 from quorate.metadata.raft.core.core import RaftCore
@@ -61,3 +64,34 @@ def test_the_state_machine_is_told_the_leaders_high_watermark_beyond_the_own_log
     applier.run_slice()
 
     assert (applier.applied, told) == (10, [500])
+
+
+def applier_before_an_unknown_record(rig, **limits):
+    def cannot_replay(batches, high_watermark):
+        raise CannotReplay("an unknown record")
+
+    log, machine = MemoryLog(), Machine()
+    log.append([no_ops(0, 10)], Offset(0))
+    machine.on_committed = cannot_replay
+    applier = Applier(rig.core, log, machine, SnapshotSchedule(1, 0), ReplicaLimits(**limits), lambda: 0)
+    applier.committed = Offset(10)
+    return applier
+
+
+@pytest.mark.parametrize(("me", "outlives"), [(1, True), (4, False)], ids=["a voter", "a broker"])
+def test_a_record_that_cannot_be_replayed_ends_the_node(me, outlives) -> None:
+    applier = applier_before_an_unknown_record(CoreRig(me=me), observer_outlives_replay=outlives)
+
+    with pytest.raises(CannotReplay):
+        applier.run_slice()
+
+
+def test_a_standby_outlives_such_a_record_until_it_becomes_a_voter() -> None:
+    rig = CoreRig(me=4)
+    applier = applier_before_an_unknown_record(rig, observer_outlives_replay=True)
+
+    assert not applier.run_slice()
+    assert (applier.applied, str(applier.halted_by)) == (0, "an unknown record")
+    rig.core.log = CoreRig(me=4, voters=(1, 2, 3, 4)).core.log
+    with pytest.raises(CannotReplay):
+        applier.run_slice()

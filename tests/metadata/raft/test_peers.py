@@ -38,6 +38,7 @@ from quorate.metadata.raft.core.messages import (
 from quorate.metadata.raft.messages_codec import response_to_wire
 from quorate.metadata.raft.peers import PeerLinks
 from quorate.metadata.records.control import KRAFT_VERSION
+from quorate.metadata.server.kafka_controllers.dialect import KafkaDialect
 from tests.metadata.network.streams import Client
 from tests.paper.rig import KEYS, CoreRig
 
@@ -95,6 +96,7 @@ class Remote:
 
 
 OFFERS: Final = ApiVersionsResponse(
+    quorum_name="ours",
     api_keys=offered({API_VERSIONS, VOTE}),
     supported_features=(SupportedFeatureKey(name=KRAFT_VERSION, min_version=0, max_version=1),),
 )
@@ -103,9 +105,13 @@ OFFERS: Final = ApiVersionsResponse(
 class MemoryLinks(PeerLinks):
     """Connects in memory; the test decides how each attempt ends."""
 
-    def __init__(self) -> None:
+    def __init__(self, **options) -> None:
         super().__init__(
-            node_id=NodeId(1), cluster_id="ours", listener="CONTROLLER", request_timeout_ms=TIMEOUT_MS
+            node_id=NodeId(1),
+            cluster_id="ours",
+            listener="CONTROLLER",
+            request_timeout_ms=TIMEOUT_MS,
+            **options,
         )
         self.offers = OFFERS
         self.refuses: ConnectFailed | None = None
@@ -131,8 +137,8 @@ class MemoryLinks(PeerLinks):
 
 
 @asynccontextmanager
-async def linked() -> AsyncIterator[MemoryLinks]:
-    links = MemoryLinks()
+async def linked(**options) -> AsyncIterator[MemoryLinks]:
+    links = MemoryLinks(**options)
     async with trio.open_nursery() as nursery:
         await nursery.start(links.run, links.events.append)
         yield links
@@ -502,3 +508,30 @@ async def test_a_request_for_any_voter_is_sent_only_to_a_voter(
         )
         if spoken_to:
             await links.remotes[-1].answer_next(response_to_wire(ANSWER))
+
+
+# --- Kafka's controllers --------------------------------------------------------------------------------
+
+KAFKAS_OFFERS: Final = attrs.evolve(OFFERS, quorum_name="")
+
+
+async def test_a_broker_is_told_that_it_cannot_follow_kafkas_controller() -> None:
+    async with linked() as links:
+        links.offers = KAFKAS_OFFERS
+        links.send(vote(1))
+        await trio.testing.wait_all_tasks_blocked()
+
+        assert links.events == failed(1, why=PeerFailure.TIMED_OUT)
+        assert "only Quorate's controllers can follow" in links.last_said()[Address("peer.example", 9093)]
+
+
+@pytest.mark.parametrize(
+    ("is_guess", "events"), [(False, []), (True, failed(1, why=PeerFailure.WRONG_REPLICA))]
+)
+async def test_kafkas_controller_is_not_taken_for_a_voter_at_a_guessed_address(is_guess, events) -> None:
+    async with linked(kafka=KafkaDialect(lambda: True)) as links:
+        links.offers = KAFKAS_OFFERS
+        links.send(vote(1, attrs.evolve(PEER, replica=KEYS[2], is_guess=is_guess)))
+        await trio.testing.wait_all_tasks_blocked()
+
+        assert links.events == events

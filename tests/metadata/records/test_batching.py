@@ -17,7 +17,7 @@ from quorate.metadata.records.batching import (
     kafka_size,
 )
 from quorate.metadata.records.codec import EncodedRecords, decode_payload, encode_records
-from quorate.metadata.records.kafka_format import encode_record
+from quorate.metadata.records.kafka_records import encode_record
 from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
 from tests.controller.cluster_state import directory
 from tests.properties.strategies import records

@@ -9,7 +9,7 @@ import sys
 
 from quorate.metadata.records import ControlRecord
 from quorate.metadata.records.codec import decode_payload, encode_payload
-from quorate.metadata.records.kafka_format import encode_control, encode_record
+from quorate.metadata.records.kafka_records import encode_control, encode_record
 from tests import ROOT
 from tests.metadata.records.examples import examples
 

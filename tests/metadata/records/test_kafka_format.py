@@ -20,12 +20,10 @@ from quorate.metadata.records import (
     TopicRecord,
 )
 from quorate.metadata.records.codec import MalformedRecord, decode_payload, encode_payload
-from quorate.metadata.records.kafka_format import (
-    KafkaBatch,
-    decode_batches,
+from quorate.metadata.records.kafka_format import KafkaBatch, decode_batches, encode_batch
+from quorate.metadata.records.kafka_records import (
     decode_control,
     decode_record,
-    encode_batch,
     encode_control,
     encode_record,
 )

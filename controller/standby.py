@@ -1,0 +1,71 @@
+"""Keeps a standby from being counted as a voter of a static quorum of Apache Kafka's controllers (shell).
+
+Such a quorum knows its voters by node id alone. So a standby fetches anonymously until the leader has said that no
+voter has its id; `KafkaDialect` has the safety rule. The voters of a dynamic quorum are known by their directories.
+"""
+
+from typing import Final
+
+import structlog
+import trio
+
+from quorate.controller.config import ControllerConfig
+from quorate.controller.state_machine import ControllerMachine
+from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.cluster_client import NoResponse, open_client
+from quorate.metadata.network.connection import CallFailed, ClientSecurity
+from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
+
+_POLL_INTERVAL_S: Final = 0.5
+
+_log = structlog.get_logger("controller")
+
+
+class StandbyIdentity:
+    """Decides whether this controller names itself when it fetches from Kafka's controllers."""
+
+    def __init__(self, config: ControllerConfig, machine: ControllerMachine) -> None:
+        self._config = config
+        self._machine = machine
+        self._is_id_unused = False
+
+    def may_name_itself(self) -> bool:
+        return self._is_id_unused or self._machine.node.voters.kraft_version > 0
+
+    async def run(self, login: ClientSecurity) -> None:
+        """Asks the leader of a static quorum for its voters, until it has answered."""
+        node_id = self._config.node_id
+        while not self.may_name_itself():
+            await trio.sleep(_POLL_INTERVAL_S)
+            is_static = self._machine.image.offset >= 0 and self._machine.node.voters.kraft_version == 0
+            voter_ids = await self._voter_ids(login) if is_static else None
+            if voter_ids is None:
+                continue
+            if node_id in voter_ids:
+                _log.warning(
+                    f"a voter of Kafka's static quorum has this standby's node.id {node_id}: the standby follows "
+                    "anonymously, and the quorum does not list it",
+                    what_to_do="give the standby an unused node.id and a new directory",
+                )
+                return
+            self._is_id_unused = True
+
+    async def _voter_ids(self, login: ClientSecurity) -> set[int] | None:
+        """Returns the ids of the voters, or None if the leader does not say them now."""
+        endpoint = self._machine.node.leader.endpoint
+        if endpoint is None:
+            return None
+        address = Address(endpoint.host, endpoint.port)
+        async with open_client(
+            [address], client_id=f"controller-{self._config.node_id}", security=login
+        ) as client:
+            try:
+                response = await client.call_at(address, DESCRIBE_QUORUM, self._config.request_timeout_ms)
+            except (NoResponse, CallFailed, RequestRejected):
+                return None
+        for topic in response.topics:
+            for partition in topic.partitions:
+                if partition.error_code is ErrorCode.none:
+                    return {voter.replica_id for voter in partition.current_voters}
+        return None

@@ -1,0 +1,394 @@
+"""Kafka's form of records, derived from the declarations in `records`. `kafka_format` has its batches.
+
+Kafka's nodes follow the log in this form, at the same offsets. No record has code of its own: the declarations give
+its fields, their order, their types and their tags.
+
+    data record   unsigned varint frame (1) · unsigned varint api key · unsigned varint version · body
+    control       key: i16 0 · i16 control type; value: the body, whose first field is its version
+    body          the untagged fields in order · count of tagged fields · (tag · size · value)*
+
+Flexible encoding throughout (KIP-482): lengths are unsigned varints plus one, 0 is null. A tagged field that has its
+default is left out. Fields of our own (in snapshot headers and footers) do not exist here and come back as defaults;
+for a record of our own there is a NoOp at its offset.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from struct import Struct
+from typing import Any, Final, TypeAlias, assert_never, cast
+
+import attrs
+
+from quorate.metadata.ids import uuid_from_bytes
+from quorate.metadata.memo import Memo, small_entry
+from quorate.metadata.records import (
+    CONTROL_RECORDS,
+    DATA_RECORDS,
+    AnyDataRecord,
+    AnyRecord,
+    ControlRecord,
+    DataRecord,
+    NoOpRecord,
+    Record,
+)
+from quorate.metadata.records.codec import MalformedRecord
+from quorate.metadata.records.declare import (
+    MAX_STRING_BYTES,
+    UNCHANGED,
+    ArrayOf,
+    Field,
+    Kind,
+    Scalar,
+    StructOf,
+)
+from quorate.metadata.varints import LONG_BYTES, VarintTooLong, put_varint, read_varint, signed
+
+FRAME_VERSION: Final = 1
+_CONTROL_KEY: Final = Struct(">hh")
+_VERSION: Final = Struct(">h")
+_FIXED: Final[Mapping[Scalar, Struct]] = {
+    Scalar.BOOL: Struct(">?"),
+    Scalar.INT8: Struct(">b"),
+    Scalar.INT16: Struct(">h"),
+    Scalar.UINT16: Struct(">H"),
+    Scalar.INT32: Struct(">i"),
+    Scalar.INT64: Struct(">q"),
+    Scalar.FLOAT64: Struct(">d"),
+}
+_UUID_BYTES: Final = 16
+_NO_KEY: Final = -1
+
+
+class _Reader:
+    """A buffer and the read position in it."""
+
+    __slots__ = ("at", "data")
+
+    def __init__(self, data: bytes) -> None:
+        self.data = data
+        self.at = 0
+
+    def take(self, count: int) -> bytes:
+        end = self.at + count
+        if count < 0 or end > len(self.data):
+            raise MalformedRecord(f"{count} bytes needed, {len(self.data) - self.at} left")
+        taken = self.data[self.at : end]
+        self.at = end
+        return taken
+
+    def fixed(self, form: Struct) -> Any:
+        return form.unpack(self.take(form.size))[0]
+
+    def varint(self) -> int:
+        """An unsigned varint."""
+        try:
+            value, self.at = read_varint(self.data, self.at, LONG_BYTES)
+        except IndexError:
+            raise MalformedRecord("1 bytes needed, 0 left") from None
+        except VarintTooLong as error:
+            raise MalformedRecord(str(error)) from None
+        return value
+
+    def zigzag(self) -> int:
+        """A signed varint."""
+        return signed(self.varint())
+
+    def finish(self) -> None:
+        if self.at != len(self.data):
+            raise MalformedRecord(f"{len(self.data) - self.at} bytes left over")
+
+
+def _zigzag(value: int) -> bytes:
+    """A signed varint of a number that is not negative."""
+    out = bytearray()
+    put_varint(out, value << 1)
+    return bytes(out)
+
+
+_ZIGZAG: Final = Memo(_zigzag, small_entry)
+
+_Write: TypeAlias = Callable[[bytearray, Any], None]
+_Read: TypeAlias = Callable[[_Reader], Any]
+
+
+@attrs.frozen
+class _Codec:
+    """How values of one kind, or of one field, are written and read."""
+
+    write: _Write
+    read: _Read
+
+
+def _scalar(kind: Scalar) -> _Codec:
+    match kind:
+        case Scalar.STRING:
+            return _sized(lambda text: cast(bytes, text.encode()), _text)
+        case Scalar.BYTES:
+            return _sized(bytes, bytes)
+        case Scalar.UUID:
+            return _Codec(
+                lambda out, value: out.extend(value.bytes), lambda r: uuid_from_bytes(r.take(_UUID_BYTES))
+            )
+        case _:
+            form = _FIXED[kind]
+            return _Codec(lambda out, value: out.extend(form.pack(value)), lambda r: r.fixed(form))
+
+
+def _text(raw: bytes) -> str:
+    if len(raw) > MAX_STRING_BYTES:
+        raise MalformedRecord(f"a text has at most {MAX_STRING_BYTES} bytes, not {len(raw)}")
+    return raw.decode()
+
+
+def _sized(to_bytes: Callable[[Any], bytes], from_bytes: Callable[[bytes], Any]) -> _Codec:
+    def write(out: bytearray, value: Any) -> None:
+        if value is None:
+            out.append(0)
+            return
+        raw = to_bytes(value)
+        put_varint(out, len(raw) + 1)
+        out += raw
+
+    def read(r: _Reader) -> Any:
+        size = r.varint()
+        return from_bytes(r.take(size - 1)) if size else None
+
+    return _Codec(write, read)
+
+
+def _array(item: _Codec) -> _Codec:
+    def write(out: bytearray, value: Any) -> None:
+        if value is None:
+            out.append(0)
+            return
+        put_varint(out, len(value) + 1)
+        for v in value:
+            item.write(out, v)
+
+    def read(r: _Reader) -> Any:
+        count = r.varint()
+        items = tuple(item.read(r) for _ in range(count - 1))
+        if None in items:
+            raise MalformedRecord("an item of an array is null")
+        return items if count else None
+
+    return _Codec(write, read)
+
+
+def _codec(kind: Kind, version: int) -> _Codec:
+    match kind:
+        case Scalar():
+            return _scalar(kind)
+        case ArrayOf(item=item):
+            return _array(_codec(item, version))
+        case StructOf():
+            body = _Body.of(kind.fields, version)
+            return _Codec(body.write, lambda r: kind.struct(**body.read(r)))
+        case _:
+            assert_never(kind)
+
+
+def _field_codec(field: Field, version: int) -> _Codec:
+    """The codec of the field's type, with special values translated to Kafka's."""
+    codes = field.declared.codes
+    codec = _scalar(Scalar.INT8) if codes is not None else _codec(field.declared.kind, version)
+    kafka_values = _kafka_values(field)
+    if not kafka_values:
+        return codec
+    ours = {theirs: value for value, theirs in kafka_values.items()}
+
+    def write(out: bytearray, value: Any) -> None:
+        codec.write(out, kafka_values.get(value, value))
+
+    def read(r: _Reader) -> Any:
+        value = codec.read(r)
+        if codes is not None and value not in ours:
+            raise MalformedRecord(f"{field.name} is {value}")
+        return ours.get(value, value)
+
+    return _Codec(write, read)
+
+
+def _kafka_values(field: Field) -> dict[Any, Any]:
+    """Our value -> Kafka's."""
+    declared = field.declared
+    if declared.empty_is_null:
+        return {(): None}
+    if not field.may_be_unchanged:
+        return {}
+    if isinstance(declared.kind, ArrayOf):
+        return {UNCHANGED: None if declared.nullable else ()}
+    return {**(declared.codes or {}), UNCHANGED: declared.unchanged}
+
+
+@attrs.frozen
+class _Body:
+    """The fields of a record or struct at one version."""
+
+    untagged: tuple[tuple[str, _Codec], ...]
+    """(name, form)."""
+    tagged: tuple[tuple[int, str, Any, _Codec], ...]
+    """(tag, name, default, form), by tag."""
+    never_null: frozenset[str]
+
+    @classmethod
+    def of(cls, fields: Sequence[Field], version: int) -> "_Body":
+        there = [f for f in fields if f.declared.since <= version and not f.declared.ours]
+        tagged = [
+            (f.declared.tag, f.name, f.default, _field_codec(f, version))
+            for f in there
+            if f.declared.tag is not None
+        ]
+        return cls(
+            tuple((f.name, _field_codec(f, version)) for f in there if f.declared.tag is None),
+            tuple(sorted(tagged, key=lambda t: t[0])),
+            frozenset(f.name for f in there if not f.declared.nullable),
+        )
+
+    def write(self, out: bytearray, source: Any) -> None:
+        for name, codec in self.untagged:
+            codec.write(out, getattr(source, name))
+        if not self.tagged:
+            out.append(0)
+            return
+        values = [(tag, getattr(source, name), default, codec) for tag, name, default, codec in self.tagged]
+        said = [(tag, value, codec) for tag, value, default, codec in values if value != default]
+        put_varint(out, len(said))
+        for tag, value, codec in said:
+            raw = bytearray()
+            codec.write(raw, value)
+            put_varint(out, tag)
+            put_varint(out, len(raw))
+            out += raw
+
+    def read(self, r: _Reader) -> dict[str, Any]:
+        found = {name: codec.read(r) for name, codec in self.untagged}
+        known = {tag: (name, codec) for tag, name, _, codec in self.tagged}
+        last = -1
+        for _ in range(r.varint()):
+            tag, size = r.varint(), r.varint()
+            if tag not in known or tag <= last:
+                raise MalformedRecord(f"unexpected tag {tag}")
+            last = tag
+            name, codec = known[tag]
+            inner = _Reader(r.take(size))
+            found[name] = codec.read(inner)
+            inner.finish()
+        for name, value in found.items():
+            if value is None and name in self.never_null:
+                raise MalformedRecord(f"{name} is null")
+        return found
+
+
+_BODIES: Final[Mapping[tuple[int, int], _Body]] = {
+    (record_class.type_number, version): _Body.of(record_class.fields(), version)
+    for record_class in (*DATA_RECORDS.values(), *CONTROL_RECORDS.values())
+    for version in range(record_class.versions[0], record_class.versions[1] + 1)
+}
+
+
+def encode_record(record: DataRecord) -> bytes:
+    """The value of a data record in Kafka's log. The record is one that `codec` accepts."""
+    if not record.in_kafka:
+        return _NO_OP
+    out = bytearray((FRAME_VERSION, record.api_key))
+    put_varint(out, record.version)
+    _BODIES[record.type_number, record.version].write(out, record)
+    return bytes(out)
+
+
+_NO_OP: Final = encode_record(NoOpRecord())
+
+
+def decode_record(value: bytes) -> AnyDataRecord:
+    """A data record from the value that it has in Kafka's log.
+
+    Raises:
+        MalformedRecord: an unknown type or version, or bytes that are not such a record.
+    """
+    r = _Reader(value)
+    frame, api_key, version = r.varint(), r.varint(), r.varint()
+    record_class = DATA_RECORDS.get(api_key)
+    if frame != FRAME_VERSION or record_class is None or not record_class.in_kafka:
+        raise MalformedRecord(f"unknown record: frame {frame} api key {api_key} version {version}")
+    return cast(AnyDataRecord, _decode(record_class, version, r))
+
+
+def encode_control(record: ControlRecord) -> tuple[bytes, bytes]:
+    """(key, value) of a control record in Kafka's log."""
+    out = bytearray(_VERSION.pack(record.version))
+    _BODIES[record.type_number, record.version].write(out, record)
+    return _CONTROL_KEY.pack(0, record.control_type), bytes(out)
+
+
+def decode_control(key: bytes, value: bytes) -> ControlRecord:
+    """A control record from the key and value that it has in Kafka's log.
+
+    Raises:
+        MalformedRecord: an unknown type or version, or bytes that are not such a record.
+    """
+    _, control_type = _CONTROL_KEY.unpack(_Reader(key).take(_CONTROL_KEY.size))
+    record_class = CONTROL_RECORDS.get(control_type)
+    if record_class is None:
+        raise MalformedRecord(f"unknown control record: type {control_type}")
+    r = _Reader(value)
+    return cast(ControlRecord, _decode(record_class, r.fixed(_VERSION), r))
+
+
+def _decode(record_class: type[Record], version: int, r: _Reader) -> Record:
+    body = _BODIES.get((record_class.type_number, version))
+    if body is None:
+        raise MalformedRecord(f"{record_class.__name__} has no version {version}")
+    try:
+        found = body.read(r)
+    except UnicodeDecodeError as e:
+        raise MalformedRecord(f"{record_class.__name__} version {version}: {e}") from e
+    r.finish()
+    return record_class(version=version, **found)
+
+
+def encode_entry(index: int, record: AnyRecord) -> bytes:
+    """A record as entry `index` of a batch."""
+    if isinstance(record, ControlRecord):
+        key, value = encode_control(record)
+        return encode_entries(index, [value], _ZIGZAG[len(key)] + key)
+    return encode_entries(index, [encode_record(record)])
+
+
+def encode_entries(first: int, values: Iterable[bytes], key: bytes = b"\x01") -> bytes:
+    """These values as the entries of a batch, from entry `first` on. `key` begins with its length; the default is -1.
+
+    entry: length · attributes (0) · timestamp delta (0) · offset delta · key · value length · value · headers (0)
+    """
+    pieces: list[bytes] = []
+    fixed = 3 + len(key)
+    for index, value in enumerate(values, first):
+        offset, size = _ZIGZAG[index], _ZIGZAG[len(value)]
+        length = _ZIGZAG[fixed + len(offset) + len(size) + len(value)]
+        pieces += (length, b"\0\0", offset, key, size, value, b"\0")
+    return b"".join(pieces)
+
+
+def read_entries(data: bytes, position: int, count: int, *, is_control: bool) -> Iterator[AnyRecord]:
+    """Decodes the `count` entries that fill the data from this position to its end.
+
+    Raises:
+        MalformedRecord: an entry cannot be decoded, or bytes are left over.
+    """
+    r = _Reader(data)
+    r.at = position
+    for index in range(count):
+        yield _read_entry(r, index, is_control)
+    r.finish()
+
+
+def _read_entry(r: _Reader, index: int, is_control: bool) -> AnyRecord:
+    entry = _Reader(r.take(r.zigzag()))
+    attributes, time_delta, offset_delta = entry.take(1)[0], entry.zigzag(), entry.zigzag()
+    key_size = entry.zigzag()
+    key = b"" if key_size == _NO_KEY else entry.take(key_size)
+    value = entry.take(entry.zigzag())
+    headers = entry.zigzag()
+    entry.finish()
+    if attributes or time_delta or headers or offset_delta != index or bool(key) != is_control:
+        raise MalformedRecord(f"record {index} of a batch is not one of a metadata log")
+    return cast(AnyRecord, decode_control(key, value)) if is_control else decode_record(value)

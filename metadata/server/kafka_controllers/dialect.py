@@ -1,0 +1,79 @@
+"""The Fetch and the FetchSnapshot of a replica whose peer is one of Apache Kafka's controllers (pure)."""
+
+from collections.abc import Callable
+from typing import Any, Final
+
+import attrs
+
+from quorate.metadata.errors import ErrorCode, RemoteProtocolError
+from quorate.metadata.ids import METADATA_TOPIC, METADATA_TOPIC_ID, NodeId, ReplicaKey
+from quorate.metadata.image.packed import RECORDS_FORMAT
+from quorate.metadata.protocol import raft as wire
+from quorate.metadata.raft.core.messages import FetchRequest, FetchSnapshotRequest, Response
+from quorate.metadata.raft.messages_codec import fetched_from_wire, request_to_wire, response_from_wire
+from quorate.metadata.records import kafka_format
+from quorate.metadata.records.batch import CorruptBatch, RecordBatch
+from quorate.metadata.records.codec import MalformedRecord
+
+_READER: Final = ReplicaKey(NodeId(-1), None)
+"""Kafka serves such a Fetch like any other, and counts it for nothing."""
+
+
+class KafkaDialect:
+    """Implements `peers.Dialect`.
+
+    Safety rule: a replica names itself only if Kafka cannot take it for a voter that it is not. A static quorum knows
+    its voters by node id alone. Otherwise: a standby is given the id of voter B by mistake, and fetches x. Leader A
+    counts that as B's acknowledgement, commits x and dies. B and C elect a leader that lacks x.
+    """
+
+    def __init__(self, may_name_itself: Callable[[], bool]) -> None:
+        self._may_name_itself = may_name_itself
+
+    def fetch_to_wire(self, request: FetchRequest | FetchSnapshotRequest, cluster_id: str) -> Any:
+        """Returns the request for Kafka's topic, without Quorate's own fields."""
+        replica = request.replica if self._may_name_itself() else _READER
+        message: Any
+        if isinstance(request, FetchRequest):
+            fetch = attrs.evolve(
+                request,
+                replica=replica,
+                history_id=None,
+                accepted_by=None,
+                last_append_ms=None,
+                objects=False,
+            )
+            message = request_to_wire(fetch, cluster_id)
+            topic = attrs.evolve(message.topics[0], topic_id=METADATA_TOPIC_ID)
+        else:
+            message = request_to_wire(
+                attrs.evolve(request, replica=replica, snapshot_format=RECORDS_FORMAT), cluster_id
+            )
+            topic = attrs.evolve(message.topics[0], name=METADATA_TOPIC)
+        return attrs.evolve(message, topics=(topic,))
+
+    def response_from_wire(self, response: Any, listener: str) -> Response:
+        """Returns the core's message, with each of Kafka's batches inside one of ours.
+
+        Raises:
+            RemoteProtocolError: the response is an error as a whole, or has batches that cannot be stored.
+        """
+        if isinstance(response, wire.FetchResponse) and response.error_code is ErrorCode.none:
+            return attrs.evolve(fetched_from_wire(response, listener, wrapped_batches), recovery_id=None)
+        return response_from_wire(response, listener)
+
+
+def wrapped_batches(records: bytes) -> list[RecordBatch]:
+    """Returns the whole batches of one of Kafka's Fetch responses, ready for our log. Data records stay undecoded.
+
+    Raises:
+        RemoteProtocolError: a batch is damaged, or has a control record that is unknown. It might change the voters.
+    """
+    try:
+        batches = [RecordBatch.wrap(batch) for batch in kafka_format.read_batches(records, may_be_cut=True)]
+        for batch in batches:
+            if batch.is_control:
+                batch.records()
+    except (MalformedRecord, CorruptBatch) as problem:
+        raise RemoteProtocolError(f"a Fetch response has a batch that cannot be stored: {problem}") from None
+    return batches

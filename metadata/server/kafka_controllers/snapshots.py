@@ -1,0 +1,105 @@
+"""Converts a snapshot of Apache Kafka into format 1 while its chunks arrive (pure).
+
+A batch with a record that this release cannot decode is stored as it is. The node then has the snapshot and reports the
+record, where it would otherwise fetch the same snapshot for ever.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.image.runs import Run, encode_run, records_and_runs
+from quorate.metadata.raft.log.snapshot_format import BadSnapshot, SnapshotComposer
+from quorate.metadata.records import (
+    AnyRecord,
+    KRaftVersionRecord,
+    SnapshotFooterRecord,
+    SnapshotHeaderRecord,
+    VotersRecord,
+    kafka_format,
+)
+from quorate.metadata.records.batch import MAX_BATCH_BYTES, CorruptBatch, RecordBatch
+from quorate.metadata.records.codec import MalformedRecord
+
+_MAX_KAFKA_BATCH_BYTES: Final = 2 * MAX_BATCH_BYTES
+"""Kafka writes batches of half this size at most. No more is buffered."""
+
+
+def choose_converter(snapshot_id: OffsetAndEpoch, first_chunk: bytes) -> "SnapshotFromKafka | None":
+    """Returns a converter if the snapshot is in Kafka's form."""
+    return SnapshotFromKafka(snapshot_id) if kafka_format.is_header(first_chunk) else None
+
+
+def header_from_kafka(composer: SnapshotComposer, time_ms: int, records: Sequence[AnyRecord]) -> RecordBatch:
+    """Returns the first batch of a snapshot, with the voters of these control records of Kafka's."""
+    return composer.header(
+        last_contained_log_timestamp=time_ms,
+        kraft_version=next((one for one in records if isinstance(one, KRaftVersionRecord)), None),
+        voters=next((one for one in records if isinstance(one, VotersRecord)), None),
+    )
+
+
+class SnapshotFromKafka:
+    """Implements `fetched_snapshot.SnapshotConverter`."""
+
+    def __init__(self, snapshot_id: OffsetAndEpoch) -> None:
+        self._is_damaged = False
+        self._id = snapshot_id
+        self._buffer = bytearray()
+        self._next_offset = 0
+        self._composer: SnapshotComposer | None = None
+        self._has_footer = False
+
+    def convert(self, chunk: bytes) -> bytes:
+        """Returns the stored form of the batches that this chunk completes."""
+        if self._is_damaged:
+            return b""
+        self._buffer += chunk
+        try:
+            converted = [batch.data for kafkas in self._whole_batches() for batch in self._convert(kafkas)]
+            if self._has_footer and self._buffer:
+                raise BadSnapshot("there is data after the footer")
+        except (MalformedRecord, CorruptBatch, BadSnapshot):
+            self._is_damaged = True
+            self._buffer.clear()
+            return b"\xff"  # no batch begins so, and thus even a snapshot that has its footer is rejected
+        return b"".join(converted)
+
+    def _whole_batches(self) -> Iterator[RecordBatch]:
+        buffer = self._buffer
+        while len(buffer) >= kafka_format.HEADER_BYTES and not self._has_footer:
+            size = kafka_format.batch_size(bytes(buffer[: kafka_format.HEADER_BYTES]), _MAX_KAFKA_BATCH_BYTES)
+            if size > len(buffer):
+                return
+            batch = kafka_format.read_batch(bytes(buffer[:size]))
+            del buffer[:size]
+            if batch.base_offset != self._next_offset:
+                raise BadSnapshot(
+                    f"a batch has offset {batch.base_offset}, but {self._next_offset} was expected"
+                )
+            self._next_offset = batch.end_offset
+            yield RecordBatch.wrap(batch)
+
+    def _convert(self, batch: RecordBatch) -> Sequence[RecordBatch]:
+        if self._composer is None:
+            return [self._header(batch)]
+        if batch.is_control:
+            if not isinstance(batch.records()[0], SnapshotFooterRecord):
+                raise BadSnapshot("a control batch inside is not the footer")
+            self._has_footer = True
+            return [self._composer.footer()]
+        try:
+            records = records_and_runs(batch)
+            return [
+                *self._composer.data([encode_run(one) if isinstance(one, Run) else one for one in records])
+            ]
+        except MalformedRecord:
+            return [self._composer.sealed_data(batch)]
+
+    def _header(self, batch: RecordBatch) -> RecordBatch:
+        records = batch.records()
+        if not isinstance(records[0], SnapshotHeaderRecord):
+            raise BadSnapshot("it does not begin with a header")
+        time_ms = records[0].last_contained_log_timestamp
+        self._composer = SnapshotComposer(self._id, wall_ms=time_ms)
+        return header_from_kafka(self._composer, time_ms, records)

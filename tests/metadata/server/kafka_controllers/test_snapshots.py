@@ -1,0 +1,85 @@
+"""Kafka's snapshots are converted chunk by chunk, and a damaged one is discarded."""
+
+import pytest
+
+from quorate.metadata.errors import CannotReplay
+from quorate.metadata.image.loading import SnapshotLoad
+from quorate.metadata.image.writer import digest
+from quorate.metadata.raft.core.effects import SnapshotChunk
+from quorate.metadata.raft.fetched_snapshot import FetchedSnapshot
+from quorate.metadata.raft.log.layout import snapshot_id_of
+from quorate.metadata.raft.log.memory import MemoryLog
+from quorate.metadata.records.batch import CorruptBatch
+from quorate.metadata.records.kafka_format import read_batches, seal_entries
+from quorate.metadata.records.kafka_records import encode_entries
+from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
+from quorate.metadata.server.kafka_controllers.snapshots import choose_converter
+from tests.metadata.raft.log.building import snapshot_bytes
+from tests.metadata.records.kafka_logs import ARTEFACTS, load
+
+PATH = ARTEFACTS / "log-4.3.1" / "00000000000000000272-0000000002.checkpoint"
+ID = snapshot_id_of(PATH.name)
+KAFKAS = PATH.read_bytes()
+HEADER, DATA, FOOTER = read_batches(KAFKAS)
+
+
+def installed(*snapshots, chunk_bytes=100):
+    """Fetches the snapshots one after the other, and installs the last."""
+    log = MemoryLog()
+    fetched = FetchedSnapshot(log, choose_converter)
+    for data in snapshots:
+        for position in range(0, len(data), chunk_bytes):
+            fetched.write(SnapshotChunk(ID, position, data[position : position + chunk_bytes]))
+    log.install_snapshot(ID)
+    return log
+
+
+def image_of(log):
+    loading = SnapshotLoad(ID)
+    list(loading.steps(log.snapshot_records(ID)))
+    return loading.image()
+
+
+@pytest.mark.parametrize("chunk_bytes", [61, 100, 1000, len(KAFKAS)])
+def test_a_snapshot_has_the_same_image_in_chunks_of_any_size(chunk_bytes):
+    log = installed(KAFKAS, chunk_bytes=chunk_bytes)
+
+    assert digest(image_of(log)) == digest(load(PATH, ID.offset))
+    assert not any(batch.wraps_kafka_batch for batch in log.snapshot_records(ID))
+
+
+def test_a_transfer_can_begin_again_with_a_leader_of_the_other_kind():
+    ours = snapshot_bytes(ID)
+
+    assert b"".join(batch.data for batch in installed(KAFKAS[:900], ours).snapshot_records(ID)) == ours
+    assert digest(image_of(installed(ours[:150], KAFKAS))) == digest(load(PATH, ID.offset))
+
+
+@pytest.mark.parametrize(
+    "damaged",
+    [
+        KAFKAS[:-1],
+        KAFKAS + b"\0",
+        KAFKAS + FOOTER.data,
+        KAFKAS[:500] + b"?" + KAFKAS[501:],
+        HEADER.data + FOOTER.data,
+        DATA.data + FOOTER.data,
+        HEADER.data + DATA.data[:8] + b"\x7f\xff\xff\xff" + DATA.data[12:],
+    ],
+    ids=["cut", "a byte more", "two footers", "changed", "a batch missing", "no header", "huge batch"],
+)
+@pytest.mark.parametrize("chunk_bytes", [100, len(KAFKAS)])
+def test_a_damaged_snapshot_is_not_installed(damaged, chunk_bytes):
+    with pytest.raises(CorruptBatch):
+        installed(damaged, chunk_bytes=chunk_bytes)
+
+
+def test_a_batch_with_an_unknown_record_is_stored_and_served_unchanged_but_not_replayed():
+    unknown = seal_entries(
+        DATA, DATA.record_count, encode_entries(0, [b"\x01\x7f\x00\x00"] * DATA.record_count)
+    )
+    log = installed(HEADER.data + unknown + FOOTER.data)
+
+    assert unknown in list(snapshot_in_kafkas_form(log.snapshot_records(ID)))
+    with pytest.raises(CannotReplay, match="api key 127"):
+        image_of(log)
