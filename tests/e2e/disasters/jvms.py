@@ -30,6 +30,11 @@ def _archive(version: str) -> pathlib.Path:
     return _cached(f"shared-classes-{version}", os.path.realpath(java()) + release(version).class_path)
 
 
+def archive_flags(version: str) -> list[str]:
+    """Returns the options with which any JVM on this release's classes uses the archive, if there is one."""
+    return ["-Xlog:disable", f"-XX:SharedArchiveFile={_archive(version)}"]
+
+
 def broker_flags(version: str, directory: pathlib.Path) -> list[str]:
     """While there is no archive, a broker lists its classes in its directory for `share_classes`."""
     if _archive(version).exists():
