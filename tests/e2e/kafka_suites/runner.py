@@ -62,6 +62,8 @@ class Runner:
     def __init__(self, directory: pathlib.Path, expected: Mapping[str, Expectation], tries: int) -> None:
         _require_same_code(directory)
         self._file = directory / "results.jsonl"
+        self.saved = directory / "metadata"
+        """Has a copy of each controller's directory, from the end of its test."""
         self._expected = expected
         self._tries = tries
         self._lock = threading.Lock()
@@ -117,7 +119,14 @@ class Runner:
             self.results[method].append(result)
         is_met = expectation.is_met(result)
         say(f"{result.outcome:<15}{result.seconds:4.0f} s  {method}{'' if is_met else '  UNEXPECTED'}")
+        self._save_metadata(logs)
         if is_met:
             shutil.rmtree(logs)
         if "leak" in dict(events):  # Kafka's harnesses would fail the next tests for these threads
             worker.stop()
+
+    def _save_metadata(self, logs: pathlib.Path) -> None:
+        """Keeps the directories of the method's controllers, which the shim has copied."""
+        self.saved.mkdir(exist_ok=True)
+        for directory in logs.glob("*.metadata"):
+            directory.rename(self.saved / f"{logs.name}-{directory.stem}")

@@ -8,6 +8,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.Collectors;
 import kafka.server.ControllerServer;
 import org.apache.kafka.common.Uuid;
+import org.apache.kafka.common.utils.Utils;
 
 /** Replaces one ControllerServer of a test with a Quorate process that has its id, ports, settings and features. */
 public final class Replacement {
@@ -84,6 +85,20 @@ public final class Replacement {
             Forks.signal(node.pid, signal);
         }
         for (Node node : nodes) Forks.await(node.pid);
+        for (Node node : nodes) saveDirectory(node);
+    }
+
+    /** The test deletes the directory, and Kafka's controller replays its log later. A restart replaces the copy. */
+    private void saveDirectory(Node node) throws IOException {
+        Path directory = home.resolve("quorate-" + node.id);
+        if (!Files.isDirectory(directory)) return;
+        Path copy = Main.logs.resolve("controller-" + node.id + "-" + node.port + ".metadata");
+        Utils.delete(copy.toFile());
+        Files.createDirectories(copy);
+        try (var files = Files.list(directory)) {
+            for (Path file : files.toList())
+                if (!file.endsWith("reserve")) Files.copy(file, copy.resolve(file.getFileName()));
+        }
     }
 
     private void launch(Node node) throws IOException {
