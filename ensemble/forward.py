@@ -24,6 +24,8 @@ from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
 
 MAX_ITEMS: Final = 10_000
 """Each list in a Forward has at most so many items."""
+LIGHT_WORK: Final = 8
+"""A connection with more short writes to send is a heavy one; see `Turns` and `Intake`."""
 RETRY_MS: Final = 10
 """A member waits so long after a Forward that the leader has not taken."""
 _MAX_IDENTITIES: Final = 1024

@@ -18,15 +18,14 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from quorate.ensemble.connection import Connection
-from quorate.ensemble.forward import RETRY_MS, Forward, NotTaken, Result, Send, Taken, Writes
+from quorate.ensemble.connection.request_queue import Forwarded
+from quorate.ensemble.forward import LIGHT_WORK, RETRY_MS, Forward, NotTaken, Result, Send, Taken, Writes
 from quorate.ensemble.limits import MESSAGE_OVERHEAD, ServerLimits
 from quorate.ensemble.turns import Turns
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 
 _FORWARD_BYTES: Final = 256 * 1024
 """A Forward ends with the request that reaches this size."""
-_LIGHT_WORK: Final = 8
-"""A connection with more short writes to send is a heavy one; see `Turns`."""
 
 
 class _Sent(NamedTuple):
@@ -75,7 +74,7 @@ class Forwarder:
     def add_write(self, connection: Connection) -> None:
         """Takes note that the connection's newest forwarded write is to be sent."""
         forwarded = connection.requests.forwarded
-        is_heavy = len(forwarded) > _LIGHT_WORK or forwarded[-1].work > _LIGHT_WORK
+        is_heavy = len(forwarded) > LIGHT_WORK or forwarded[-1].work > LIGHT_WORK
         self._writes.waiting.add(connection, is_heavy=is_heavy)
 
     def forget(self, connection: Connection) -> None:
@@ -132,19 +131,30 @@ class Forwarder:
             self._send(leader, Forward(leader.epoch, handshakes), partial(self._on_handshakes_result, sent))
 
     def _send_writes(self, leader: LeaderAndEpoch) -> None:
-        """Fills one Forward, in which each waiting connection gets an equal part of the work."""
+        """Fills one Forward, in which each waiting connection gets an equal part of the work.
+
+        Only its first long write may exceed the limit, so that a write of any length is sent in the end. A light
+        client waits for two Forwards of each member, and would wait twice as long if two long writes could share one.
+        """
         lane = self._writes
         work_left = self._limits.forward_requests
         bytes_left = _FORWARD_BYTES
-        work_for_each = max(_LIGHT_WORK, work_left // (len(lane.waiting) + len(lane.refused)))
+        work_for_each = max(LIGHT_WORK, work_left // (len(lane.waiting) + len(lane.refused)))
         all_writes: list[Writes] = []
         sent: list[_Sent] = []
+        has_long_write = False
         while work_left > 0 and bytes_left > 0:
             connection = lane.pop()
             if connection is None:
                 break
             if not connection.requests.forwarded or not _has_unsent_numbers(connection):
                 continue
+            next_work = _next_unsent(connection).work
+            if next_work > LIGHT_WORK:
+                if has_long_write and next_work > work_left:
+                    lane.waiting.put_back(connection)
+                    break
+                has_long_write = True
             writes, work, size_bytes = _unsent_writes(connection, min(work_for_each, work_left), bytes_left)
             work_left -= work
             bytes_left -= size_bytes
@@ -198,17 +208,31 @@ def _has_unsent_numbers(connection: Connection) -> bool:
     return connection.delivery.sent_number < connection.requests.last_number
 
 
+def _first_unsent_index(connection: Connection) -> int:
+    """The numbers below the oldest forwarded one are applied, whatever was sent to this leader."""
+    oldest_number = connection.requests.forwarded[0].number
+    return max(0, connection.delivery.sent_number + 1 - oldest_number)
+
+
+def _next_unsent(connection: Connection) -> Forwarded:
+    return connection.requests.forwarded[_first_unsent_index(connection)]
+
+
 def _unsent_writes(connection: Connection, max_work: int, max_bytes: int) -> tuple[Writes, int, int]:
-    """Returns the next writes, their work and their bytes. They end with the write that reaches either limit."""
+    """Returns the next writes, their work and their bytes.
+
+    They end with the write that reaches either limit, or before a further long write that would exceed `max_work`.
+    """
     forwarded = connection.requests.forwarded
-    oldest_number = forwarded[0].number
-    # The numbers below the oldest forwarded one are applied, whatever was sent to this leader.
-    first_number = max(oldest_number, connection.delivery.sent_number + 1)
-    frames = []
+    first_index = _first_unsent_index(connection)
+    first_number = forwarded[first_index].number
+    frames: list[bytes] = []
     requests = []
     work = 0
     size_bytes = sum([MESSAGE_OVERHEAD + len(identity.id) for identity in connection.identities])
-    for write in islice(forwarded, first_number - oldest_number, None):
+    for write in islice(forwarded, first_index, None):
+        if frames and write.work > LIGHT_WORK and work + write.work > max_work:
+            break
         frames.append(write.frame)
         requests.append(write.request)
         work += write.work

@@ -3,13 +3,17 @@
 While the queue is long, the leader *holds* a Forward: it neither queues nor answers it. Each member has only one
 Forward of writes under way, so it then sends no more. When the queue has room again, a *round* takes all held Forwards
 together. So the members take turns, and each member decides which of its clients goes next.
+
+Within a round, the *light* writes of all members go before the *heavy* ones. A light write may have waited for two
+rounds already: the one in the queue, and the one with its member's previous Forward. It must not wait for a third.
+It passes no earlier round, so heavy writes cannot starve.
 """
 
 from collections import deque
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from quorate.ensemble.forward import Forward, NotTaken, OnResult, Taken, Writes, work_of
+from quorate.ensemble.forward import LIGHT_WORK, Forward, NotTaken, OnResult, Taken, Writes, work_of
 from quorate.ensemble.limits import MESSAGE_OVERHEAD, ServerLimits
 
 HOLD_MS: Final = 500
@@ -41,17 +45,26 @@ def _sender_key(forward: Forward) -> int:
 class Intake:
     def __init__(self, limits: ServerLimits, claim_number: Callable[[Writes, int], bool]) -> None:
         """`claim_number` is called once for each write, in order. If it returns False, the write is dropped."""
-        self.queue: Final[deque[Queued]] = deque()
         self.work = 0
         """The queued writes cost as much as so many short ones."""
         self.size_bytes = 0
         self._limits = limits
         self._claim_number = claim_number
+        self._front: Final[deque[Queued]] = deque()
+        """It has the rest of the earlier rounds, and then the light writes of the newest round."""
+        self._heavy: Final[deque[Queued]] = deque()
+        """The heavy writes of the newest round come last."""
+        self._heavy_sessions: Final[set[int]] = set()
+        """These sessions have had heavy writes in the newest round."""
         self._held: deque[_Held] = deque()
         self._rounds = 0
         """The queue has had room for Forwards so many times."""
         self._refused_in_round: dict[int, int] = {}
         """It has the value of `_rounds` at which a hold ran out, by `_sender_key`."""
+
+    @property
+    def is_empty(self) -> bool:
+        return not self._front and not self._heavy
 
     @property
     def due_ms(self) -> int | None:
@@ -63,7 +76,7 @@ class Intake:
         refused_in_round = self._refused_in_round.pop(_sender_key(forward), None)
         has_missed_round = refused_in_round is not None and refused_in_round < self._rounds
         if self._has_room() and not self._held:
-            self._rounds += 1
+            self._begin_round()
             self._take(forward, respond)
         elif has_missed_round and self.size_bytes <= self._limits.uncommitted_bytes:
             # Its hold ran out, a round took the others' Forwards while this retry was on its way, and the queue is long
@@ -75,18 +88,35 @@ class Intake:
             respond(NotTaken.REFUSED)
 
     def add(self, forward: Forward) -> None:
-        """Queues its writes, however long the queue is."""
+        """Queues its writes in the newest round, however long the queue is."""
         for writes in forward.writes:
-            for number, frame in enumerate(writes.frames, writes.first_number):
-                is_claimed = self._claim_number(writes, number)
-                if is_claimed:
-                    work = work_of(frame)
-                    self.queue.append(Queued(writes, number, frame, work))
-                    self.work += work
-                    self.size_bytes += MESSAGE_OVERHEAD + len(frame)
+            self._add_writes(writes)
+
+    def _add_writes(self, writes: Writes) -> None:
+        """Queues the writes of one connection.
+
+        Safety rule: they never pass a write of their own session. Otherwise a client could create a znode before its
+        parent, although it asked for the parent first.
+        """
+        claimed = []
+        total_work = 0
+        for number, frame in enumerate(writes.frames, writes.first_number):
+            is_claimed = self._claim_number(writes, number)
+            if is_claimed:
+                work = work_of(frame)
+                claimed.append(Queued(writes, number, frame, work))
+                total_work += work
+                self.size_bytes += MESSAGE_OVERHEAD + len(frame)
+        self.work += total_work
+        if total_work > LIGHT_WORK or writes.session in self._heavy_sessions:
+            self._heavy_sessions.add(writes.session)
+            self._heavy.extend(claimed)
+        else:
+            self._front.extend(claimed)
 
     def pop(self) -> Queued:
-        queued = self.queue.popleft()
+        queue = self._front if self._front else self._heavy
+        queued = queue.popleft()
         self.work -= queued.work
         self.size_bytes -= MESSAGE_OVERHEAD + len(queued.frame)
         return queued
@@ -106,11 +136,17 @@ class Intake:
     def _has_room(self) -> bool:
         return self.work < self._limits.forward_requests and self.size_bytes <= self._limits.uncommitted_bytes
 
+    def _begin_round(self) -> None:
+        self._rounds += 1
+        self._front.extend(self._heavy)
+        self._heavy.clear()
+        self._heavy_sessions.clear()
+
     def _take_all_held(self) -> None:
         # The leader's own member may offer its next Forward within `respond`. That one waits for the next round.
         this_round = self._held
         self._held = deque()
-        self._rounds += 1
+        self._begin_round()
         for held in this_round:
             self._take(held.forward, held.respond)
 

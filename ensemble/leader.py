@@ -210,7 +210,7 @@ class Leader:
 
     def _has_write(self) -> bool:
         """Tells whether a write is queued, and may become a record now."""
-        if not self.intake.queue:
+        if self.intake.is_empty:
             return False
         if self._host.disk_low and self._host.is_draining:
             return False  # A voter with room is to catch up and take over. The next pulse looks again.

@@ -18,7 +18,7 @@ class Turns:
 
     def __init__(self) -> None:
         self._light: Final[_Queue] = {}
-        self._heavy: Final[_Queue] = {}
+        self._heavy: _Queue = {}
         self._light_turns_left: int | None = None
         """So many light turns come before the next heavy one. It is None until they have been counted."""
 
@@ -31,6 +31,11 @@ class Turns:
             return
         queue = self._heavy if is_heavy else self._light
         queue[connection] = None
+
+    def put_back(self, connection: Connection) -> None:
+        """Gives the next heavy turn to a connection that could not use its own."""
+        self._light.pop(connection, None)
+        self._heavy = {connection: None} | self._heavy
 
     def discard(self, connection: Connection) -> None:
         self._light.pop(connection, None)

@@ -5,6 +5,7 @@ import trio
 from kazoo.protocol import serialization as kazoo
 
 from quorate.ensemble.forward import (
+    LIGHT_WORK,
     Forward,
     Handshake,
     NotTaken,
@@ -12,6 +13,7 @@ from quorate.ensemble.forward import (
     Touch,
     Writes,
     read_forward,
+    work_of,
     write_forward,
 )
 from quorate.ensemble.in_memory import MemoryLink
@@ -178,6 +180,36 @@ def test_clients_that_write_in_bulk_get_equal_shares() -> None:
     assert all(15 <= len(one.replies()) <= 25 for one in rig.writers)
 
 
+@pytest.mark.parametrize("writers", [1, 3])
+@pytest.mark.parametrize("long_writes_that_fit", [0, 1, 2])
+def test_only_the_first_long_write_of_a_forward_exceeds_its_limit(
+    writers: int, long_writes_that_fit: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    counts = []
+    honest_offer = Intake.offer
+
+    def offer(intake: Intake, forward: Forward, *arguments) -> None:
+        counts.append(sum(len(writes.frames) for writes in forward.writes))
+        honest_offer(intake, forward, *arguments)
+
+    monkeypatch.setattr(Intake, "offer", offer)
+    bulk_work = work_of(encoded(1, BULK))
+    rig = with_writers(writers, 10, forward_requests=(long_writes_that_fit + 1) * bulk_work - 1)
+    changes_until(rig, lambda: rig.state.tree.nodes["/"].version == writers * 10 * 50)
+
+    assert max(counts) == max(1, long_writes_that_fit)
+
+
+def test_connection_that_is_put_back_has_the_next_heavy_turn() -> None:
+    waiting = Turns()
+    for name in "AB":
+        waiting.add(name, is_heavy=True)
+    waiting.put_back(waiting.pop())
+    waiting.add("a", is_heavy=False)
+
+    assert [waiting.pop() for _ in range(3)] == ["a", "A", "B"]
+
+
 def test_held_forwards_of_all_members_are_taken_together() -> None:
     rig, results = MemoryRig(forward_requests=10, turn_requests=1), []
     for client in [rig.connect() for _ in range(3)]:
@@ -186,6 +218,55 @@ def test_held_forwards_of_all_members_are_taken_together() -> None:
 
     rig.member.take_turn(rig.member.end.offset, 0)
     assert results == [Taken()] * 3
+
+
+def offer_writes(intake: Intake, session: int, count: int, now_ms: int = 0) -> None:
+    """Offers a Forward with so many short writes of one session."""
+    writes = Writes(session, 1, (), 1, [encoded(1, create("/a"))] * count)
+    intake.offer(Forward(1, writes=[writes]), bool, now_ms)
+
+
+def drained_sessions(intake: Intake) -> list[int]:
+    sessions = []
+    while not intake.is_empty:
+        sessions.append(intake.pop().writes.session)
+    return sessions
+
+
+def with_full_queue() -> Intake:
+    """Returns an intake that has room again after one write of session 1, which has ten."""
+    intake = Intake(ServerLimits(forward_requests=10), lambda *_: True)
+    offer_writes(intake, session=1, count=10)
+    return intake
+
+
+def test_light_write_passes_the_heavy_writes_of_its_round_and_no_earlier_ones() -> None:
+    intake = with_full_queue()
+    offer_writes(intake, session=2, count=LIGHT_WORK + 1)
+    offer_writes(intake, session=3, count=LIGHT_WORK)
+    intake.pop()
+    intake.poll(0)
+
+    assert drained_sessions(intake) == [1] * 9 + [3] * LIGHT_WORK + [2] * (LIGHT_WORK + 1)
+
+
+def test_light_write_that_missed_its_round_passes_the_heavy_writes_of_that_round() -> None:
+    intake = with_full_queue()
+    offer_writes(intake, session=3, count=1)
+    intake.poll(HOLD_MS)
+    intake.pop()
+    offer_writes(intake, session=2, count=20, now_ms=HOLD_MS)
+    offer_writes(intake, session=3, count=1, now_ms=HOLD_MS)
+
+    assert drained_sessions(intake) == [1] * 9 + [3] + [2] * 20
+
+
+def test_light_write_passes_no_write_of_its_own_session() -> None:
+    intake = Intake(ServerLimits(), lambda *_: True)
+    frame = encoded(1, create("/a"))
+    intake.add(Forward(1, writes=[Writes(1, 1, (), 1, [frame] * 20), Writes(1, 1, (), 21, [frame])]))
+
+    assert [intake.pop().number for _ in range(21)] == list(range(1, 22))
 
 
 @pytest.mark.parametrize("why", ["time", "election"])
