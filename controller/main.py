@@ -132,6 +132,7 @@ async def _run(
     scheduler = ReadScheduler()
     guard = RecoveryGuard(directory.meta.recovery_id)
     kafka = _kafka_broker_service(config, parts, active, guard)
+    machine.kafkas_replicas = lambda: kafka.replicas
     older_readers = OlderReaderService(parts.node, config.metadata_log_dir)
     watch = FindingsWatch(config, machine, guard)
     server = ControllerServer(

@@ -4,7 +4,7 @@ It passes the node's events to `ActiveController.step` and executes the effects:
 publications to the followers of the committed image, a resignation to the node, a long request to a thread.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from typing import Protocol
 
@@ -26,15 +26,17 @@ from quorate.controller.engine.long_request import LongRequest
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest
 from quorate.controller.unclean_elections import UncleanElectionLog
 from quorate.metadata.acls.hosts import unmatched_host_warnings
-from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.image.committed import CommittedStep
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.supervision import survive
 from quorate.metadata.network.workers import Worker
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.voters import VoterHistory
+from quorate.metadata.raft.status.quorum import UNKNOWN, QuorumStatus
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.server.image_machine import ImageMachine
+from quorate.metadata.server.voter_kinds import Fetchers
 
 _log = structlog.get_logger("controller")
 
@@ -52,6 +54,8 @@ class Node(Protocol):
     def is_voter(self) -> bool: ...
 
     def now_ms(self) -> int: ...
+
+    def quorum_status(self) -> QuorumStatus: ...
 
     def request_turn(self) -> None: ...
 
@@ -85,6 +89,8 @@ class ControllerMachine(ImageMachine):
         self._followers: list[Callable[[], None]] = []
         self._caught_up = False
         self._unclean = UncleanElectionLog()
+        self.kafkas_replicas: Callable[[], Collection[ReplicaKey]] = tuple
+        """It returns the replicas that have fetched from this node in Kafka's form."""
 
     def follow(self, on_change: Callable[[], None]) -> None:
         """`on_change` is called when the committed image or the active controller changes."""
@@ -104,6 +110,12 @@ class ControllerMachine(ImageMachine):
         """The committed image; None until it has first reached the high watermark. Before that it may have ACLs that
         were removed long ago."""
         return self.image if self._caught_up else None
+
+    def fetchers(self) -> Fetchers:
+        """Returns what this leader knows about the kinds of the other replicas."""
+        voters = self.node.quorum_status().voters
+        fetching = [voter.replica for voter in voters if voter.last_fetch_ms != UNKNOWN]
+        return Fetchers(in_kafkas_form=frozenset(self.kafkas_replicas()), in_any_form=frozenset(fetching))
 
     def submit(self, pending: PendingRequest) -> None:
         """Submits a request to the active controller; its token is the call that gets the response."""
@@ -135,7 +147,7 @@ class ControllerMachine(ImageMachine):
         self._on_change()
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
-        return self._step(Turn(log_end, self._wall_ms(), self.node.voters), now_ms).append
+        return self._step(Turn(log_end, self._wall_ms(), self.node.voters, self.fetchers), now_ms).append
 
     def next_deadline(self) -> int | None:
         return self.active.next_deadline()

@@ -13,6 +13,9 @@ nothing get their response at once.
 A request that would make a turn long runs in a worker thread, and the queue waits for it (`long_request`). Short
 requests of other connections go first, so they wait for one long request at most.
 
+In a mixed quorum, an operation that changes many partitions of a broker takes a step in each turn (`handlers.isr`).
+Other requests and tasks wait for its last step. Raft, reads, and heartbeats that change nothing go on.
+
 All uncommitted state belongs to one `Leadership`, which is dropped when the leadership is lost. Responses whose records
 were appended then wait until the next leader commits or replaces these (`purgatory`). `faults` has the table of errors
 and their consequences.
@@ -43,7 +46,7 @@ from quorate.controller.engine.faults import Situation, rejection
 from quorate.controller.engine.leadership import Leadership
 from quorate.controller.engine.limits import DEFAULT_LIMITS, EngineLimits
 from quorate.controller.engine.long_request import LongRequest
-from quorate.controller.engine.operations import Outcome
+from quorate.controller.engine.operations import Outcome, Unfinished
 from quorate.controller.engine.purgatory import Parked, Purgatory
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest
 from quorate.controller.engine.sessions import BrokerSessions
@@ -153,6 +156,11 @@ class ActiveController:
         return None if self._leadership is None else self._leadership.sessions
 
     @property
+    def has_jobs(self) -> bool:
+        """Whether partitions are still being changed in slices that only Quorate's next leader would finish."""
+        return self._leadership is not None and self._leadership.tasks.has_jobs
+
+    @property
     def queue_length(self) -> int:
         return 0 if self._leadership is None else len(self._leadership.queue)
 
@@ -166,6 +174,8 @@ class ActiveController:
         leadership = self._leadership
         if leadership is None:
             return unresolved_ms
+        if leadership.is_in_steps():
+            return self._now_ms + _WATCH_MS if self._awaits_commits(leadership) else self._now_ms
         if leadership.running is not None and not leadership.running.is_done:
             if leadership.tasks.is_failing_over and not leadership.tasks_wait(self._now_ms):
                 return self._now_ms + 1  # the slices of a failover go on beside the long request
@@ -307,7 +317,7 @@ class ActiveController:
             batches = self._work(leadership, turn, outcome)
         except Exception as error:  # noqa: BLE001  the image may have records that will not be appended
             return self._resign(leadership, outcome, Fault("the controller's turn", error))
-        if leadership.running is None:
+        if leadership.running is None and not leadership.is_in_steps():
             deadline_ms = self.next_deadline()
             leadership.idle_until_ms = 0 if deadline_ms is None else deadline_ms
         started = None if leadership.running is running_before else leadership.running
@@ -323,24 +333,14 @@ class ActiveController:
     def _work(self, leadership: Leadership, turn: Turn, outcome: Outcome) -> tuple[RecordBatch, ...]:
         """Runs the operations of one turn, the most urgent first, and returns their batches."""
         leadership.voters = turn.voters
+        leadership.fetchers = turn.fetchers
         leadership.uncommitted.follow_log_end(turn.log_end)
         if not leadership.activated:
             leadership.activate(self._bootstrap, self._committed.transaction_open, outcome)
-        running = leadership.running
-        if running is not None:
-            if leadership.tasks_wait(outcome.now_ms):
-                return ()
-            if running.is_done:
-                self._finish_long_request(leadership, running, outcome)
-        image = leadership.uncommitted.image
-        if not migration_guard.is_handed_back(image):
-            leadership.run_tasks(leadership.tasks.due(image, outcome.now_ms), outcome)
-        for pending in leadership.held.release(leadership.sessions.are_partitions_done, outcome.now_ms):
-            leadership.queue.append(pending)
-        if leadership.running is None:
-            self._run_requests(leadership, outcome)
-        if outcome.records == 0 and leadership.running is None:
-            leadership.run_no_op_if_due(outcome)
+        if leadership.unfinished is None:
+            self._run_operations(leadership, outcome)
+        elif not self._awaits_commits(leadership):
+            self._run_next_step(leadership, leadership.unfinished, outcome)
         leadership.uncommitted.seal(turn.wall_ms)
         batches = leadership.uncommitted.take_sealed()
         if batches:
@@ -348,6 +348,35 @@ class ActiveController:
             self.counters.batches_appended += len(batches)
             self.counters.records_appended += outcome.records
         return batches
+
+    def _run_operations(self, leadership: Leadership, outcome: Outcome) -> None:
+        running = leadership.running
+        if running is not None:
+            if leadership.tasks_wait(outcome.now_ms):
+                return
+            if running.is_done:
+                self._finish_long_request(leadership, running, outcome)
+        image = leadership.uncommitted.image
+        if not leadership.is_in_steps() and not migration_guard.is_handed_back(image):
+            leadership.run_tasks(leadership.tasks.due(image, outcome.now_ms), outcome)
+        for pending in leadership.held.release(leadership.sessions.are_partitions_done, outcome.now_ms):
+            leadership.queue.append(pending)
+        if leadership.running is None:
+            self._run_requests(leadership, outcome)
+        if outcome.records == 0 and leadership.running is None and not leadership.is_in_steps():
+            leadership.run_no_op_if_due(outcome)
+
+    def _awaits_commits(self, leadership: Leadership) -> bool:
+        return leadership.uncommitted.next_offset - self._committed.end >= self._limits.uncommitted_records
+
+    def _run_next_step(self, leadership: Leadership, operation: Unfinished, outcome: Outcome) -> None:
+        outbound = leadership.run_next_step(operation, outcome)
+        if isinstance(operation.origin, PendingRequest):
+            if outbound is not None:
+                self._send_or_park(leadership, operation.origin, outbound, outcome)
+        elif leadership.running is None:
+            # The next turn begins with the tasks, so requests would otherwise wait until all dead brokers are fenced.
+            self._run_requests(leadership, outcome)
 
     def _finish_long_request(self, leadership: Leadership, done: LongRequest, outcome: Outcome) -> None:
         finished = leadership.finish_long_request(done, outcome)
@@ -360,6 +389,8 @@ class ActiveController:
         queue = leadership.queue
         limits = self._limits
         for _ in range(len(queue)):
+            if leadership.is_in_steps():
+                return
             if not outcome.has_room(limits.operations_per_turn, limits.records_per_turn):
                 return
             pending = queue.first
@@ -382,7 +413,7 @@ class ActiveController:
             outcome.cost += cost
             outbound = leadership.run_request(queue.popleft(), outcome)
             is_held = leadership.held.takes(pending, outbound.response, outcome.responses)
-            if not is_held:
+            if not is_held and not leadership.is_in_steps():
                 self._send_or_park(leadership, pending, outbound, outcome)
 
     def _send_or_park(
@@ -484,7 +515,7 @@ class ActiveController:
         self._leadership = None
         self._purgatory.leadership_lost()
         why = rejection(Situation.NOT_ACTIVE, self._leader_hint())
-        return tuple([pending.reject(why) for pending in (*leadership.queue, *leadership.held)])
+        return tuple([pending.reject(why) for pending in leadership.unanswered()])
 
     def _on_became_active(self, event: BecameActive, now_ms: int) -> ControllerEffects:
         check(self._leadership is None, "became active twice without losing the leadership in between")

@@ -1,5 +1,6 @@
 """The events and effects of the active controller. It has no clock, no socket and no log of its own."""
 
+from collections.abc import Callable
 from typing import TypeAlias
 
 import attrs
@@ -13,6 +14,7 @@ from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.voters import NO_VOTERS, VoterHistory
 from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.server.voter_kinds import NO_FETCHERS, Fetchers
 from quorate.metadata.values import value_class
 
 
@@ -28,11 +30,13 @@ class Turn:
     """Runs due tasks and queued requests, and seals their records into batches. Allowed at any time.
 
     `log_end`: the base offset of the next batch. `wall_ms`: for append times. `voters`: the voter sets in the log.
+    `fetchers`: it is asked only where the kind of the voters matters.
     """
 
     log_end: Offset
     wall_ms: int
     voters: VoterHistory = NO_VOTERS
+    fetchers: Callable[[], Fetchers] = lambda: NO_FETCHERS
 
 
 @value_class

@@ -7,14 +7,17 @@ the whole object when the epoch ends. So nothing uncommitted can outlive a leade
 from functools import cached_property
 from typing import Any, Final
 
+import attrs
+
 from quorate.controller.engine.activation import activate
 from quorate.controller.engine.faults import Situation, rejection
 from quorate.controller.engine.held_registrations import HeldRegistrations
 from quorate.controller.engine.long_request import LongRequest, Prepared
-from quorate.controller.engine.operations import Handled, Operations, Outcome
+from quorate.controller.engine.operations import Handled, Operations, Outcome, Unfinished
 from quorate.controller.engine.rejected_brokers import RejectedBrokers
 from quorate.controller.engine.requests import OutboundResponse, OwnOperation, PendingRequest
 from quorate.controller.engine.sessions import NOTHING_READ
+from quorate.controller.engine.tasks import Task
 from quorate.controller.engine.uncommitted import RecordGroup, UncommittedState
 from quorate.controller.handlers import migration_guard
 from quorate.controller.handlers.context import Context
@@ -132,6 +135,7 @@ class Leadership(Operations[UncommittedState]):
         """Adds the records of a long request as batches of their own, and returns the request with its response.
 
         Returns None if other records were appended meanwhile. The request is then still first, and runs again.
+        It also returns None if the request has further steps.
         """
         self.running = None
         context = done.context
@@ -147,7 +151,43 @@ class Leadership(Operations[UncommittedState]):
         pending = self.queue.popleft()
         outbound = self._conclude(pending, context, add, outcome)
         self.uncommitted.seal(context.wall_ms)  # its images already have this time in their provenance
-        return pending, outbound
+        return None if self.is_in_steps() else (pending, outbound)
+
+    def run_next_step(self, operation: Unfinished, outcome: Outcome) -> OutboundResponse | None:
+        """Runs one step of the unfinished operation. Returns the response after the last step of a request."""
+
+        def handle(context: Context, _request: Any) -> Handled:
+            result = operation.next_step(context)
+            return result, self.uncommitted.add(result.records, atomic=result.atomic, wall_ms=context.wall_ms)
+
+        self.unfinished = None
+        origin = operation.origin
+        outbound = None
+        if isinstance(origin, Task):
+            self.run_task(attrs.evolve(origin, run=operation.next_step), outcome)
+        else:
+            context = self.context(outcome.now_ms, outcome.wall_ms, origin)
+            outbound = self._conclude(origin, context, handle, outcome)
+        if self.is_in_steps():
+            return None
+        self._renew_waiting_sessions(origin, outcome.now_ms)
+        return outbound
+
+    def is_in_steps(self) -> bool:
+        return self.unfinished is not None
+
+    def _renew_waiting_sessions(self, origin: PendingRequest | Task, now_ms: int) -> None:
+        """Keeps the brokers alive whose heartbeats had to wait for an operation in steps, or began it."""
+        for waiting in (origin, *self.queue):
+            if isinstance(waiting, PendingRequest) and isinstance(waiting.request, BrokerHeartbeatRequest):
+                self.sessions.renew(waiting.request.broker_id, waiting.request.broker_epoch, now_ms)
+
+    def unanswered(self) -> list[PendingRequest]:
+        """Returns the requests that have no response yet, apart from those in the purgatory."""
+        waiting = [*self.queue, *self.held]
+        if self.unfinished is not None and isinstance(self.unfinished.origin, PendingRequest):
+            waiting.append(self.unfinished.origin)
+        return waiting
 
     def run_no_op_if_due(self, outcome: Outcome) -> None:
         """Writes a NoOp record if the log has been idle for long enough."""

@@ -25,7 +25,7 @@ from quorate.controller.handlers.context import NEWEST_API_VERSION, PARTITIONS_P
 from quorate.controller.handlers.cost import LONG, cost_of
 from quorate.controller.handlers.mutation_quota import MutationQuotas, PartitionBudget
 from quorate.controller.handlers.policy_checks import Policies
-from quorate.controller.handlers.result import ControllerResult
+from quorate.controller.handlers.result import ControllerResult, Step
 from quorate.controller.handlers.table import STRICT_SINCE
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.ids import Epoch, Offset
@@ -34,6 +34,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.raft.core.voters import NO_VOTERS
 from quorate.metadata.records import AnyDataRecord
+from quorate.metadata.server.voter_kinds import NO_FETCHERS, Fetchers
 
 MAX_COST_PER_TURN: Final = 3 * LONG
 
@@ -83,6 +84,14 @@ class Outcome:
         )
 
 
+@attrs.frozen
+class Unfinished:
+    """An operation that has more steps. No other operation may run before its last one."""
+
+    next_step: Step
+    origin: PendingRequest | Task
+
+
 class Operations(abc.ABC, Generic[U]):
     """Runs the operations of one leadership."""
 
@@ -107,6 +116,8 @@ class Operations(abc.ABC, Generic[U]):
         self.tasks = Tasks(config, sessions, lambda: uncommitted.image, now_ms, partitions_per_slice)
         self.queue = RequestQueue()
         self.voters = NO_VOTERS
+        self.fetchers: Callable[[], Fetchers] = lambda: NO_FETCHERS
+        self.unfinished: Unfinished | None = None
         self.counters = counters
         self._config = config
         self._cluster_id = cluster_id
@@ -131,7 +142,7 @@ class Operations(abc.ABC, Generic[U]):
         return cost_of(pending.request, pending.size_bytes, self.uncommitted.image, self._config)
 
     def run_request(self, pending: PendingRequest, outcome: Outcome) -> OutboundResponse:
-        """The response depends on all uncommitted records."""
+        """The response depends on all uncommitted records. It is void if the request is now `unfinished`."""
         context = self.context(outcome.now_ms, outcome.wall_ms, pending)
         return self._conclude(pending, context, self._handle, outcome)
 
@@ -153,7 +164,10 @@ class Operations(abc.ABC, Generic[U]):
             outbound = pending.reject_for(Situation.FAULT)
         else:
             self._follow(result, deltas, outcome)
-            self._on_accepted(pending, result.response, outcome)
+            if result.next_step is None:
+                self._on_accepted(pending, result.response, outcome)
+            else:
+                self.unfinished = Unfinished(result.next_step, pending)
             outbound = OutboundResponse(pending.token, result.response)
         self._quotas.store(context.budget)
         outcome.operations += 1
@@ -172,6 +186,8 @@ class Operations(abc.ABC, Generic[U]):
             if task.is_logged:
                 outcome.notes.append(task.name)
             self.run_task(task, outcome)
+            if self.unfinished is not None:
+                return
 
     def run_task(self, task: Task, outcome: Outcome) -> None:
         try:
@@ -182,7 +198,10 @@ class Operations(abc.ABC, Generic[U]):
             self.tasks.failed(outcome.now_ms)
         else:
             self._follow(result, deltas, outcome)
-            self.counters.sessions_expired += task.ends_session
+            if result.next_step is None:
+                self.counters.sessions_expired += task.ends_session
+            else:
+                self.unfinished = Unfinished(result.next_step, task)
         outcome.operations += 1
         self.counters.operations_started += 1
 
@@ -216,6 +235,7 @@ class Operations(abc.ABC, Generic[U]):
             direct=pending.direct,
             voters=self.voters,
             observers=pending.observers,
+            fetchers=self.fetchers,
             policies=self._policies,
             partitions_per_slice=self.tasks.partitions_per_slice,
             budget=budget,

@@ -138,6 +138,15 @@ class BrokerSessions:
             self._unfenced.move_to_end(broker_id)
         return True
 
+    def renew(self, broker_id: int, broker_epoch: int, now_ms: int) -> None:
+        """Restarts the session of a broker whose heartbeat has waited here: it sends no other one meanwhile."""
+        session = self._sessions.get(broker_id)
+        if session is None or session.broker_epoch != broker_epoch:
+            return
+        session.last_contact_ms = now_ms
+        if broker_id in self._unfenced:
+            self._unfenced.move_to_end(broker_id)
+
     def partitions_pending(self, broker_id: int) -> None:
         """Some of a broker's partitions are still to be changed for its new state."""
         self._pending.add(broker_id)

@@ -6,6 +6,8 @@ Work on many partitions is cut into slices, and each turn takes one slice of eac
 Clients wait for the partitions that a fenced broker leads. While there are any, only brokers that shut down get a slice
 too. ISR shrinks, failed directories, brokers that return and all other elections wait.
 
+In a mixed quorum no new job is made for a broker: the operation that changes its state has all slices as steps.
+
 After a recovery, everything waits until the counters are raised (`handlers.recovery`).
 """
 
@@ -220,6 +222,11 @@ class Tasks:
         return bool(self._leaders or self._failures)
 
     @property
+    def has_jobs(self) -> bool:
+        """Whether any work in slices is left."""
+        return bool(self._leaders or self._failures or self._stopping or self._elections)
+
+    @property
     def is_moving_leaders(self) -> bool:
         """Whether a fenced broker may still lead partitions."""
         return bool(self._leaders)
@@ -297,8 +304,7 @@ class Tasks:
 
     def next_deadline_ms(self, now_ms: int) -> int:
         """When the next task is due."""
-        has_work = self._leaders or self._failures or self._stopping or self._elections
-        next_ms = now_ms if has_work or self.is_raising_counters else self._leaderless.due_ms
+        next_ms = now_ms if self.has_jobs or self.is_raising_counters else self._leaderless.due_ms
         dues_ms = (self._sessions.next_expiry_ms(), self._tokens_due_ms, *[one.due_ms for one in self._scans])
         for due_ms in dues_ms:
             if due_ms is not None and due_ms < next_ms:
@@ -314,7 +320,7 @@ class Tasks:
 def _fence(broker_id: int, context: Context) -> ControllerResult[None]:
     broker = context.broker(broker_id)
     change = isr.NO_CHANGE if broker is None else isr.fence(context, broker)
-    return ControllerResult(change.records, None, atomic=False, more_partitions_of=change.more_partitions_of)
+    return isr.conclude(context, change, lambda _, last: last.result(None))
 
 
 def _change_partitions(broker_id: int, context: Context, found: Slice) -> ControllerResult[None]:

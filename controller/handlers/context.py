@@ -25,6 +25,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.raft.core.voters import NO_VOTERS, VoterHistory
 from quorate.metadata.records import AnyDataRecord, DataRecord, features
+from quorate.metadata.server.voter_kinds import NO_FETCHERS, Fetchers, VoterKind, is_mixed, voter_kinds
 from quorate.metadata.values import value_class
 
 NEWEST_API_VERSION: Final = 32767
@@ -90,6 +91,8 @@ class Context:
     """The voter sets in the log, and the kraft.version."""
     observers: Callable[[], Collection[ReplicaKey]] = tuple
     """The current observers: spare controllers and lightweight brokers, but not Apache Kafka's brokers."""
+    fetchers: Callable[[], Fetchers] = lambda: NO_FETCHERS
+    """It tells in which form the other voters fetch."""
     partitions_per_slice: int = PARTITIONS_PER_SLICE
     """How many partitions of a broker one operation checks."""
     budget: PartitionBudget = attrs.field(factory=PartitionBudget)
@@ -111,6 +114,13 @@ class Context:
         """Whether a broker is registered, unfenced and not in controlled shutdown: it may lead and be in an ISR."""
         broker = self.broker(broker_id)
         return broker is not None and not broker.fenced and not broker.in_controlled_shutdown
+
+    def voter_kinds(self) -> dict[NodeId, VoterKind]:
+        return voter_kinds(self.config.node_id, self.voters.last, self.image.cluster, self.fetchers())
+
+    def is_quorum_mixed(self) -> bool:
+        """Tells whether a controller of Apache Kafka may be the next leader."""
+        return is_mixed(self.voter_kinds())
 
     def node_configs(self) -> NodeConfigs:
         """This controller's configs, by level; topics inherit them."""

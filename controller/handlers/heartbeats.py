@@ -185,14 +185,12 @@ def broker_heartbeat(
             change = isr.NO_CHANGE
         case _:
             assert_never(found.next)
-    if not change.records:
+    if not change.records and change.next_step is None:
         # Not together with a transition, whose records are not in the image yet; the next heartbeat repeats it.
         change = isr.lose_directories(context, found.broker, request.offline_log_dirs)
-    records = change.records
     cordoned = _newly_cordoned(context, found.broker, request)
     if cordoned is not None:
         # First: the records may fill several batches, and no image may show the broker unfenced without its cordon.
-        records = Records(isr.cordon(context, found.broker, cordoned).records, records)
-    return ControllerResult(
-        records, found.response, atomic=False, more_partitions_of=change.more_partitions_of
-    )
+        records = Records(isr.cordon(context, found.broker, cordoned).records, change.records)
+        change = attrs.evolve(change, records=records)
+    return isr.conclude(context, change, lambda _, last: last.result(found.response))

@@ -13,10 +13,16 @@ One operation changes a limited number of partitions: a hundred thousand at once
 longer than an election timeout. The others follow in slices (`continue_change`); until then the broker is not unfenced.
 Clients wait for the partitions that the broker led, so these come first. A new active controller completes the changes
 that the previous one has started.
+
+Apache Kafka's controller does not. So in a mixed quorum the slices are steps of one operation, in Kafka's order, and
+the record that Kafka takes as the proof of their end comes last. Otherwise a leader that died after the fence would
+leave partitions whose fenced leader is never replaced.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Final, NamedTuple
+from functools import partial
+from itertools import chain
+from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 from uuid import UUID
 
 import attrs
@@ -47,6 +53,8 @@ from quorate.metadata.records import (
     UnregisterBrokerRecord,
 )
 
+_Response = TypeVar("_Response")
+
 
 def default_directory(broker: BrokerRegistration | None) -> UUID:
     """Returns the directory of a new replica: the broker's only one, or unassigned, so that the broker chooses it."""
@@ -62,9 +70,33 @@ class BrokerChange:
     records: Sequence[AnyDataRecord]
     more_partitions_of: int | None = None
     """The broker, if it has more partitions; `continue_change` changes these."""
+    next_step: "Callable[[Context], BrokerChange] | None" = None
+    """In a mixed quorum the same operation changes them, with this step."""
+
+    def result(self, response: _Response) -> ControllerResult[_Response]:
+        """Returns the result of an operation that ends with these records."""
+        return ControllerResult(
+            self.records, response, atomic=False, more_partitions_of=self.more_partitions_of
+        )
 
 
 NO_CHANGE: Final = BrokerChange([])
+
+_SliceRule: TypeAlias = Callable[[Context, int, Slice], Records]
+"""It returns the changes of these rows for a broker."""
+
+
+def conclude(
+    context: Context, change: BrokerChange, finish: Callable[[Context, BrokerChange], ControllerResult[Any]]
+) -> ControllerResult[Any]:
+    """Returns the result of an operation that makes this change. `finish` makes the result of its last step."""
+    next_step = change.next_step
+    if next_step is None:
+        return finish(context, change)
+    return ControllerResult(
+        change.records, None, atomic=False, next_step=lambda later: conclude(later, next_step(later), finish)
+    )
+
 
 # --- a broker's state changes, with the first slice of its partitions ---------------------------------------
 
@@ -73,9 +105,7 @@ def fence(context: Context, broker: BrokerRegistration) -> BrokerChange:
     """Fences a broker and removes it from its ISRs. Nothing changes if it is fenced already."""
     if broker.fenced:
         return NO_CHANGE
-    records, more_partitions_of = _first_taken_from(context, broker.id)
-    records.append(_registration_change(context, broker, fenced=True))
-    return BrokerChange(records, more_partitions_of)
+    return _leave(context, broker.id, last=[_registration_change(context, broker, fenced=True)])
 
 
 def only_fence(context: Context, broker: BrokerRegistration | None) -> list[AnyDataRecord]:
@@ -93,28 +123,28 @@ def unfence(context: Context, broker: BrokerRegistration) -> BrokerChange:
         recovery.stop_awaiting(context.image, broker.id),
         _given_to(context, broker, first.rows),
     )
+    if first.has_more and context.is_quorum_mixed():
+        return BrokerChange(records, next_step=partial(_lead_in_steps, broker))
     return BrokerChange(records, broker.id if first.has_more else None)
 
 
 def begin_controlled_shutdown(context: Context, broker: BrokerRegistration) -> BrokerChange:
     """Puts a broker into controlled shutdown and moves its leaderships."""
-    records, more_partitions_of = _first_taken_from(context, broker.id)
-    change = _registration_change(context, broker, in_controlled_shutdown=True)
-    return BrokerChange(Records([change], records), more_partitions_of)
+    mark = _registration_change(context, broker, in_controlled_shutdown=True)
+    change = _leave(context, broker.id)
+    return attrs.evolve(change, records=Records([mark], change.records))
 
 
 def unregister(context: Context, broker: BrokerRegistration) -> BrokerChange:
     """Unregisters a broker and removes it from its ISRs. It stays in the replica lists."""
-    records, more_partitions_of = _first_taken_from(context, broker.id)
     version = context.version_of(UnregisterBrokerRecord)
-    records.append(UnregisterBrokerRecord(version=version, broker_id=broker.id, broker_epoch=broker.epoch))
-    return BrokerChange(records, more_partitions_of)
+    record = UnregisterBrokerRecord(version=version, broker_id=broker.id, broker_epoch=broker.epoch)
+    return _leave(context, broker.id, last=[record])
 
 
 def remove_previous_incarnation(context: Context, broker: BrokerRegistration) -> BrokerChange:
     """Removes a broker from its ISRs before its new incarnation is registered."""
-    records, more_partitions_of = _first_taken_from(context, broker.id)
-    return BrokerChange(records, more_partitions_of)
+    return _leave(context, broker.id)
 
 
 def remove_unclean_incarnation(context: Context, broker_id: int) -> BrokerChange | None:
@@ -122,6 +152,9 @@ def remove_unclean_incarnation(context: Context, broker_id: int) -> BrokerChange
 
     Returns None if that takes more than one operation. Then `remove_unclean_replicas` does it in slices.
     """
+    if context.is_quorum_mixed():
+        slices = find_in_sync_or_eligible(lambda: context.image, broker_id, context.partitions_per_slice)
+        return _in_steps(_data_lost, broker_id, slices, (), context)
     if not context.keeps_eligible_leaders:
         # Eligible leader replicas are disabled, but partitions still have such lists from before. The broker then stays
         # in an ISR whose last member it is, so the partitions that have it are no measure of the work that is left.
@@ -149,12 +182,18 @@ def lose_directories(context: Context, broker: BrokerRegistration, offline: Iter
     lost = newly_offline(broker, offline)
     if not lost:
         return NO_CHANGE
-    rows, _ = _first_in_sync_or_eligible(context, broker.id)
-    affected = _where(context, rows, lambda partition: partition.directory(broker.id) in lost)
-    records = _data_lost(context, broker.id, affected)
+
+    def lose_replicas(step: Context, broker_id: int, rows: Slice) -> Records:
+        affected = _where(step, rows, lambda partition: partition.directory(broker_id) in lost)
+        return _data_lost(step, broker_id, affected)
+
     remaining = tuple([directory for directory in broker.log_dirs if directory not in lost])
-    records.append(_registration_change(context, broker, log_dirs=remaining))
-    return BrokerChange(records)
+    last = [_registration_change(context, broker, log_dirs=remaining)]
+    rows, has_more = _first_in_sync_or_eligible(context, broker.id)
+    if has_more and context.is_quorum_mixed():
+        slices = find_in_sync_or_eligible(lambda: context.image, broker.id, context.partitions_per_slice)
+        return _in_steps(lose_replicas, broker.id, slices, last, context)
+    return BrokerChange(Records(lose_replicas(context, broker.id, rows), last))
 
 
 def cordon(context: Context, broker: BrokerRegistration, directories: Iterable[UUID]) -> BrokerChange:
@@ -196,15 +235,43 @@ def _first_in_sync_or_eligible(context: Context, broker_id: int) -> tuple[Slice,
     return rows, len(rows) < count
 
 
-def _first_taken_from(context: Context, broker_id: int) -> tuple[Records, int | None]:
-    """Returns the changes of a leaving broker's first partitions, and the broker if it has more.
+def _leave(context: Context, broker_id: int, last: Sequence[AnyDataRecord] = ()) -> BrokerChange:
+    """Removes a broker from its ISRs, and then writes `last`.
 
-    In that case only the partitions that it leads change now, because clients wait for those.
+    If one slice does not have all its partitions, those that it leads come first, because clients wait for them.
     """
     first = _first_slice(context, broker_id)
-    if first.has_more:
-        return _taken_from(context, broker_id, first.led), broker_id
-    return _taken_from(context, broker_id, first.rows), None
+    if not first.has_more:
+        return BrokerChange(Records(_taken_from(context, broker_id, first.rows), last))
+    if context.is_quorum_mixed():
+        search = InSyncSearch(lambda: context.image, broker_id, context.partitions_per_slice)
+        return _in_steps(_taken_from, broker_id, chain(search.led(), search.followed()), last, context)
+    return BrokerChange(Records(_taken_from(context, broker_id, first.led), last), broker_id)
+
+
+# --- all slices in one operation, for a mixed quorum --------------------------------------------------------
+
+
+def _in_steps(
+    rule: _SliceRule, broker_id: int, slices: Iterator[Slice], last: Sequence[AnyDataRecord], context: Context
+) -> BrokerChange:
+    """Changes one slice in each step, and writes `last` after them.
+
+    The slices may come from the image of the first step, because no other operation runs before the last one.
+    """
+    rows = next(slices, None)
+    if rows is None:
+        return BrokerChange(last)
+    next_step = partial(_in_steps, rule, broker_id, slices, last)
+    return BrokerChange(rule(context, broker_id, rows), next_step=next_step)
+
+
+def _lead_in_steps(broker: BrokerRegistration, context: Context) -> BrokerChange:
+    """Elects a broker that was just unfenced. The other order could leave a fenced leader, so Kafka has this one."""
+    stages = find_partitions(lambda: context.image, broker.id, context.partitions_per_slice)
+    return _in_steps(
+        lambda step, _, rows: _given_to(step, broker, rows), broker.id, stages.others, (), context
+    )
 
 
 # --- finding the further slices -----------------------------------------------------------------------------

@@ -19,7 +19,10 @@ uncleanly.
 """
 
 from collections.abc import Iterable
+from functools import partial
 from uuid import UUID
+
+import attrs
 
 from quorate.controller.handlers import isr, recovery
 from quorate.controller.handlers.context import Context
@@ -95,6 +98,15 @@ def register_broker(
     former = isr.NO_CHANGE if same_process else _former_process_removed(context, request, known)
     if former is None:
         return _not_yet(context, request.broker_id)
+    return isr.conclude(context, former, partial(_registered, request, warning))
+
+
+def _registered(
+    request: BrokerRegistrationRequest, warning: str | None, context: Context, former: isr.BrokerChange
+) -> ControllerResult[BrokerRegistrationResponse]:
+    """Writes the registration after the last changes for the former process."""
+    known = context.broker(request.broker_id)
+    same_process = known is not None and known.incarnation_id == request.incarnation_id
     # After the partition changes: the epoch follows from the offset of the registration record.
     new_epoch = recovery.broker_epoch_at(context.image, context.next_offset + len(former.records))
     epoch = known.epoch if same_process and known is not None else new_epoch
@@ -168,13 +180,11 @@ def unregister_broker(
         reject(
             ErrorCode.broker_id_not_registered, f"Broker ID {request.broker_id} is not currently registered."
         )
-    change = isr.unregister(context, known)
-    return ControllerResult(
-        Records(change.records, given_up),
-        UnregisterBrokerResponse(),
-        atomic=False,
-        more_partitions_of=change.more_partitions_of,
-    )
+
+    def finish(_context: Context, last: isr.BrokerChange) -> ControllerResult[UnregisterBrokerResponse]:
+        return attrs.evolve(last, records=Records(last.records, given_up)).result(UnregisterBrokerResponse())
+
+    return isr.conclude(context, isr.unregister(context, known), finish)
 
 
 def _check_cluster(context: Context, request: BrokerRegistrationRequest) -> None:

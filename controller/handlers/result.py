@@ -4,7 +4,7 @@ A handler changes no state. It makes the records for a request from an image; ac
 then replay the same records (KIP-631).
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Generic, NoReturn, TypeAlias, TypeVar
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -81,10 +81,16 @@ class ControllerResult(Generic[Response]):
     """A broker with more partitions than one operation checks; `isr.continue_change` changes the others."""
     unclean_broker: int | None = None
     """A broker that may register only after `isr.remove_unclean_replicas` has changed all of its partitions."""
+    next_step: "Step | None" = None
+    """The operation goes on with this step, before any other writes. The response is that of its last step."""
     warning: str | None = None
     """A warning for the log about a successful operation."""
     lowers_min_isr: bool = False
     """Writes need fewer replicas from now on, although nobody asked for that."""
+
+
+Step: TypeAlias = Callable[[Any], ControllerResult[Any]]
+"""A further part of an operation. It takes a `Context` whose image has the records of the parts before it."""
 
 
 class TooLarge(RequestRejected):

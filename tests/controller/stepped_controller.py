@@ -36,8 +36,10 @@ from quorate.metadata.protocol.configs import (
 )
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.metadata.raft.core.voters import NO_VOTERS, VoterHistory
 from quorate.metadata.records import AnyDataRecord, LeaderChangeRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.server.voter_kinds import NO_FETCHERS, Fetchers
 from tests.controller.cluster_state import CLUSTER_ID, config, directory, incarnation
 
 NODE = NodeId(3000)
@@ -63,6 +65,8 @@ class SteppedController:
     config: ControllerConfig = attrs.Factory(config)
     policies: Policies = NO_POLICIES
     limits: EngineLimits = DEFAULT_LIMITS
+    voters: VoterHistory = NO_VOTERS
+    fetchers: Fetchers = NO_FETCHERS
     now_ms: int = 1_000
     log: list[RecordBatch] = attrs.Factory(list)
     committed: int = 0
@@ -122,7 +126,7 @@ class SteppedController:
         return self.step(BecameActive(self.log[-1].epoch, self.log_end))
 
     def turn(self) -> ControllerEffects:
-        return self.step(Turn(self.log_end, wall_ms=77))
+        return self.step(Turn(self.log_end, wall_ms=77, voters=self.voters, fetchers=lambda: self.fetchers))
 
     def commit(self, count: int | None = None) -> ControllerEffects:
         """Commits all that was appended, or the next `count` batches."""

@@ -1,0 +1,63 @@
+"""Tells the voters of Apache Kafka from those of Quorate, and so whether a quorum is *mixed* (pure).
+
+The form in which a replica fetches is the best evidence, because it belongs to one directory. A registration belongs
+to a node id, so it describes a replaced voter until the new one has registered.
+"""
+
+import enum
+from collections.abc import Mapping
+from typing import Final
+
+import attrs
+
+from quorate.metadata.ids import NodeId, ReplicaKey
+from quorate.metadata.image.cluster import ClusterImage
+from quorate.metadata.raft.core.voters import VoterSet
+
+
+class VoterKind(enum.Enum):
+    QUORATE = enum.auto()
+    KAFKA = enum.auto()
+    UNKNOWN = enum.auto()
+    """It has neither registered, nor fetched from this leader."""
+
+
+@attrs.frozen(kw_only=True)
+class Fetchers:
+    """What a leader has seen of the replicas that fetch from it."""
+
+    in_kafkas_form: frozenset[ReplicaKey] = frozenset()
+    in_any_form: frozenset[ReplicaKey] = frozenset()
+    joining: frozenset[NodeId] = frozenset()
+    """Controllers of Kafka that may become voters at any moment, because a request to add them is under way."""
+
+
+NO_FETCHERS: Final = Fetchers()
+
+
+def voter_kinds(
+    own_id: NodeId, voters: VoterSet, cluster: ClusterImage, fetchers: Fetchers
+) -> dict[NodeId, VoterKind]:
+    """Returns the kind of each voter, and of each controller that is joining them."""
+    registered = cluster.registered_controllers
+    kafkas = {key.id for key in fetchers.in_kafkas_form if voters.contains(key)}
+    fetching = {key.id for key in fetchers.in_any_form if voters.contains(key)}
+
+    def kind_of(voter_id: NodeId) -> VoterKind:
+        if voter_id == own_id:
+            return VoterKind.QUORATE
+        if voter_id in kafkas:
+            return VoterKind.KAFKA
+        if voter_id in fetching:
+            return VoterKind.QUORATE
+        if voter_id not in registered:
+            return VoterKind.UNKNOWN
+        return VoterKind.QUORATE if registered[voter_id].is_quorate else VoterKind.KAFKA
+
+    kinds = {voter_id: kind_of(voter_id) for voter_id in voters.ids}
+    return kinds | dict.fromkeys(fetchers.joining, VoterKind.KAFKA)
+
+
+def is_mixed(kinds: Mapping[NodeId, VoterKind]) -> bool:
+    """Tells whether the next leader may be Kafka's. An unknown voter counts, because caution only costs speed."""
+    return any(kind is not VoterKind.QUORATE for kind in kinds.values())
