@@ -113,7 +113,8 @@ class RecordedKafka:
 
     def _quorum(self):
         voters = tuple(
-            raft.ReplicaState(replica_id=one, log_end_offset=self.end.offset) for one in self.voter_ids
+            raft.DescribeQuorumReplicaState(replica_id=one, log_end_offset=self.end.offset)
+            for one in self.voter_ids
         )
         partition = raft.DescribeQuorumResponsePartitionData(
             partition_index=0,

@@ -156,20 +156,6 @@ async def test_after_a_recovery_kafkas_brokers_still_know_the_cluster_by_its_id(
         assert served.node.received[-1][1] == "other"
 
 
-async def test_a_voters_fetch_in_kafkas_form_is_rejected(tmp_path: Any) -> None:
-    """The high watermark would count bytes on its disk that are not ours."""
-    as_voter = attrs.evolve(asking(), replica_state=wire.FetchReplicaState(replica_id=KEYS[2].id))
-    partition = attrs.evolve(
-        as_voter.topics[0].partitions[0],
-        replica_directory_id=KEYS[2].directory_id,  # type: ignore[arg-type]
-    )
-    topic = wire.FetchTopic(topic_id=METADATA_TOPIC_ID, partitions=(partition,))
-    async with serving(tmp_path) as served:
-        sent = served.send(attrs.evolve(as_voter, topics=(topic,)))
-        assert served.node.received == []
-        assert sent.answer.error_code is ErrorCode.unknown_topic_id
-
-
 async def test_a_malformed_fetch_gets_an_error_and_keeps_its_connection(tmp_path: Any) -> None:
     async with serving(tmp_path) as served:
         sent = served.send(attrs.evolve(asking(), topics=asking().topics * 2))
@@ -205,6 +191,30 @@ async def test_a_large_response_is_cut_and_converted_in_slices(
 
     assert records_in(sent) == sent_records
     assert turns >= sent_records // 110
+
+
+async def test_the_response_to_a_voter_is_converted_before_those_to_brokers(tmp_path: Any) -> None:
+    """A commit waits for the voter."""
+    log = long_log(RECORDS_PER_RESPONSE, 3)
+    (topic,) = asking().topics
+    partition = attrs.evolve(
+        topic.partitions[0],
+        fetch_offset=log.batches[2].base_offset,
+        replica_directory_id=KEYS[2].directory_id,
+    )
+    voter = wire.FetchReplicaState(replica_id=KEYS[2].id)
+    async with serving(tmp_path) as served:
+        to_brokers = [fetch_from(served, log, 0), fetch_from(served, log, 1)]
+        to_voter = served.send(
+            attrs.evolve(
+                asking(), replica_state=voter, topics=(attrs.evolve(topic, partitions=(partition,)),)
+            )
+        )
+        served.reply(attrs.evolve(log, batches=log.batches[2:]))
+        await to_voter.answered.wait()
+
+        assert records_in(to_voter) == RECORDS_PER_RESPONSE
+        assert [sent.frames for sent in to_brokers] == [[], []]
 
 
 async def test_a_repeated_fetch_is_served_from_the_cache(tmp_path: Any) -> None:
