@@ -69,7 +69,7 @@ FromOption = Annotated[
 ]
 
 
-@attrs.frozen(kw_only=True)
+@attrs.define(kw_only=True)
 class _RecordFilter:
     """Which records are shown."""
 
@@ -77,17 +77,31 @@ class _RecordFilter:
     last: int | None = None
     types: frozenset[str] = frozenset()
     no_ops: bool = True
+    _reported: set[str] = attrs.field(factory=set, init=False)
 
     def of(self, batch: RecordBatch) -> Iterator[tuple[int, AnyRecord]]:
         if batch.end_offset <= self.first or (self.last is not None and batch.base_offset > self.last):
             return
-        for offset, record in enumerate(batch.records(), batch.base_offset):
+        for offset, record in enumerate(self._decode(batch), batch.base_offset):
             if offset < self.first or (self.last is not None and offset > self.last):
                 continue
             if isinstance(record, NoOpRecord) and not self.no_ops:
                 continue
             if not self.types or type_name(record) in self.types or kind_name(record) in self.types:
                 yield offset, record
+
+    def _decode(self, batch: RecordBatch) -> tuple[AnyRecord, ...]:
+        """Reports a batch of Kafka with an unknown record once. A standby stores the log beyond such a batch."""
+        try:
+            return batch.records()
+        except MalformedRecord as error:
+            if not batch.wraps_kafka_batch:
+                raise
+            note = f"Left out {plural(batch.record_count, 'record')} that this release cannot read: {error}\n"
+            if note not in self._reported:
+                self._reported.add(note)
+                sys.stderr.write(note)
+            return ()
 
 
 # --- dump
@@ -242,7 +256,7 @@ def verify(
                 raise
             bad.append(path)
             failure = translate(error)
-            verdict = "NOT VERIFIED" if isinstance(error, KeptChanging) else "DAMAGED"
+            verdict = "NOT VERIFIED" if isinstance(error, KeptChanging | MalformedRecord) else "DAMAGED"
             printer.line(
                 {"directory": str(path), "error": failure.document()},
                 f"{path}: {verdict}\n{failure.text()}\n",
@@ -344,7 +358,7 @@ def _divergence_lines(
     for path, tail in ((left, divergence.left), (right, divergence.right)):
         yield f"{path}: {tail.text()}"
         yield from (record_line(offset, record, reveal=reveal) for offset, _, record in tail.shown)
-        if tail.count > len(tail.shown):
+        if tail.shown and tail.count > len(tail.shown):
             yield f"  … and {tail.count - len(tail.shown)} more (`quorate log dump --from {tail.shown[-1][0] + 1}`)"
 
 

@@ -156,12 +156,25 @@ def _read_with_fallback(
 
 
 def _warnings(state: ReadState) -> list[str]:
-    unconfirmed = "no majority of the voters has confirmed this backup, so it may lack acknowledged writes"
-    return [*state.damage, *([] if state.leader_confirmed else [unconfirmed])]
+    warnings = list(state.damage)
+    if not state.leader_confirmed:
+        warnings.append(
+            "no majority of the voters has confirmed this backup, so it may lack acknowledged writes"
+        )
+    if state.may_have_uncommitted:
+        warnings.append(
+            "a directory does not show what is committed, so the last records of this backup may not be"
+        )
+    return warnings
 
 
 def _document(path: pathlib.Path, backup: Backup | TreeBackup) -> dict[str, Any]:
-    return {"file": str(path), **backup.document(), "leader_confirmed": backup.leader_confirmed}
+    return {
+        "file": str(path),
+        **backup.document(),
+        "leader_confirmed": backup.leader_confirmed,
+        "may_have_uncommitted": backup.may_have_uncommitted,
+    }
 
 
 @app.command("verify")

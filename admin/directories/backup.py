@@ -70,18 +70,28 @@ def write_backup(
     image: MetadataImage,
     voters: VotersRecord | None,
     leader_confirmed: bool | None = None,
+    *,
+    may_have_uncommitted: bool = False,
 ) -> Backup:
     """Writes the backup of an image, reads it again, and compares.
 
     Raises:
         Refused: the file exists, or the written file differs from the image.
     """
-    write_backup_file(path, backup_bytes(cluster_id, image, voters, leader_confirmed))
+    content = backup_bytes(
+        cluster_id, image, voters, leader_confirmed, may_have_uncommitted=may_have_uncommitted
+    )
+    write_backup_file(path, content)
     return read_backup(path)
 
 
 def backup_bytes(
-    cluster_id: str, image: MetadataImage, voters: VotersRecord | None, leader_confirmed: bool | None = None
+    cluster_id: str,
+    image: MetadataImage,
+    voters: VotersRecord | None,
+    leader_confirmed: bool | None = None,
+    *,
+    may_have_uncommitted: bool = False,
 ) -> bytes:
     """The content of a backup file."""
     snapshot_id = OffsetAndEpoch(Offset(image.offset + 1), Epoch(image.provenance.epoch))
@@ -91,6 +101,7 @@ def backup_bytes(
         sealed(snapshot_id, image, voters),
         digest(image).hex(),
         leader_confirmed=leader_confirmed,
+        may_have_uncommitted=may_have_uncommitted,
     )
 
 

@@ -6,7 +6,7 @@ A backup is a line of JSON that describes it, followed by a snapshot in format 1
 
 That of an ensemble also has `"state": "zookeeper"`. The SHA-256 is that of the snapshot's bytes. The snapshot's footer
 has another checksum, and the digest is that of the replayed records. A backup is valid if all three match.
-`"leader_confirmed"` is optional, and releases before 0.4.0 ignore it.
+`"leader_confirmed"` and `"may_have_uncommitted"` are optional, and releases before 0.4.0 ignore them.
 """
 
 import contextlib
@@ -30,6 +30,7 @@ _FORMAT: Final = 1
 _HEAD: Final = "quorate_backup"
 _STATE: Final = "state"
 _CONFIRMED: Final = "leader_confirmed"
+_UNCOMMITTED: Final = "may_have_uncommitted"
 _OF_ENSEMBLE: Final = "zookeeper"
 _MAX_HEAD_BYTES: Final = 64 * 1024
 
@@ -45,13 +46,18 @@ class BackupHeader:
     is_of_ensemble: bool
     leader_confirmed: bool | None = None
     """Whether it has every write that was acknowledged before it began. None: the file does not say."""
+    may_have_uncommitted: bool = False
+    """Whether it was read from a log whose last records the quorum may have dropped."""
 
     def confirmation_lines(self) -> list[str]:
         if self.leader_confirmed is None:
             return []
         if self.leader_confirmed:
             return ["Leader        confirmed by a majority"]
-        return ["Leader        NOT CONFIRMED: acknowledged writes may be missing"]
+        lines = ["Leader        NOT CONFIRMED: acknowledged writes may be missing"]
+        if self.may_have_uncommitted:
+            lines.append("Last records  MAY BE UNCOMMITTED: it may have writes that never took effect")
+        return lines
 
 
 @attrs.frozen(kw_only=True)
@@ -71,6 +77,7 @@ def backup_content(
     *,
     is_of_ensemble: bool = False,
     leader_confirmed: bool | None = None,
+    may_have_uncommitted: bool = False,
 ) -> bytes:
     pieces, sha256 = [batch.data for batch in batches], hashlib.sha256()
     for piece in pieces:
@@ -83,6 +90,7 @@ def backup_content(
         "image_digest": digest,
         **({_STATE: _OF_ENSEMBLE} if is_of_ensemble else {}),
         **({} if leader_confirmed is None else {_CONFIRMED: leader_confirmed}),
+        **({_UNCOMMITTED: True} if may_have_uncommitted else {}),
     }
     return b"".join([json.dumps(head).encode(), b"\n", *pieces])
 
@@ -162,6 +170,7 @@ def _parse_header(path: pathlib.Path, line: bytes) -> BackupHeader:
         image_digest=digest,
         is_of_ensemble=head.get(_STATE) == _OF_ENSEMBLE,
         leader_confirmed=head[_CONFIRMED] is True if _CONFIRMED in head else None,
+        may_have_uncommitted=head.get(_UNCOMMITTED) is True,
     )
 
 

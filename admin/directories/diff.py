@@ -22,10 +22,12 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.recovery import RecoveryReport
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.records.kafka_format import decoded, encode_batch
 from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
 
 FIRST_SHOWN: Final = 20
+_UNKNOWN: Final = "UNKNOWN_RECORD"
 
 
 @attrs.define(kw_only=True)
@@ -47,7 +49,12 @@ class Tail:
     def add(self, batch: RecordBatch) -> None:
         if batch.epoch not in self.epochs:
             self.epochs = (*self.epochs, batch.epoch)
-        for offset, record in enumerate(batch.records(), batch.base_offset):
+        try:
+            records = batch.records()
+        except MalformedRecord:  # a standby copies what it cannot replay
+            self.types[_UNKNOWN] = self.types.get(_UNKNOWN, 0) + batch.record_count
+            return
+        for offset, record in enumerate(records, batch.base_offset):
             name = kind_name(record)
             self.types[name] = self.types.get(name, 0) + 1
             if len(self.shown) < FIRST_SHOWN:
@@ -153,7 +160,10 @@ def _equal(one: RecordBatch, other: RecordBatch) -> bool:
     if in_kafkas_form(one) == in_kafkas_form(other):
         return True
     # A batch that was imported from Kafka has the same records, but Kafka may have framed them differently.
-    return encode_batch(decoded(one)) == encode_batch(decoded(other))
+    try:
+        return encode_batch(decoded(one)) == encode_batch(decoded(other))
+    except MalformedRecord:
+        return False
 
 
 def _batches(directory: pathlib.Path, log: RecoveryReport, start: Offset) -> Iterator[RecordBatch]:

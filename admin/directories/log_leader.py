@@ -74,9 +74,14 @@ class Leader:
         return len(agreed) >= majority
 
     async def _is_in_epoch(self, voter: Address) -> bool:
-        """Every replica, Kafka's too, checks the epoch of a Fetch before it checks whether it leads."""
+        """Every replica, Kafka's too, checks the epoch of a Fetch before it checks whether it leads.
+
+        In a mixed quorum a voter may be of another kind than its leader, and Kafka's knows only its own topic.
+        """
         try:
-            response = await attrs.evolve(self, address=voter)._fetch(LOG_START, max_bytes=1)
+            versions = await _call(self.session, voter, API_VERSIONS)
+            asked = attrs.evolve(self, address=voter, is_kafka=versions.is_from_kafkas_controller)
+            response = await asked._fetch(LOG_START, max_bytes=1)
         except (NoResponse, CallFailed, RequestRejected, Refused, RemoteProtocolError):
             return False
         is_accepted = response.error in (ErrorCode.none, ErrorCode.not_leader_or_follower)

@@ -81,6 +81,8 @@ class Salvage:
     """One sentence for each damaged file."""
     cut_short: str | None
     """Says which records the node had beyond the usable log. None: the damage has cost nothing."""
+    unknown_record: str | None = None
+    """Names the intact batch of Kafka at which the usable log ends, because this release cannot decode it."""
 
     @property
     def is_member(self) -> bool:
@@ -88,6 +90,14 @@ class Salvage:
 
     def check_complete(self) -> None:
         """Raises: StorageRefused: the log is cut short."""
+        if self.unknown_record is not None:
+            raise StorageRefused(
+                "This release cannot replay the newest records of this log",
+                where=self.files.path,
+                why=f"the log is intact, but Kafka's controllers have written an unknown record: {self.unknown_record}",
+                remedy="use a later release of Quorate. To continue without the records from there on, name this\n"
+                "directory in --from of `quorate storage recover`",
+            )
         if self.cut_short is not None:
             raise StorageRefused(
                 "The newest records of this log are lost",
@@ -200,6 +210,7 @@ def _salvage(directory: pathlib.Path) -> Salvage:
         known_epoch=max(walk.known_epoch, election.epoch if election else Epoch(0)),
         damage=tuple(f"{name} is damaged: {why}" for name, why in damage.items()),
         cut_short=walk.cut_short(),
+        unknown_record=walk.unknown_record,
     )
     if found.cut_short is not None and not log.end.offset:
         raise StorageRefused(
@@ -338,6 +349,7 @@ class _Walk:
         self._damage = damage
         self._flushed_to = flushed_to
         self.history = history
+        self.unknown_record: str | None = None
         self.known_epoch = max(id.epoch for id in (LOG_START, *files.snapshots))
         self._start = snapshot.offset
         """The log has no gap from here to `_end`."""
@@ -379,7 +391,8 @@ class _Walk:
             self.known_epoch = max(self.known_epoch, batch.epoch)
         if self._is_replaced:
             return
-        if (why := self._why_unusable(batch)) is not None:
+        why = self._why_misplaced(batch) or self._decode(batch)
+        if why is not None:
             if not self._breaks:
                 self._break_at(piece, why)
             return
@@ -401,16 +414,22 @@ class _Walk:
         """Kafka's checksum leaves out the epoch. But a real new epoch begins with a control batch."""
         return batch.is_control or not self._files.is_kafka
 
-    def _why_unusable(self, batch: RecordBatch) -> str | None:
+    def _why_misplaced(self, batch: RecordBatch) -> str | None:
         end = self._end
         if batch.base_offset != end.offset:
             return f"offset {batch.base_offset} is where offset {end.offset} was expected"
         if batch.epoch < end.epoch or (batch.epoch > end.epoch and not self._has_reliable_epoch(batch)):
             return f"a batch of epoch {batch.epoch} follows epoch {end.epoch} without an election"
+        return None
+
+    def _decode(self, batch: RecordBatch) -> str | None:
+        """Returns why the records cannot be decoded, and notes that the log is then cut short."""
         try:
             batch.records()
         except MalformedRecord as error:
             self._flushed_to = max(self._flushed_to, batch.end_offset)  # it is whole, so it is no torn write
+            if batch.wraps_kafka_batch:
+                self.unknown_record = str(error)
             return f"the batch is intact, but a later release may have written it: {error}"
         return None
 

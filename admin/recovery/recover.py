@@ -50,7 +50,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.image.writer import digest
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import ClientSecurity, Failure
+from quorate.metadata.network.connection import ClientSecurity, Failure, FailureKind
 from quorate.metadata.raft.core.recovery_ids import first_epoch
 from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.raft.log.directory import DirectoryInfo
@@ -175,11 +175,13 @@ class Comparison:
     topics: TopicChanges
     problem: StorageRefused | None = None
     """Why the topics of the other log are unknown."""
+    is_kafkas_quorum: bool = False
+    """Whether one of Kafka's controllers may have led last. It sends uncommitted records to brokers too."""
 
     @property
     def acknowledged(self) -> bool:
-        """Whether all records of the other log are committed: a broker only has committed records."""
-        return not self.other.is_controller
+        """Whether all records of the other log are committed: Quorate's leader sends a broker only those."""
+        return not self.other.is_controller and not self.is_kafkas_quorum
 
     def document(self) -> dict[str, Any]:
         divergence = self.divergence
@@ -213,6 +215,18 @@ class Choice:
     def stray(self) -> dict[str, str]:
         """Topic id -> name: lost topics whose data brokers may still have."""
         return {topic_id: name for one in self.comparisons for topic_id, name in one.topics.lost.items()}
+
+    @property
+    def static_voters(self) -> dict[NodeId, Address]:
+        """The registered controllers of a static quorum, whose log names no voters. Empty for any other."""
+        if len(self.info.voters) > 0:
+            return {}
+        controllers = self.image.cluster.registered_controllers.values()
+        return {
+            one.id: Address(one.listeners[0].host, one.listeners[0].port)
+            for one in controllers
+            if one.listeners
+        }
 
     @property
     def data_brokers(self) -> list[BrokerRegistration]:
@@ -421,7 +435,20 @@ def _compare(
     except StorageRefused as problem:
         unknown = TopicChanges(lost={}, back={})
         return Comparison(other=other, divergence=divergence, topics=unknown, problem=problem)
-    return Comparison(other=other, divergence=divergence, topics=topic_changes(image, replaced))
+    return Comparison(
+        other=other,
+        divergence=divergence,
+        topics=topic_changes(image, replaced),
+        is_kafkas_quorum=other.is_kafka and bool(kafkas_voters(replaced, found.info.voters)),
+    )
+
+
+def kafkas_voters(image: MetadataImage, voters: VoterSet) -> list[NodeId]:
+    """Returns the voters that have registered without Quorate's mark. A static quorum's log names no voters."""
+    registered = image.cluster.registered_controllers.values()
+    return sorted(
+        one.id for one in registered if not one.is_quorate and (one.id in voters.ids or len(voters) == 0)
+    )
 
 
 def missing_paths(shown: Sequence[GivenDirectory]) -> list[str]:
@@ -445,15 +472,16 @@ def check_all_stopped(shown: Sequence[GivenDirectory]) -> None:
             )
 
 
-def check_no_voter_responds(shown: Sequence[GivenDirectory], security: ClientSecurity) -> None:
+def check_no_voter_responds(choice: Choice, security: ClientSecurity) -> None:
     """Tries to reach every voter of these logs at its address.
 
     Raises:
         Refused: a voter of this cluster responds: there may be a quorum.
     """
-    cluster_id = next(one.info.meta.cluster_id for one in shown if one.info is not None)
+    shown = choice.shown
+    cluster_id = choice.info.meta.cluster_id
     voters = voters_of(shown)
-    addresses = {
+    addresses = choice.static_voters | {
         node_id: Address(found.host, found.port)
         for node_id in voters.ids
         if (found := voters.endpoint(node_id)) is not None and found != NO_ENDPOINT
@@ -464,6 +492,7 @@ def check_no_voter_responds(shown: Sequence[GivenDirectory], security: ClientSec
         {node_id: (address, IDENTITY_REQUEST) for node_id, address in addresses.items()},
         request_options,
     )
+    _check_no_kafka_controller(responses, addresses)
     check_no_unidentified_process(responses, addresses)
     alive = {
         node_id: response
@@ -495,6 +524,23 @@ def running_controllers(servers: Sequence[Address], cluster_id: str) -> list[Add
         for number, response in responses.items()
         if failure_text(response) is None and response.cluster_id == cluster_id
     ]
+
+
+def _check_no_kafka_controller(responses: Mapping[NodeId, Any], addresses: Mapping[NodeId, Address]) -> None:
+    """Kafka's controllers are the only nodes that do not offer the request for their identity."""
+    running = [
+        node_id
+        for node_id, response in responses.items()
+        if isinstance(response, Failure) and response.kind is FailureKind.UNSUPPORTED_VERSION
+    ]
+    if running:
+        raise Refused(
+            "One of Apache Kafka's controllers is running at the address of a voter.",
+            where=", ".join(str(addresses[node_id]) for node_id in running),
+            why="it may still be a part of a quorum, and two quorums would then serve the cluster",
+            remedy="if you can start a majority of the voters, do so: nothing is lost.\n"
+            "Otherwise stop all controllers first",
+        )
 
 
 def check_no_unidentified_process(

@@ -65,7 +65,7 @@ def beginning_of(choice: Choice, disks: Disks | None, now_ms: int) -> Beginning:
     """A recovery holds nobody back, but only inventories lift the hold of an earlier restore."""
     image = choice.image
     is_held = holds_kafka_brokers(image)
-    former_voters = len(choice.info.voters)
+    former_voters = len(choice.info.voters) or len(choice.static_voters)
     if is_held and image.recovery_state is not None:
         former_voters = max(former_voters, image.recovery_state.former_voters)
     return begin(

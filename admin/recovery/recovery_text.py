@@ -130,6 +130,11 @@ def _missing_voters(choice: Choice) -> list[NodeId]:
 def _unknown_loss(choice: Choice) -> list[str]:
     """The unknown losses: voters whose logs were not given may have had more records."""
     voters, missing = choice.info.voters, _missing_voters(choice)
+    if len(voters) == 0:
+        return [
+            "The log is of a static quorum, and names no voters. Those whose logs were not given may have other",
+            f"acknowledged records, mainly after offset {choice.info.log.end.offset}. If so, these are lost.",
+        ]
     if not missing:
         return ["All voters' logs were given."]
     names = ", ".join(map(str, missing))

@@ -2,6 +2,9 @@
 
 Safety rule: a backup counts as confirmed only if a majority of the voters was still in its leader's epoch after the
 command began. Otherwise: the leader is cut off, its successor acknowledges a write, and the backup lacks that write.
+
+A directory does not record its high watermark, and a leader sends its uncommitted records to voters; Kafka's also sends
+them to observers. A backup keeps that tail, which may have the last acknowledged writes, and says that it is uncertain.
 """
 
 import contextlib
@@ -25,6 +28,7 @@ from quorate.metadata.ids import ReplicaKey
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
 from quorate.metadata.raft.log.history import quorum_records
+from quorate.metadata.raft.log.layout import BOOTSTRAP
 from quorate.metadata.records.batch import RecordBatch
 
 _CONFIRM_WITHIN_MS: Final = 10_000
@@ -40,6 +44,7 @@ class ReadState:
     builder: ImageBuilder | TreeBuilder
     voters: VoterSet
     leader_confirmed: bool
+    may_have_uncommitted: bool = False
     damage: tuple[str, ...] = ()
 
     def write(self, path: pathlib.Path) -> Backup | TreeBackup:
@@ -47,7 +52,14 @@ class ReadState:
         if isinstance(self.builder, TreeBuilder):
             return write_tree_backup(path, self.cluster_id, self.builder, self.leader_confirmed)
         voters = self.voters.record() if len(self.voters) else None
-        return write_backup(path, self.cluster_id, self.builder.image(), voters, self.leader_confirmed)
+        return write_backup(
+            path,
+            self.cluster_id,
+            self.builder.image(),
+            voters,
+            self.leader_confirmed,
+            may_have_uncommitted=self.may_have_uncommitted,
+        )
 
 
 def read_directory(directory: pathlib.Path, cluster_id: str | None) -> ReadState:
@@ -73,11 +85,15 @@ def read_directory(directory: pathlib.Path, cluster_id: str | None) -> ReadState
         raise cluster_unknown(directory)
     is_voter = info.voters.contains(ReplicaKey(info.meta.node_id, info.meta.directory_id))
     is_own_majority = is_voter and len(info.voters) == 1
+    gets_uncommitted = (
+        found.files.is_kafka or (directory / BOOTSTRAP).exists()
+    )  # all but a lightweight broker
     return ReadState(
         cluster_id=cluster_id,
         builder=builder,
         voters=info.voters if info.kraft_version else VoterSet.empty(),
         leader_confirmed=is_own_majority and info.process is not None,  # a stopped one may be an old copy
+        may_have_uncommitted=gets_uncommitted and not is_own_majority and not found.is_member,
         damage=found.damage,
     )
 

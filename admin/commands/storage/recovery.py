@@ -146,7 +146,7 @@ def recover_storage(
         """Returns what the operator has not seen yet."""
         recover.check_all_stopped(shown)
         if not (ignore_live_voters or although_voters_answer):
-            recover.check_no_voter_responds(shown, login_from(command_config))
+            recover.check_no_voter_responds(choice, login_from(command_config))
         if yes:
             return report
         confirm(report, f"Create a new quorum from {choice.chosen.directory}?")

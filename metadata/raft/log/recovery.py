@@ -359,6 +359,8 @@ class _Surveyor:
                 offset=end,
                 why=f"a batch of epoch {batch.epoch} follows one of epoch {self._last_epoch}; no leader writes that",
             )
+        if batch.wraps_kafka_batch and not batch.is_control:
+            return  # a standby stores records that it cannot replay, and must still start
         is_checked = self._mode == "read" or batch.base_offset < self._replayed_from + _DECODED_AT_START
         if (is_checked and batch.end_offset > self._replayed_from) or batch.is_control:
             self._check_records(segment, found)
