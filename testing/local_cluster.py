@@ -4,6 +4,7 @@ import contextlib
 import os
 import pathlib
 import ssl
+import sys
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from typing import Any, Final, TypeVar
 
@@ -190,6 +191,10 @@ def _reject_misspelt_keys(option: str, config: Config) -> None:
             raise ClusterError(f"{option} has the unknown key {key}. Did you mean {meant}?")
 
 
+def _announce(sentence: str) -> None:
+    sys.stderr.write(f"{sentence}\n")
+
+
 def _find_kafka(kafka: str | os.PathLike[str], count: int) -> KafkaBrokers:
     if not isinstance(kafka, str | os.PathLike):
         raise TypeError(f'kafka is a release such as "4.4.0", or a directory; not {kafka!r}.')
@@ -198,7 +203,7 @@ def _find_kafka(kafka: str | os.PathLike[str], count: int) -> KafkaBrokers:
         class_path = kafka_distribution.from_home(pathlib.Path(kafka).expanduser())
     else:
         try:
-            class_path = kafka_distribution.from_maven(kafka)
+            class_path = kafka_distribution.from_maven(kafka, _announce)
         except CommandError as error:
             error.remedy = (
                 'kafka= takes a release such as "4.4.0", which needs Maven, or an unpacked distribution'
