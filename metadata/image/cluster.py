@@ -52,12 +52,12 @@ class BrokerRegistration:
 
     @property
     def is_lightweight(self) -> bool:
-        """Whether the broker stores no topic data."""
+        """Tells whether the broker stores no topic data."""
         return LIGHTWEIGHT in self.features
 
     @property
     def is_fully_cordoned(self) -> bool:
-        """Whether every directory is cordoned. The broker then keeps its replicas, but gets no new ones (KIP-1066)."""
+        """Tells whether every directory is cordoned. The broker keeps its replicas, but gets no new ones (KIP-1066)."""
         return bool(self.log_dirs) and set(self.log_dirs) <= set(self.cordoned_log_dirs or ())
 
     def has_online_directory(self, directory: uuid.UUID) -> bool:
@@ -112,7 +112,7 @@ class ClusterImage:
 
     @property
     def has_data(self) -> bool:
-        """Whether any registered broker stores topic data, even if it is offline."""
+        """Tells whether any registered broker stores topic data, even if it is offline."""
         return not all(broker.is_lightweight for broker in self.brokers.values())
 
     def is_active(self, broker_id: int) -> bool:

@@ -46,7 +46,7 @@ class PendingBatch:
     deltas: tuple[MetadataDelta, ...]
     """The changes from the previous batch's image to `image`, in order."""
     transactional: bool = False
-    """Whether it begins, ends or aborts a transaction. Then `take` replays it again, in order to follow that."""
+    """The batch begins, ends or aborts a transaction. Then `take` replays it again, in order to follow that."""
 
 
 @attrs.define
@@ -67,7 +67,7 @@ class CommittedImage:
         self.end = Offset(0)
         """The offset after the last loaded batch."""
         self.has_data = False
-        """Whether a snapshot or a data record is visible."""
+        """It is True once a snapshot or a data record is visible."""
         self._reader = TransactionReader()
         self._transaction: _Transaction | None = None
         self._delta: MetadataDelta | None = None
