@@ -14,6 +14,7 @@ from quorate.controller.handlers import decisions, scans
 from quorate.metadata.image import table
 from quorate.metadata.image import topics as image_topics
 from quorate.metadata.protocol import brokers, configs, features, topics
+from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
 from tests.controller.model.cluster import ALL_TOPICS, MIN_ISR, UNCLEAN, Partition
 from tests.controller.model.deployment import Deployment, Host, directory
@@ -36,10 +37,12 @@ def small_pages(seed: int):
         yield
 
 
-def run(seed: int, marks: Counter | None = None, say: Callable = lambda *_: None) -> None:
-    """Raises: AssertionError: a law is broken, or the controllers differ."""
+def run(seed: int, marks: Counter | None = None, say: Callable = lambda *_: None) -> list[RecordBatch]:
+    """Runs a history, and returns its log. Raises: AssertionError: a law is broken, or the controllers differ."""
     with small_pages(seed):
-        History(seed, Counter() if marks is None else marks, say).run()
+        history = History(seed, Counter() if marks is None else marks, say)
+        history.run()
+    return history.deployment.quorum.committed_log
 
 
 class History:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from quorate.controller.engine.events import SnapshotLoaded
 from quorate.controller.engine.limits import EngineLimits
 from quorate.metadata.image.writer import packed_snapshot_records
+from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import LOG_BATCH, BatchLimit
 from tests.controller.cluster_state import config
 from tests.controller.stepped_controller import SteppedController
@@ -45,6 +46,10 @@ class Quorum:
     def offset(self) -> int:
         """Of the last committed record."""
         return self._node.controller.committed_end - 1
+
+    @property
+    def committed_log(self) -> list[RecordBatch]:
+        return self._node.log[: self._node.committed]
 
     @property
     def uncommitted_batches(self) -> int:

@@ -5,19 +5,24 @@
     kills     three controllers; the active one is killed every eight seconds
     whole     every class in parts/whole.txt
 
-Exit code: 0 if every result is as expectations.toml says, 1 if not, 2 if there is no verdict.
+With --replay, Kafka's controller then replays the logs that our controllers wrote in these tests.
+
+Exit code: 0 if every result is as expectations.toml says and no replay has a fault, 1 if not,
+2 if there is no verdict.
 """
 
 import argparse
 import contextlib
 import pathlib
 import re
+import shutil
 import signal
 import sys
 import tempfile
 from collections.abc import Sequence
 from typing import Final
 
+from tests.e2e.kafka_replay import judge, saved_logs
 from tests.e2e.kafka_suites import verdicts
 from tests.e2e.kafka_suites.runner import Runner, methods_of, say
 from tests.e2e.kafka_suites.worker import CannotRunError, Worker, java_command
@@ -34,7 +39,9 @@ def _parser() -> argparse.ArgumentParser:
     add = parser.add_argument
     add("part", choices=verdicts.PARTS)
     add("--directory", type=pathlib.Path, help="for results and logs; a run that is there is continued")
-    add("--control", action="store_true", help="keep Kafka's own controller")
+    controllers = parser.add_mutually_exclusive_group().add_argument
+    controllers("--control", action="store_true", help="keep Kafka's own controller")
+    controllers("--replay", action="store_true", help="replay our controllers' logs with Kafka's")
     add("--only", type=re.compile, default="", metavar="PATTERN", help="searched in CLASS.METHOD")
     add("--workers", type=int, choices=range(1, 33), default=2, metavar="N", help="JVMs (default 2)")
     add("--tries", type=int, choices=(1, 2, 3), default=1, help="of a method with an unexpected result")
@@ -75,7 +82,18 @@ def _run(arguments: argparse.Namespace) -> int:
         kills = [results[-1].kills for results in tries.values() if results[-1].kills]
         say(f"{sum(kills)} kills of the active controller, in {len(kills)} methods")
         is_good = is_good and bool(kills)
+    if arguments.replay and not _replays(runner.saved):
+        is_good = False
     return 0 if is_good else 1
+
+
+def _replays(saved: pathlib.Path) -> bool:
+    """Has Kafka's controller replay the logs of the saved directories, and returns whether it had no fault."""
+    converted = saved.with_name("in-kafkas-form")
+    shutil.rmtree(converted, ignore_errors=True)
+    for directory in sorted(saved.iterdir()):
+        saved_logs.save_directory(directory, converted)
+    return judge.replay_and_print(converted)
 
 
 def main(words: Sequence[str] | None = None) -> int:

@@ -20,4 +20,4 @@ def test_kafkas_own_tests_pass_on_our_controllers(tmp_path: pathlib.Path) -> Non
         skip(str(error))
 
     # Kafka's tests have fixed timeouts, which a loaded machine can exceed. A wrong decision fails every try.
-    assert main(["gate", "--workers", "1", "--tries", "3", "--directory", str(tmp_path)]) == 0
+    assert main(["gate", "--replay", "--workers", "1", "--tries", "3", "--directory", str(tmp_path)]) == 0
