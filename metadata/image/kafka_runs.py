@@ -1,7 +1,7 @@
 """Batches in Kafka's form, with their partitions converted straight from runs (pure).
 
 `records.kafka_format` defines the format, and the bytes here are the same. It gets every record without a shortcut.
-Making no object for a record makes the fencing of a broker about 1.5 times as fast.
+Making no object for a record makes the fencing of a broker about 1.5 times as fast. `kafka_flats` is the inverse.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -9,6 +9,14 @@ from functools import cache
 from struct import Struct
 from typing import Final, NamedTuple
 
+from quorate.metadata.image.kafka_flats import (
+    ELIGIBLE_TAG,
+    EMPTY_LIST,
+    ISR_TAG,
+    LAST_KNOWN_TAG,
+    LEADER_TAG,
+    SHORT_LIST,
+)
 from quorate.metadata.image.layout import (
     ADDING,
     CHANGE,
@@ -47,20 +55,11 @@ LARGE_BATCH_RECORDS: Final = 64
 _RECENT_BYTES: Final = 3 * 1024 * 1024
 """`RecentBatches` keeps the records of batches that together have at most this size."""
 
-# Kafka writes a list as its length plus one, and then its items. It writes a tagged field as its tag, its size in
-# bytes, and its value. Lengths and sizes are varints, which a `Struct` can write only while they take one byte.
-_SHORT_LIST: Final = 31
-"""A list of so many brokers has a size of 125 bytes. One more would not fit into a varint of one byte."""
-_EMPTY_LIST: Final = 1
 _pack_change_head: Final = Struct(">BBBi16sB").pack
 """It takes the frame's version, the api key, the version, the partition, the topic id and the number of tags."""
 _pack_tagged_number: Final = Struct(">BBi").pack
-_PACK_TAGGED_LIST: Final = [Struct(f">BBB{length}i").pack for length in range(_SHORT_LIST + 1)]
+_PACK_TAGGED_LIST: Final = [Struct(f">BBB{length}i").pack for length in range(SHORT_LIST + 1)]
 """It has a packer for each length of a short list."""
-_ISR_TAG: Final = 0
-_LEADER_TAG: Final = 1
-_ELIGIBLE_TAG: Final = 6
-_LAST_KNOWN_TAG: Final = 7
 _NOTHING_AFTER_LEADER: Final = ((*NO_RARE_CHANGE, None, None), NO_RARE_CHANGE)
 """The fields after the leader are one of these, by version, if a change sets only ISR and leader."""
 
@@ -131,10 +130,10 @@ def _encode_change(flat: FlatChange) -> bytes:
     try:
         if isr is not None:
             length = len(isr)
-            tags = _PACK_TAGGED_LIST[length](_ISR_TAG, 1 + 4 * length, 1 + length, *isr)
+            tags = _PACK_TAGGED_LIST[length](ISR_TAG, 1 + 4 * length, 1 + length, *isr)
             tag_count += 1
         if leader is not None:
-            tags += _pack_tagged_number(_LEADER_TAG, 4, leader)
+            tags += _pack_tagged_number(LEADER_TAG, 4, leader)
             tag_count += 1
         if flat[NEW_REPLICAS:] not in _NOTHING_AFTER_LEADER:
             if flat[NEW_REPLICAS:NEW_ELIGIBLE] != NO_RARE_CHANGE:
@@ -142,7 +141,7 @@ def _encode_change(flat: FlatChange) -> bytes:
             # Then it sets one of the two last lists, so it is of version 2 and has both.
             elr_lists: Sequence[Brokers | None] = flat[NEW_ELIGIBLE:]
             eligible, last_known = elr_lists
-            for tag, brokers in (_ELIGIBLE_TAG, eligible), (_LAST_KNOWN_TAG, last_known):
+            for tag, brokers in (ELIGIBLE_TAG, eligible), (LAST_KNOWN_TAG, last_known):
                 if brokers is not None:
                     length = len(brokers)
                     tags += _PACK_TAGGED_LIST[length](tag, 1 + 4 * length, 1 + length, *brokers)
@@ -163,13 +162,13 @@ def _encode_partition(flat: FlatPartition) -> bytes:
     isr_count = len(isr)
     is_reassigning = flat[REMOVING] or flat[ADDING]
     has_tags = flat[RECOVERY] != RECOVERED or flat[ELIGIBLE:] not in NO_ELR
-    if is_reassigning or has_tags or not isr_count <= replica_count == len(directories) <= _SHORT_LIST:
+    if is_reassigning or has_tags or not isr_count <= replica_count == len(directories) <= SHORT_LIST:
         return encode_record(as_record(flat))
     return _partition_packer(replica_count, isr_count)(
         FRAME_VERSION, PARTITION, flat[VERSION], flat[INDEX], flat[TOPIC_ID],
         1 + replica_count, *replicas,
         1 + isr_count, *isr,
-        _EMPTY_LIST, _EMPTY_LIST,  # removing, adding
+        EMPTY_LIST, EMPTY_LIST,  # removing, adding
         flat[LEADER], flat[LEADER_EPOCH], flat[PARTITION_EPOCH],
         1 + replica_count, *directories,
     )  # fmt: skip

@@ -48,7 +48,13 @@ from quorate.metadata.memo import Memo, small_entry
 from quorate.metadata.records import RECOVERED, RECOVERING, AnyRecord, PartitionChangeRecord, PartitionRecord
 from quorate.metadata.records.batch import WRAPPED_ENTRIES_AT, RecordBatch
 from quorate.metadata.records.cbor_rows import FORMS
-from quorate.metadata.records.codec import EncodedRecords, array_head, decode_payload, join_payload
+from quorate.metadata.records.codec import (
+    EncodedRecords,
+    MalformedRecord,
+    array_head,
+    decode_payload,
+    join_payload,
+)
 from quorate.metadata.steps import Steps, finish
 from quorate.metadata.values import value_class
 
@@ -233,14 +239,39 @@ def read_in_steps(batch: RecordBatch) -> Steps[Sequence[AnyRecord | Run]]:
 
 
 def _read_kafkas(batch: RecordBatch) -> Steps[list[AnyRecord | Run]]:
-    from quorate.metadata.records.kafka_records import read_entries  # slow, and most processes never need it
-
     records: list[AnyRecord | Run] = []
-    for record in read_entries(batch.data, WRAPPED_ENTRIES_AT, batch.record_count, is_control=False):
-        records.append(record)
-        if len(records) % _KAFKAS_RECORDS_IN_A_STEP == 0:
-            yield
+    try:
+        for record in read_kafka_entries(batch.data, WRAPPED_ENTRIES_AT, range(batch.record_count)):
+            records.append(record)
+            if type(record) is Run or len(records) % _KAFKAS_RECORDS_IN_A_STEP == 0:
+                yield
+    except MalformedRecord as error:
+        raise MalformedRecord(f"the batch at offset {batch.base_offset}: {error}") from error
     return records
+
+
+def read_kafka_entries(data: bytes, position: int, indexes: range) -> Iterator[AnyRecord | Run]:
+    """Decodes these entries of a data batch in Kafka's form, which fill the data from this position to its end.
+
+    Raises:
+        MalformedRecord: an entry cannot be decoded, or bytes are left over.
+    """
+    # These imports are slow, and most processes never need them.
+    from quorate.metadata.image.kafka_flats import decode_flat
+    from quorate.metadata.records.kafka_records import decode_record, read_values
+
+    flats: list[Flat] = []
+    for value in read_values(data, position, indexes):
+        flat = decode_flat(value)
+        if flats and (flat is None or flat[:INDEX] != flats[0][:INDEX] or len(flats) == RUN_RECORDS):
+            yield Run(flats)
+            flats = []
+        if flat is None:
+            yield decode_record(value)
+        else:
+            flats.append(flat)
+    if flats:
+        yield Run(flats)
 
 
 def _read(payload: bytes, record_count: int) -> Steps[list[AnyRecord | Run]]:

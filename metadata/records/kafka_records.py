@@ -56,6 +56,7 @@ _FIXED: Final[Mapping[Scalar, Struct]] = {
 }
 _UUID_BYTES: Final = 16
 _NO_KEY: Final = -1
+_NO_KEY_BYTE: Final = 1
 
 
 class _Reader:
@@ -377,11 +378,73 @@ def read_entries(data: bytes, position: int, count: int, *, is_control: bool) ->
     r = _Reader(data)
     r.at = position
     for index in range(count):
-        yield _read_entry(r, index, is_control)
+        key, value = _read_entry(r, index, is_control)
+        yield cast(AnyRecord, decode_control(key, value)) if is_control else decode_record(value)
     r.finish()
 
 
-def _read_entry(r: _Reader, index: int, is_control: bool) -> AnyRecord:
+def read_values(data: bytes, position: int, indexes: range) -> Iterator[bytes]:
+    """Yields the undecoded values of these entries of a data batch. They fill the data from this position to its end.
+
+    The loop is a shortcut past `_read_entry`, which still gets every entry that is unusual or wrong. See `kafka_flats`.
+
+    Raises:
+        MalformedRecord: an entry is not one of a metadata log, or bytes are left over.
+    """
+    r = _Reader(data)
+    for index in indexes:
+        try:
+            # These varints are signed, so each is twice the number that it stands for.
+            length, body_at = read_varint(data, position)
+            offset_delta, key_at = read_varint(data, body_at + 2)
+            value_size, value_at = read_varint(data, key_at + 1)
+            headers_at = value_at + value_size // 2
+            is_usual = (
+                data[body_at] == data[body_at + 1] == data[headers_at] == 0  # attributes, time delta, headers
+                and data[key_at] == _NO_KEY_BYTE
+                and offset_delta == 2 * index
+                and length == value_size + 2 * (value_at + 1 - body_at)
+                and value_size % 2 == 0
+            )
+            if is_usual:
+                yield data[value_at:headers_at]
+                position = headers_at + 1
+                continue
+        except (IndexError, VarintTooLong):
+            pass
+        r.at = position
+        yield _read_entry(r, index, is_control=False)[1]
+        position = r.at
+    r.at = position
+    r.finish()
+
+
+def count_whole_entries(data: bytes) -> tuple[int, int]:
+    """Returns the number of entries that the data has completely, and the position after them. It reads only lengths.
+
+    Raises:
+        MalformedRecord: a length is impossible.
+    """
+    count = 0
+    position = 0
+    while True:
+        try:
+            length, body_at = read_varint(data, position, LONG_BYTES)
+        except IndexError:
+            return count, position
+        except VarintTooLong as error:
+            raise MalformedRecord(str(error)) from None
+        if signed(length) <= 0:
+            raise MalformedRecord(f"an entry cannot have {signed(length)} bytes")
+        end = body_at + signed(length)
+        if end > len(data):
+            return count, position
+        count += 1
+        position = end
+
+
+def _read_entry(r: _Reader, index: int, is_control: bool) -> tuple[bytes, bytes]:
+    """Returns the key and the value of the next entry."""
     entry = _Reader(r.take(r.zigzag()))
     attributes, time_delta, offset_delta = entry.take(1)[0], entry.zigzag(), entry.zigzag()
     key_size = entry.zigzag()
@@ -391,4 +454,4 @@ def _read_entry(r: _Reader, index: int, is_control: bool) -> AnyRecord:
     entry.finish()
     if attributes or time_delta or headers or offset_delta != index or bool(key) != is_control:
         raise MalformedRecord(f"record {index} of a batch is not one of a metadata log")
-    return cast(AnyRecord, decode_control(key, value)) if is_control else decode_record(value)
+    return key, value

@@ -2,13 +2,16 @@
 
 A batch with a record that this release cannot decode is stored as it is. The node then has the snapshot and reports the
 record, where it would otherwise fetch the same snapshot for ever.
+
+The work for a chunk depends on its own size, and not on that of the batch that it ends. The replica fetches nothing
+meanwhile, and decoding 8 MiB of ACLs at once would outlast its fetch timeout, at every attempt.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from quorate.metadata.ids import OffsetAndEpoch
-from quorate.metadata.image.runs import Run, encode_run, records_and_runs
+from quorate.metadata.image.runs import Run, encode_run, read_kafka_entries
 from quorate.metadata.raft.log.snapshot_format import BadSnapshot, SnapshotComposer
 from quorate.metadata.records import (
     AnyRecord,
@@ -19,10 +22,13 @@ from quorate.metadata.records import (
     kafka_format,
 )
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, CorruptBatch, RecordBatch
-from quorate.metadata.records.codec import MalformedRecord
+from quorate.metadata.records.batching import SNAPSHOT_BATCH, cut_into_batches
+from quorate.metadata.records.codec import EncodedRecords, MalformedRecord
+from quorate.metadata.records.kafka_records import count_whole_entries
 
-_MAX_KAFKA_BATCH_BYTES: Final = 2 * MAX_BATCH_BYTES
-"""Kafka writes batches of half this size at most. No more is buffered."""
+_MAX_KAFKA_BATCH_BYTES: Final = MAX_BATCH_BYTES * 3 // 2
+"""No more is buffered. Kafka writes up to `MAX_BATCH_BYTES`. A record grows by at most half when it is converted, so
+even one of this size fits a stored batch."""
 
 
 def choose_converter(snapshot_id: OffsetAndEpoch, first_chunk: bytes) -> "SnapshotFromKafka | None":
@@ -39,6 +45,34 @@ def header_from_kafka(composer: SnapshotComposer, time_ms: int, records: Sequenc
     )
 
 
+class _ArrivingRecords:
+    """Converts the entries of one data batch as they arrive. The result counts only once the batch's CRC is checked."""
+
+    def __init__(self) -> None:
+        self.count = 0
+        self.position = kafka_format.HEADER_BYTES
+        """The position of the next entry in the batch."""
+        self.parts: list[EncodedRecords] = []
+        self.is_readable = True
+
+    def read(self, arrived: bytes) -> None:
+        """Takes the batch's bytes from `position` on, and converts the entries that are complete."""
+        try:
+            count, end = count_whole_entries(arrived)
+            records = read_kafka_entries(arrived[:end], 0, range(self.count, self.count + count))
+            encoded = (encode_run(record) if isinstance(record, Run) else record for record in records)
+            self.parts += cut_into_batches(encoded, SNAPSHOT_BATCH)
+        except MalformedRecord:
+            self.is_readable = False
+            self.parts.clear()
+            return
+        self.count += count
+        self.position += end
+
+    def are_all_of(self, batch: RecordBatch) -> bool:
+        return self.is_readable and (self.count, self.position) == (batch.record_count, len(batch.data))
+
+
 class SnapshotFromKafka:
     """Implements `fetched_snapshot.SnapshotConverter`."""
 
@@ -46,6 +80,8 @@ class SnapshotFromKafka:
         self._is_damaged = False
         self._id = snapshot_id
         self._buffer = bytearray()
+        """It begins with the batch that is arriving."""
+        self._records = _ArrivingRecords()
         self._next_offset = 0
         self._composer: SnapshotComposer | None = None
         self._has_footer = False
@@ -56,19 +92,22 @@ class SnapshotFromKafka:
             return b""
         self._buffer += chunk
         try:
-            converted = [batch.data for kafkas in self._whole_batches() for batch in self._convert(kafkas)]
+            converted = [batch.data for batch in self._convert_buffer()]
             if self._has_footer and self._buffer:
                 raise BadSnapshot("there is data after the footer")
         except (MalformedRecord, CorruptBatch, BadSnapshot):
             self._is_damaged = True
             self._buffer.clear()
+            self._records = _ArrivingRecords()
             return b"\xff"  # no batch begins so, and thus even a snapshot that has its footer is rejected
         return b"".join(converted)
 
-    def _whole_batches(self) -> Iterator[RecordBatch]:
+    def _convert_buffer(self) -> Iterator[RecordBatch]:
         buffer = self._buffer
         while len(buffer) >= kafka_format.HEADER_BYTES and not self._has_footer:
             size = kafka_format.batch_size(bytes(buffer[: kafka_format.HEADER_BYTES]), _MAX_KAFKA_BATCH_BYTES)
+            if self._records.is_readable:  # a control batch is not, from its first entry on
+                self._records.read(bytes(buffer[self._records.position : size]))
             if size > len(buffer):
                 return
             batch = kafka_format.read_batch(bytes(buffer[:size]))
@@ -78,9 +117,10 @@ class SnapshotFromKafka:
                     f"a batch has offset {batch.base_offset}, but {self._next_offset} was expected"
                 )
             self._next_offset = batch.end_offset
-            yield RecordBatch.wrap(batch)
+            yield from self._convert(batch)
+            self._records = _ArrivingRecords()
 
-    def _convert(self, batch: RecordBatch) -> Sequence[RecordBatch]:
+    def _convert(self, batch: RecordBatch) -> Iterable[RecordBatch]:
         if self._composer is None:
             return [self._header(batch)]
         if batch.is_control:
@@ -88,17 +128,13 @@ class SnapshotFromKafka:
                 raise BadSnapshot("a control batch inside is not the footer")
             self._has_footer = True
             return [self._composer.footer()]
-        try:
-            records = records_and_runs(batch)
-            return [
-                *self._composer.data([encode_run(one) if isinstance(one, Run) else one for one in records])
-            ]
-        except MalformedRecord:
-            return [self._composer.sealed_data(batch)]
+        if self._records.are_all_of(batch):
+            return self._composer.data(self._records.parts)
+        return [self._composer.sealed_data(RecordBatch.wrap(batch))]
 
     def _header(self, batch: RecordBatch) -> RecordBatch:
-        records = batch.records()
-        if not isinstance(records[0], SnapshotHeaderRecord):
+        records = batch.records() if batch.is_control else ()
+        if not records or not isinstance(records[0], SnapshotHeaderRecord):
             raise BadSnapshot("it does not begin with a header")
         time_ms = records[0].last_contained_log_timestamp
         self._composer = SnapshotComposer(self._id, wall_ms=time_ms)

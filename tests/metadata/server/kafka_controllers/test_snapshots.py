@@ -9,7 +9,8 @@ from quorate.metadata.raft.core.effects import SnapshotChunk
 from quorate.metadata.raft.fetched_snapshot import FetchedSnapshot
 from quorate.metadata.raft.log.layout import snapshot_id_of
 from quorate.metadata.raft.log.memory import MemoryLog
-from quorate.metadata.records.batch import CorruptBatch
+from quorate.metadata.records import kafka_records
+from quorate.metadata.records.batch import CorruptBatch, decode_batches
 from quorate.metadata.records.kafka_format import read_batches, seal_entries
 from quorate.metadata.records.kafka_records import encode_entries
 from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
@@ -82,4 +83,29 @@ def test_a_batch_with_an_unknown_record_is_stored_and_served_unchanged_but_not_r
 
     assert unknown in list(snapshot_in_kafkas_form(log.snapshot_records(ID)))
     with pytest.raises(CannotReplay, match="api key 127"):
+        image_of(log)
+
+
+def test_a_large_batch_is_decoded_as_it_arrives_and_stored_only_when_it_is_complete(monkeypatch):
+    decoded = []
+    decode = kafka_records.decode_record
+    monkeypatch.setattr(kafka_records, "decode_record", lambda value: decoded.append(value) or decode(value))
+    large = seal_entries(DATA, 1_000, encode_entries(0, [b"\x01\x14\x00\x00"] * 1_000))
+    converter = choose_converter(ID, HEADER.data)
+    converter.convert(HEADER.data)
+
+    for position in range(0, len(large), 1_200):
+        decoded.clear()
+        stored = converter.convert(large[position : position + 1_200])
+        assert 0 < len(decoded) < 120
+        assert bool(stored) == (position + 1_200 >= len(large))
+    assert sum(batch.record_count for batch in decode_batches(stored)) == 1_000
+
+
+@pytest.mark.parametrize("more", [-1, 1])
+def test_a_batch_with_another_count_than_its_entries_is_not_converted(more):
+    entries = encode_entries(0, [b"\x01\x14\x00\x00"] * (DATA.record_count + more))
+    log = installed(HEADER.data + seal_entries(DATA, DATA.record_count, entries) + FOOTER.data)
+
+    with pytest.raises(CannotReplay):
         image_of(log)
