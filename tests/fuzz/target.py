@@ -15,6 +15,8 @@ NAMES: Final = (
     "snapshot_blocks",
     "log_files",
     "kafka_log",
+    "kafka_batches",
+    "kafka_snapshots",
     "jute",
     "zookeeper_files",
     "properties",

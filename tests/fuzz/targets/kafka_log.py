@@ -2,11 +2,9 @@
 
 import contextlib
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
-
-from crc32c import crc32c
 
 from quorate.admin.directories import kraft_log
 from quorate.admin.directories.offline_log import LogFiles
@@ -17,9 +15,9 @@ from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.records import ControlRecord, kafka_format, kafka_records
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord, encode_payload
-from tests.fuzz.target import SEPARATOR, Parser, Target
+from tests.fuzz.target import Parser, Target
 from tests.fuzz.targets.log_files import records_may_contradict
-from tests.fuzz.targets.samples import KAFKA_LOGS
+from tests.fuzz.targets.samples import KAFKA_LOGS, kafka_pieces, with_kafka_checksums
 from tests.metadata.records.examples import examples
 
 _SEGMENT: Final = layout.segment_name(Offset(0))
@@ -47,7 +45,7 @@ def fetched(data: bytes, _: Path) -> None:
 
 
 def segment(data: bytes, directory: Path) -> None:
-    raw_segment(_with_checksums(data), directory)
+    raw_segment(with_kafka_checksums(data), directory)
 
 
 def raw_segment(data: bytes, directory: Path) -> None:
@@ -55,7 +53,7 @@ def raw_segment(data: bytes, directory: Path) -> None:
 
 
 def checkpoint(data: bytes, directory: Path) -> None:
-    _read(directory, {_SNAPSHOT: _with_checksums(data)})
+    _read(directory, {_SNAPSHOT: with_kafka_checksums(data)})
 
 
 def offset_index(data: bytes, directory: Path) -> None:
@@ -94,22 +92,6 @@ def _read(directory: Path, files: dict[str, bytes]) -> None:
         LogFiles.at(directory).image()
 
 
-def _with_checksums(data: bytes) -> bytes:
-    """Each piece is a batch, whose length and CRC are replaced."""
-    return b"".join(
-        one[:8]
-        + struct.pack(">i", len(one) - 12)
-        + one[12:17]
-        + struct.pack(">I", crc32c(one[21:]))
-        + one[21:]
-        for one in data.split(SEPARATOR)
-    )
-
-
-def _pieces(batches: Iterable[RecordBatch]) -> bytes:
-    return SEPARATOR.join(batch.data for batch in batches)
-
-
 def _log(directory: Path) -> list[RecordBatch]:
     with (directory / _SEGMENT).open("rb") as file:
         return [*kafka_format.read_batches(file.read(3000), may_be_cut=True)]
@@ -122,7 +104,7 @@ def _raw_seeds() -> list[bytes]:
 def _checkpoint_seeds() -> Iterator[bytes]:
     for directory in KAFKA_LOGS:
         for path in sorted(directory.glob("*.checkpoint")):
-            yield _pieces(kafka_format.read_batches(path.read_bytes()))
+            yield kafka_pieces(kafka_format.read_batches(path.read_bytes()))
 
 
 def _record_seeds() -> list[bytes]:
@@ -144,7 +126,9 @@ TARGET: Final = Target(
         Parser(record, (MalformedRecord,), _record_seeds),
         Parser(control_record, (MalformedRecord,), _control_seeds),
         Parser(fetched, (MalformedRecord,), _raw_seeds),
-        Parser(segment, _ERRORS, lambda: [_pieces(_log(one)[:n]) for one in KAFKA_LOGS for n in (2, 99)]),
+        Parser(
+            segment, _ERRORS, lambda: [kafka_pieces(_log(one)[:n]) for one in KAFKA_LOGS for n in (2, 99)]
+        ),
         Parser(raw_segment, _ERRORS, _raw_seeds),
         Parser(checkpoint, _ERRORS, _checkpoint_seeds),
         Parser(offset_index, (), lambda: [struct.pack(">IIII", 1, 0, 50, 30)]),
@@ -152,7 +136,7 @@ TARGET: Final = Target(
         Parser(meta_properties, (StorageRefused,), lambda: _of_both_logs(layout.META_PROPERTIES)),
     ),
     (
-        "metadata/records/kafka_format.py",
+        "metadata/records/kafka_",
         "metadata/raft/core/voters.py",
         *(f"metadata/image/{name}.py" for name in ("loading", "committed", "transactions", "delta")),
         *(f"admin/directories/{name}.py" for name in ("kraft_log", "offline_log")),

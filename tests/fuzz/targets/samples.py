@@ -58,3 +58,20 @@ def without_checksums(batches: Iterable[RecordBatch]) -> bytes:
 
 def with_checksums(data: bytes) -> list[bytes]:
     return [struct.pack(">II", len(tail) + 4, crc32c(tail)) + tail for tail in data.split(SEPARATOR)]
+
+
+def with_kafka_checksums(data: bytes) -> bytes:
+    """Each piece is a batch, whose length and CRC are replaced."""
+    return b"".join(
+        one[:8]
+        + struct.pack(">i", len(one) - 12)
+        + one[12:17]
+        + struct.pack(">I", crc32c(one[21:]))
+        + one[21:]
+        for one in data.split(SEPARATOR)
+    )
+
+
+def kafka_pieces(batches: Iterable[RecordBatch]) -> bytes:
+    """The input from which `with_kafka_checksums` makes these batches of Kafka's form."""
+    return SEPARATOR.join(batch.data for batch in batches)
