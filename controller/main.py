@@ -31,6 +31,7 @@ from quorate.metadata.network.listener import Listener
 from quorate.metadata.network.supervision import supervise
 from quorate.metadata.protocol import brokers, cluster, raft
 from quorate.metadata.protocol.table import prepare_codecs
+from quorate.metadata.raft.core.messages import FetchRequest, FetchSnapshotRequest
 from quorate.metadata.raft.fetch_codec import RequestReader
 from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.log.directory import OpenDirectory
@@ -131,8 +132,7 @@ async def _run(
     active.step(BootstrapRead(cast(tuple[AnyDataRecord, ...], directory.bootstrap)), now_ms())
     scheduler = ReadScheduler()
     guard = RecoveryGuard(directory.meta.recovery_id)
-    kafka = _kafka_broker_service(config, parts, active, guard)
-    machine.kafkas_replicas = lambda: kafka.replicas
+    kafka = _kafka_broker_service(config, parts, machine, guard)
     older_readers = OlderReaderService(parts.node, config.metadata_log_dir)
     watch = FindingsWatch(config, machine, guard)
     server = ControllerServer(
@@ -234,16 +234,20 @@ def _listeners(
 
 
 def _kafka_broker_service(
-    config: ControllerConfig, parts: NodeParts, active: ActiveController, guard: RecoveryGuard
+    config: ControllerConfig, parts: NodeParts, machine: ControllerMachine, guard: RecoveryGuard
 ) -> KafkaBrokerService:
+    """Returns the service for nodes of Kafka. The machine learns from it which replicas are Kafka's."""
+
+    def refusal(asked: FetchRequest | FetchSnapshotRequest) -> str | None:
+        why = guard.judge(machine.image, asked, parts.node.now_ms())
+        return machine.on_fetch_in_kafkas_form(asked.replica) if why is None else why
+
     snapshots = KafkaSnapshots(parts.directory.log, config.metadata_log_dir, parts.node.space)
-    return KafkaBrokerService(
-        parts.node,
-        snapshots,
-        parts.cluster_id,
-        active.recent_batches,
-        refusal=lambda asked: guard.judge(active.committed_image, asked, parts.node.now_ms()),
+    service = KafkaBrokerService(
+        parts.node, snapshots, parts.cluster_id, machine.active.recent_batches, refusal
     )
+    machine.kafkas_replicas = lambda: service.replicas
+    return service
 
 
 def _migration(

@@ -22,7 +22,7 @@ from quorate.controller.loggers import alter_log_levels, is_about_loggers
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.ids import ReplicaKey
+from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.call import Call, handle_envelope, respond_to_read
 from quorate.metadata.protocol import brokers, cluster, configs, envelope, migration, raft, tokens, topics
@@ -105,6 +105,7 @@ class ControllerServer:
         self._kafka = kafka
         self._older_readers = older_readers
         self._cluster_id = cluster_id
+        self._request_timeout_ms = config.request_timeout_ms
         self._authorizer = RequestAuthorizer(
             config.authorizer,
             lambda: machine.caught_up_image,
@@ -171,10 +172,8 @@ class ControllerServer:
             self._kafka.handle(call)
         elif self._older_readers is not None and self._older_readers.handles(request):
             self._older_readers.handle(call)
-        elif isinstance(request, raft.AddRaftVoterRequest) and (
-            why := self._voter_id_conflict(request.voter_id)
-        ):
-            call.reject(ErrorCode.invalid_request, why)
+        elif isinstance(request, raft.AddRaftVoterRequest):
+            self._add_voter(call, request)
         elif isinstance(request, raft.RAFT_REQUESTS):
             self._raft.handle(call)
         elif isinstance(request, envelope.EnvelopeRequest):
@@ -184,6 +183,19 @@ class ControllerServer:
                 self._migration_requests.submit(call)
         else:
             self._read(call)
+
+    def _add_voter(self, call: Call, request: raft.AddRaftVoterRequest) -> None:
+        """Passes the request to Raft, which knows neither brokers nor what Kafka's controllers cannot do."""
+        conflict = self._voter_id_conflict(request.voter_id)
+        if conflict is not None:
+            call.reject(ErrorCode.invalid_request, conflict)
+            return
+        voter = ReplicaKey(NodeId(request.voter_id), request.voter_directory_id)
+        rejection = self._machine.on_add_voter(voter, max(request.timeout_ms, self._request_timeout_ms))
+        if rejection is None:
+            self._raft.handle(call)
+        else:
+            call.reject(rejection.code, rejection.message)
 
     # ---- shared node ids -----------------------------------------------------------------------------
 

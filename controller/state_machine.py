@@ -25,7 +25,9 @@ from quorate.controller.engine.events import (
 from quorate.controller.engine.long_request import LongRequest
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest
 from quorate.controller.unclean_elections import UncleanElectionLog
+from quorate.controller.voter_admission import VoterAdmission
 from quorate.metadata.acls.hosts import unmatched_host_warnings
+from quorate.metadata.errors import RequestRejected
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch, ReplicaKey
 from quorate.metadata.image.committed import CommittedStep
 from quorate.metadata.image.image import MetadataImage
@@ -52,6 +54,9 @@ class Node(Protocol):
 
     @property
     def is_voter(self) -> bool: ...
+
+    @property
+    def leads(self) -> bool: ...
 
     def now_ms(self) -> int: ...
 
@@ -91,6 +96,7 @@ class ControllerMachine(ImageMachine):
         self._unclean = UncleanElectionLog()
         self.kafkas_replicas: Callable[[], Collection[ReplicaKey]] = tuple
         """It returns the replicas that have fetched from this node in Kafka's form."""
+        self._admission = VoterAdmission(active)
 
     def follow(self, on_change: Callable[[], None]) -> None:
         """`on_change` is called when the committed image or the active controller changes."""
@@ -115,7 +121,21 @@ class ControllerMachine(ImageMachine):
         """Returns what this leader knows about the kinds of the other replicas."""
         voters = self.node.quorum_status().voters
         fetching = [voter.replica for voter in voters if voter.last_fetch_ms != UNKNOWN]
-        return Fetchers(in_kafkas_form=frozenset(self.kafkas_replicas()), in_any_form=frozenset(fetching))
+        kafkas = frozenset(self.kafkas_replicas())
+        joining = self._admission.joining(kafkas, self.node.now_ms())
+        return Fetchers(in_kafkas_form=kafkas, in_any_form=frozenset(fetching), joining=joining)
+
+    def on_add_voter(self, voter: ReplicaKey, timeout_ms: int) -> RequestRejected | None:
+        """Returns the rejection of a request to add a controller of Kafka, or None if Raft may handle the request."""
+        if not self.node.leads or self.node.voters.last.contains(voter):
+            return None
+        return self._admission.on_request(voter, timeout_ms, self.kafkas_replicas(), self.node.now_ms())
+
+    def on_fetch_in_kafkas_form(self, replica: ReplicaKey) -> str | None:
+        """Returns why a replica that was to become a voter must not fetch now, or None."""
+        if not self.node.leads or self.node.voters.last.contains(replica):
+            return None
+        return self._admission.on_fetch_in_kafkas_form(replica, self.node.now_ms())
 
     def submit(self, pending: PendingRequest) -> None:
         """Submits a request to the active controller; its token is the call that gets the response."""

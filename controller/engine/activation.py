@@ -31,7 +31,8 @@ def activate(
     """Aborts the open transaction of a former leader, and writes the first records of an empty log.
 
     First records that do not fit one batch are a transaction, as in Kafka. The log's metadata.version takes precedence
-    over the one that this node was formatted with.
+    over the one that this node was formatted with. A quorum with voters of Kafka prepares no migration, because they
+    would not write to ZooKeeper.
     """
     aborted = [AbortTransactionRecord(reason="The leader that began it is gone.")] if transaction_open else []
     records: list[AnyDataRecord] = []
@@ -42,7 +43,8 @@ def activate(
             records += eligible_leaders.first_records(context.image, context.config)
         level = _metadata_version(first)
         if level >= features.MIGRATION_SINCE:
-            state = MigrationState.PRE_MIGRATION if context.config.migration_enabled else MigrationState.NONE
+            may_migrate = context.config.migration_enabled and not context.kafkas_voters()
+            state = MigrationState.PRE_MIGRATION if may_migrate else MigrationState.NONE
             records.append(ZkMigrationStateRecord(zk_migration_state=state.value))
     if are_one_batch([*aborted, *records]):
         return ControllerResult([*aborted, *records], None)

@@ -60,6 +60,8 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.kafka_runs import RecentBatches
 from quorate.metadata.protocol.brokers import (
     BrokerHeartbeatRequest,
+    BrokerRegistrationRequest,
+    UnregisterBrokerRequest,
 )
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records import AnyDataRecord
@@ -73,6 +75,8 @@ _REJECTED_PER_UNIT: Final = 10
 """So many elements of an error response cost as much as one record."""
 _WATCH_MS: Final = 100
 """The interval of turns while a long request runs. They notice expired sessions, and pauses of the process."""
+_OF_BROKERS: Final = (BrokerHeartbeatRequest, BrokerRegistrationRequest, UnregisterBrokerRequest)
+"""These requests change the state of a broker."""
 
 
 class _MissedDeadline(NamedTuple):
@@ -158,7 +162,14 @@ class ActiveController:
     @property
     def has_jobs(self) -> bool:
         """Whether partitions are still being changed in slices that only Quorate's next leader would finish."""
-        return self._leadership is not None and self._leadership.tasks.has_jobs
+        leadership = self._leadership
+        if leadership is None:
+            return False
+        # A worker may have decided on slices already.
+        is_deciding = leadership.running is not None and isinstance(
+            leadership.queue.first.request, _OF_BROKERS
+        )
+        return is_deciding or leadership.tasks.has_jobs
 
     @property
     def queue_length(self) -> int:

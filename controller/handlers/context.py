@@ -115,12 +115,16 @@ class Context:
         broker = self.broker(broker_id)
         return broker is not None and not broker.fenced and not broker.in_controlled_shutdown
 
-    def voter_kinds(self) -> dict[NodeId, VoterKind]:
+    def kafkas_voters(self) -> list[NodeId]:
+        """Returns the voters that are known to be Apache Kafka's, with those that are being added."""
+        return sorted(voter_id for voter_id, kind in self._voter_kinds().items() if kind is VoterKind.KAFKA)
+
+    def _voter_kinds(self) -> dict[NodeId, VoterKind]:
         return voter_kinds(self.config.node_id, self.voters.last, self.image.cluster, self.fetchers())
 
     def is_quorum_mixed(self) -> bool:
         """Tells whether a controller of Apache Kafka may be the next leader."""
-        return is_mixed(self.voter_kinds())
+        return is_mixed(self._voter_kinds())
 
     def node_configs(self) -> NodeConfigs:
         """This controller's configs, by level; topics inherit them."""

@@ -22,7 +22,6 @@ from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.migration_guard import is_migrating
 from quorate.controller.handlers.result import ControllerResult, reject
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.ids import NodeId
 from quorate.metadata.protocol.features import (
     FeatureUpdateKey,
     UpdatableFeatureResult,
@@ -202,10 +201,11 @@ def _reasons_against(context: Context, name: str, level: int) -> Iterator[str]:
             yield from _reason(
                 level, f"Controller {controller_id}", controller.features.get(name, _UNSUPPORTED)
             )
-    unregistered = {NodeId(voter) for voter in context.voters.last.ids} - {
-        *controllers,
-        context.config.node_id,
-    }
+    unregistered = set(context.voters.last.ids) - {*controllers, context.config.node_id}
+    for voter_id in context.kafkas_voters():
+        # A registration with Quorate's mark is that of the controller which this voter has replaced.
+        if voter_id not in controllers or controllers[voter_id].is_quorate:
+            unregistered.add(voter_id)
     for controller_id in sorted(unregistered):
         yield f"Controller {controller_id} has not registered, and may not support this feature."
 

@@ -28,6 +28,7 @@ from quorate.controller.handlers import isr, recovery
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.migration_guard import is_claiming, is_migrating
 from quorate.controller.handlers.result import ControllerResult, Records, reject
+from quorate.controller.wording import listed
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import FIRST_FREE_UUID, ZERO_UUID, NodeId, uuid_to_text
 from quorate.metadata.image.cluster import BrokerRegistration
@@ -91,6 +92,7 @@ def register_broker(
     _check_incarnation(context, request, known)
     warning = _check_controllers(context, request, known)
     _check_mode(context, request)
+    _check_voters(context, request)
     _check_id(request.broker_id)
     _check_directories(context, request)
     _check_features(context, request)
@@ -281,6 +283,17 @@ def _check_mode(context: Context, request: BrokerRegistrationRequest) -> None:
         )
 
 
+def _check_voters(context: Context, request: BrokerRegistrationRequest) -> None:
+    """Rejects a lightweight broker in a mixed quorum. A leader of Kafka would neither serve it nor keep it in sync."""
+    kafkas = context.kafkas_voters() if _is_lightweight(request) else []
+    if kafkas:
+        reject(
+            ErrorCode.broker_id_not_registered,
+            f"Broker {request.broker_id} is lightweight, and voter {listed(kafkas)} is Apache Kafka's. Lightweight "
+            "brokers can join once all voters are Quorate's.",
+        )
+
+
 def _check_directories(context: Context, request: BrokerRegistrationRequest) -> None:
     directories = request.log_dirs
     wrong = None
@@ -415,7 +428,8 @@ def unregister_controller(
 
     Raises:
         RequestRejected: INVALID_REQUEST for the active controller itself; CONTROLLER_ID_NOT_REGISTERED, or below that
-            level UNSUPPORTED_VERSION as in Kafka, for a controller that is not registered.
+            level UNSUPPORTED_VERSION as in Kafka, for a controller that is not registered. UNSUPPORTED_VERSION also
+            below that level for a voter of a mixed quorum.
     """
     controller_id = NodeId(request.controller_id)
     has_record = context.metadata_version >= UNREGISTERED_CONTROLLERS_SINCE
@@ -425,6 +439,13 @@ def unregister_controller(
         reject(
             ErrorCode.controller_id_not_registered if has_record else ErrorCode.unsupported_version,
             f"Controller ID {controller_id} is not currently registered.",
+        )
+    if not has_record and controller_id in context.voters.last.voters and context.kafkas_voters():
+        # A leader of Kafka would take the substitute as that voter's support for every level.
+        reject(
+            ErrorCode.unsupported_version,
+            f"Controller {controller_id} is a voter of a quorum with controllers of Apache Kafka, which need its "
+            "registration to check feature levels. Remove it from the voters first.",
         )
     if not has_record:
         return ControllerResult([_empty_registration(context, controller_id)], UnregisterControllerResponse())

@@ -11,6 +11,7 @@ from typing import Final
 from quorate.controller.engine.uncommitted import UncommittedState
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult, reject
+from quorate.controller.wording import listed
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import Epoch, Offset, uuid_to_text
@@ -196,7 +197,7 @@ def give_order(
 
     `replaces`: the claim that it allows to replace (`ClaimZnodes.name`). `expected`: the previous order.
     Raises (when it is run):
-        RequestRejected: INVALID_REQUEST; the previous order is another one.
+        RequestRejected: INVALID_REQUEST; the previous order is another one, or a voter is Kafka's.
     """
 
     def run(context: Context) -> ControllerResult[None]:
@@ -205,6 +206,13 @@ def give_order(
             reject(
                 ErrorCode.invalid_request,
                 f"The order {expected.name} was replaced by {now.name} in the meantime. Check the status.",
+            )
+        kafkas = context.kafkas_voters()
+        if kafkas and order is MigrationOrder.RUN and context.image.migration is MigrationState.PRE_MIGRATION:
+            reject(
+                ErrorCode.invalid_request,
+                f"Voter {listed(kafkas)} is Apache Kafka's, and would not write to ZooKeeper as the leader. The "
+                "migration can begin once all voters are Quorate's.",
             )
         record = MigrationOrderRecord(
             order=order.value, attempt=attempt, forced=forced, time_ms=context.wall_ms, operator=operator

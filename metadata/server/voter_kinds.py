@@ -19,7 +19,7 @@ class VoterKind(enum.Enum):
     QUORATE = enum.auto()
     KAFKA = enum.auto()
     UNKNOWN = enum.auto()
-    """It has neither registered, nor fetched from this leader."""
+    """It has not fetched from this leader, and no registration shows its kind."""
 
 
 @attrs.frozen(kw_only=True)
@@ -52,7 +52,11 @@ def voter_kinds(
             return VoterKind.QUORATE
         if voter_id not in registered:
             return VoterKind.UNKNOWN
-        return VoterKind.QUORATE if registered[voter_id].is_quorate else VoterKind.KAFKA
+        if registered[voter_id].is_quorate:
+            return VoterKind.QUORATE
+        # Release 0.1 has no mark either. Only Quorate's controllers accept a lightweight broker.
+        has_lightweight = any(broker.is_lightweight for broker in cluster.brokers.values())
+        return VoterKind.UNKNOWN if has_lightweight else VoterKind.KAFKA
 
     kinds = {voter_id: kind_of(voter_id) for voter_id in voters.ids}
     return kinds | dict.fromkeys(fetchers.joining, VoterKind.KAFKA)

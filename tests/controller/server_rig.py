@@ -9,7 +9,7 @@ from quorate.controller.handlers.result import ControllerResult
 from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.server import ControllerServer
 from quorate.metadata.errors import RequestRejected
-from quorate.metadata.ids import Endpoint, Epoch
+from quorate.metadata.ids import Endpoint, Epoch, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.call import Call, respond_to_read
 from quorate.metadata.protocol.error_responses import error_response
@@ -52,6 +52,9 @@ class FakeBackend(ReplicaQueries):
 
     def submit(self, pending: PendingRequest) -> None:
         self.submitted.append(pending)
+
+    def on_add_voter(self, voter: ReplicaKey, timeout_ms: int) -> RequestRejected | None:
+        return None
 
     def confirm_read(self, tell: Callable[[bool], None]) -> None:
         self.reads.append(tell)

@@ -1,89 +1,40 @@
 """In a mixed quorum, the log after each batch is one that a leader of Apache Kafka would finish."""
 
-import uuid
 from collections.abc import Callable
 from typing import Any
 
 import attrs
 import pytest
 
-from quorate.controller.engine.limits import EngineLimits
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.ids import NodeId, Offset, ReplicaKey
+from quorate.metadata.ids import NodeId
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
-from quorate.metadata.image.writer import image_records
 from quorate.metadata.protocol.brokers import UnregisterBrokerRequest
-from quorate.metadata.raft.core.voters import VoterHistory, VoterSet, voter_entry
-from quorate.metadata.records import NO_LEADER, FeatureLevelRecord
-from quorate.metadata.records.batching import BatchLimit
-from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
-from quorate.metadata.server.voter_kinds import Fetchers
-from tests.controller.cluster_state import ClusterState, config, directory, incarnation
+from quorate.metadata.records import NO_LEADER
+from tests.controller.cluster_state import directory, incarnation
+from tests.controller.mixed_controller import (
+    QUORATE_FETCHES,
+    SESSION_MS,
+    SMALL,
+    controller,
+    images_until_idle,
+    let_session_expire,
+)
 from tests.controller.stepped_controller import (
-    NODE,
-    OTHER,
     SteppedController,
     create,
-    data_batch,
     registration,
 )
-
-SESSION_MS = 9_000
-OWN_KEY = ReplicaKey(NODE, uuid.UUID(int=1_000))
-OTHER_KEY = ReplicaKey(OTHER, uuid.UUID(int=1_001))
-VOTERS = VoterHistory(
-    ((Offset(0), VoterSet.of(voter_entry(key, (), (0, 1)) for key in (OWN_KEY, OTHER_KEY))),)
-)
-KAFKA_FETCHES = Fetchers(in_kafkas_form=frozenset([OTHER_KEY]), in_any_form=frozenset([OTHER_KEY]))
-QUORATE_FETCHES = Fetchers(in_any_form=frozenset([OTHER_KEY]))
-SMALL = EngineLimits(partitions_per_slice=2, record_group=BatchLimit(1, 2_000), batch_records=1)
-
-
-def controller(
-    fetchers: Fetchers = KAFKA_FETCHES, *, keeps_eligible: bool = False, limits: EngineLimits = SMALL
-) -> SteppedController:
-    """Broker 1 follows six partitions, leads six, and has the only replica of six more."""
-    cluster = ClusterState()
-    levels = {METADATA_VERSION: 25, ELR_VERSION: int(keeps_eligible)}
-    cluster.replay([FeatureLevelRecord(name=name, feature_level=level) for name, level in levels.items()])
-    for broker_id in (1, 2):
-        cluster.add_broker(broker_id, directories=2, features={ELR_VERSION: (0, 1)})
-    cluster.add_topic("t", *[(2, 1), (1, 2), (1,)] * 6)
-    return SteppedController(
-        config=config(broker_session_timeout_ms=SESSION_MS, max_idle_interval_ms=0),
-        log=[data_batch(0, 1, [*image_records(cluster.image)])],
-        limits=limits,
-        voters=VOTERS,
-        fetchers=fetchers,
-    ).lead()
 
 
 def partitions(image: MetadataImage) -> list[PartitionRegistration]:
     return [partition for _, partition in image.topics.by_name("t").partitions()]
 
 
-def images_until_idle(node: SteppedController) -> list[MetadataImage]:
-    """Returns the image after each batch. A leader may die after any of them."""
-    images = []
-    while True:
-        node.turn()
-        while node.committed < len(node.log):
-            node.commit(1)
-            images.append(node.controller.committed_image)
-        if node.controller.next_deadline() > node.now_ms:
-            return images
-
-
 def still_serves(image: MetadataImage) -> bool:
     """Tells whether broker 1 leads a partition, or is in an ISR that has another member."""
     return any(one.leader == 1 or (1 in one.isr and len(one.isr) > 1) for one in partitions(image))
-
-
-def let_session_expire(node: SteppedController) -> None:
-    node.pass_time(SESSION_MS - 1)
-    node.submit(node.heartbeat(2))
-    node.now_ms += 1
 
 
 def restart(node: SteppedController) -> None:

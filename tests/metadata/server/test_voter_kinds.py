@@ -2,6 +2,7 @@
 
 import uuid
 
+import attrs
 import pytest
 from immutables import Map
 
@@ -11,6 +12,7 @@ from quorate.metadata.raft.core.voters import VoterSet, voter_entry
 from quorate.metadata.records import VersionRange
 from quorate.metadata.records.features import SNAPSHOT_FORMAT, UNREGISTERED
 from quorate.metadata.server.voter_kinds import NO_FETCHERS, Fetchers, VoterKind, is_mixed, voter_kinds
+from tests.controller.cluster_state import ClusterState
 
 OWN = ReplicaKey(NodeId(1), uuid.UUID(int=1_001))
 OTHER = ReplicaKey(NodeId(2), uuid.UUID(int=1_002))
@@ -52,3 +54,11 @@ def test_a_fetch_outweighs_a_registration(cluster: ClusterImage, fetchers: Fetch
 
     assert kinds == {OWN.id: VoterKind.QUORATE, OTHER.id: kind}
     assert is_mixed(kinds) == (kind is not VoterKind.QUORATE)
+
+
+def test_a_voter_without_the_mark_beside_lightweight_brokers_may_be_of_release_0_1() -> None:
+    state = ClusterState()
+    state.add_broker(7, lightweight=True)
+    cluster = attrs.evolve(registered_with("group.version"), brokers=state.image.cluster.brokers)
+
+    assert voter_kinds(OWN.id, VOTERS, cluster, NO_FETCHERS)[OTHER.id] is VoterKind.UNKNOWN

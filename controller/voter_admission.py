@@ -1,0 +1,93 @@
+"""Decides whether a controller of Apache Kafka may become a voter now (pure).
+
+Raft adds a voter some time after the request, when it has asked for its versions. The quorum counts as mixed from the
+request on. Otherwise work in slices could begin in between, and the new voter would not finish it as a leader.
+"""
+
+from collections.abc import Collection
+from typing import Final
+
+from quorate.controller.engine.active import ActiveController
+from quorate.controller.handlers.migration_guard import is_handed_back, is_migrating
+from quorate.controller.wording import listed
+from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.ids import NodeId, ReplicaKey
+from quorate.metadata.image.image import MetadataImage
+
+_SHORTEST_WAIT_MS: Final = 30_000
+"""A request counts for at least this long, so that no new job begins before a refused client has asked again."""
+
+
+def lasting_obstacle(image: MetadataImage) -> str | None:
+    """Returns why Kafka's controllers would not arrive at this image, or could not lead this cluster."""
+    if image.recoveries:
+        return (
+            "this quorum was recovered or restored, and Kafka does not know the recovery id of its log. "
+            "`quorate storage export-kraft` converts the log for Kafka"
+        )
+    if is_migrating(image) or is_handed_back(image):
+        return "the migration from ZooKeeper is not finalized"
+    lightweight = sorted(broker.id for broker in image.cluster.brokers.values() if broker.is_lightweight)
+    if lightweight:
+        return (
+            f"broker {listed(lightweight)} is lightweight, and cannot follow a leader of Kafka. Stop it, and run "
+            "`quorate brokers unregister`"
+        )
+    return None
+
+
+class VoterAdmission:
+    """The requests to add a voter that this controller has got as the leader."""
+
+    def __init__(self, active: ActiveController) -> None:
+        self._active = active
+        self._asked_until_ms: dict[ReplicaKey, int] = {}
+        self._unchecked: set[ReplicaKey] = set()
+        """Replicas that had not fetched in Kafka's form when their request passed. They may still be Kafka's."""
+
+    def on_request(
+        self, voter: ReplicaKey, timeout_ms: int, kafkas: Collection[ReplicaKey], now_ms: int
+    ) -> RequestRejected | None:
+        """Returns the rejection of a request to add this voter, or None if Raft may handle it."""
+        self._asked_until_ms = {
+            key: end_ms for key, end_ms in self._asked_until_ms.items() if end_ms > now_ms
+        }
+        self._unchecked.intersection_update(self._asked_until_ms)
+        self._unchecked.discard(voter)
+        if voter not in kafkas:
+            self._unchecked.add(voter)
+        rejection = self._rejection(voter) if voter in kafkas else None
+        if rejection is None or rejection.code is ErrorCode.request_timed_out:
+            end_ms = now_ms + max(timeout_ms, _SHORTEST_WAIT_MS)
+            self._asked_until_ms[voter] = max(end_ms, self._asked_until_ms.get(voter, end_ms))
+        else:
+            self._asked_until_ms.pop(voter, None)
+        return rejection
+
+    def on_fetch_in_kafkas_form(self, replica: ReplicaKey, now_ms: int) -> str | None:
+        """Returns why this replica must not fetch now, or None. Raft adds no replica that has not fetched."""
+        if replica not in self._unchecked:
+            return None
+        rejection = self._rejection(replica) if now_ms < self._asked_until_ms[replica] else None
+        if rejection is None:
+            self._unchecked.remove(replica)
+            return None
+        return rejection.message
+
+    def joining(self, kafkas: Collection[ReplicaKey], now_ms: int) -> frozenset[NodeId]:
+        """Returns the controllers of Kafka that Raft may add at any moment."""
+        asked = [key for key, end_ms in self._asked_until_ms.items() if now_ms < end_ms]
+        return frozenset([key.id for key in asked if key in kafkas and key not in self._unchecked])
+
+    def _rejection(self, voter: ReplicaKey) -> RequestRejected | None:
+        obstacle = lasting_obstacle(self._active.newest_image)
+        if obstacle is not None:
+            why = f"Controller {voter.id} is Apache Kafka's, and cannot become a voter: {obstacle}."
+            return RequestRejected(ErrorCode.invalid_request, why)
+        if self._active.active_epoch is None or self._active.has_jobs:
+            why = (
+                f"Controller {voter.id} is Apache Kafka's, and would not finish the changes of partitions that this "
+                "leader is still making; nothing was changed. Try again."
+            )
+            return RequestRejected(ErrorCode.request_timed_out, why)
+        return None
