@@ -76,13 +76,15 @@ class Host:
 
 
 class Deployment:
-    def __init__(self, rng: random.Random, hosts: list[Host], say: Callable, marks: Counter) -> None:
+    def __init__(
+        self, rng: random.Random, hosts: list[Host], say: Callable, marks: Counter, *, is_mixed: bool
+    ) -> None:
         self.rng, self.say, self.marks = rng, say, marks
         self.hosts = {one.id: one for one in hosts}
         self.laws = Laws(self.serves, marks)
         self._is_ambiguous = False
         self._failover_chance = 0
-        self.quorum = Quorum(rng, self._on_committed)
+        self.quorum = Quorum(rng, self._on_committed, is_mixed=is_mixed)
         self.is_turbulent, self._compares = False, True
         self._unanswered: dict[int, tuple[object, Callable]] = {}
         self.quorum.finish()

@@ -37,23 +37,29 @@ def small_pages(seed: int):
         yield
 
 
-def run(seed: int, marks: Counter | None = None, say: Callable = lambda *_: None) -> list[RecordBatch]:
-    """Runs a history, and returns its log. Raises: AssertionError: a law is broken, or the controllers differ."""
+def run(
+    seed: int, marks: Counter | None = None, say: Callable = lambda *_: None, *, is_mixed: bool = False
+) -> list[RecordBatch]:
+    """Runs a history, and returns its log. `is_mixed`: the controller takes one of the voters for Kafka's.
+
+    Raises:
+        AssertionError: a law is broken, or the controllers differ.
+    """
     with small_pages(seed):
-        history = History(seed, Counter() if marks is None else marks, say)
+        history = History(seed, Counter() if marks is None else marks, say, is_mixed=is_mixed)
         history.run()
     return history.deployment.quorum.committed_log
 
 
 class History:
-    def __init__(self, seed: int, marks: Counter, say: Callable) -> None:
+    def __init__(self, seed: int, marks: Counter, say: Callable, *, is_mixed: bool) -> None:
         self.rng = rng = random.Random(seed)
         is_lightweight, disks = rng.random() < 0.1, rng.choice([1, 2])
         hosts = [
             Host(id, [directory(id, one) for one in range(1 if is_lightweight else disks)], is_lightweight)
             for id in range(1, rng.choice([3, 3, 4, 5]) + 1)
         ]
-        self.deployment = Deployment(rng, hosts, say, marks)
+        self.deployment = Deployment(rng, hosts, say, marks, is_mixed=is_mixed)
         self.suspect = rng.choice(hosts)
         self.weights = {event: weight * rng.choice([0, 1, 1, 3]) for event, weight in _WEIGHTS.items()}
         self.weights |= {History.alter_partitions: 12, History.start: 8}

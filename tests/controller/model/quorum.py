@@ -8,8 +8,9 @@ from quorate.controller.engine.limits import EngineLimits
 from quorate.metadata.image.writer import packed_snapshot_records
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import LOG_BATCH, BatchLimit
+from quorate.metadata.server.voter_kinds import Fetchers
 from tests.controller.cluster_state import config
-from tests.controller.stepped_controller import SteppedController
+from tests.controller.stepped_controller import OTHER, SteppedController
 from tests.metadata.image.snapshots import loaded, snapshot
 
 SESSION_MS = 100_000
@@ -20,7 +21,8 @@ _MAX_TURNS = 10_000
 
 
 class Quorum:
-    def __init__(self, rng: random.Random, on_committed: Callable[[list], None]) -> None:
+    def __init__(self, rng: random.Random, on_committed: Callable[[list], None], *, is_mixed: bool) -> None:
+        self._fetchers = Fetchers(joining=frozenset({OTHER})) if is_mixed else Fetchers()
         self._on_committed = on_committed
         self._epoch = 1
         batch = rng.choice([1, 2, 5, None])
@@ -35,7 +37,7 @@ class Quorum:
             leader_imbalance_check_interval_ms=SCANS_MS,
             unclean_leader_election_interval_ms=SCANS_MS,
         )
-        self._node = SteppedController(self._config, limits=self._limits)
+        self._node = SteppedController(self._config, limits=self._limits, fetchers=self._fetchers)
         self._node.elect(self._epoch)
         self._activate()
 
@@ -103,7 +105,11 @@ class Quorum:
         """Another node leads. It has the committed batches; the others are lost, and no request gets a response."""
         old = self._node
         self._node = node = SteppedController(
-            self._config, limits=self._limits, now_ms=old.now_ms, log=old.log[: old.committed]
+            self._config,
+            limits=self._limits,
+            fetchers=self._fetchers,
+            now_ms=old.now_ms,
+            log=old.log[: old.committed],
         )
         node.controller._rng.seed(self._epoch + 1)  # or it would repeat the topic ids of the former one
         if from_snapshot:

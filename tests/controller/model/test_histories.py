@@ -32,6 +32,13 @@ def test_the_controller_keeps_the_laws_and_equals_the_plain_one(first):
     assert first > 0 or all(marks[one] for one in _MET_IN_THE_FIRST_TEST), marks
 
 
+@pytest.mark.slow
+def test_the_controller_does_the_same_in_a_mixed_quorum_but_in_another_order():
+    logs = [histories.run(seed, is_mixed=True) for seed in range(size(_PER_TEST, full=1_000))]
+
+    assert logs[0] != histories.run(0)
+
+
 def test_a_cancellation_between_the_slices_of_a_fence_keeps_the_laws():
     histories.run(277360083)
 

@@ -20,8 +20,8 @@ _WRITERS: Final = (snapshot_records, packed_snapshot_records, snapshot_records)
 
 
 def save_history(seed: int, into: pathlib.Path) -> None:
-    """Runs a history of the controller's model, and saves what was committed."""
-    save(histories.run(seed), into / f"history-{seed}")
+    """Runs a history of the controller's model, and saves what was committed. Even seeds have a mixed quorum."""
+    save(histories.run(seed, is_mixed=seed % 2 == 0), into / f"history-{seed}")
 
 
 def save_directory(directory: pathlib.Path, into: pathlib.Path) -> None:
