@@ -7,7 +7,7 @@
     ensemble     a ZooKeeper ensemble of real processes under faults, and then with overload too
     offline      drawn clusters of Apache Kafka leave ZooKeeper (JDK 17, Maven)
     disasters    drawn clusters of Kafka's brokers lose their controllers' disks, and are recovered
-    suites       Apache Kafka's own tests on our controllers, and then with killed controllers
+    suites       Apache Kafka's own tests on our controllers, and then with killed controllers; Kafka replays the logs
 
 A failure does not stop the later steps. The exit code is the highest one.
 """
@@ -80,7 +80,10 @@ def matrix(
         *([fuzzer] if fuzz_seconds else []),
         *[Run((sys.executable, "-m", *faults, *load)) for load in ((), ("--overload",)) if fault_minutes],
         *[Run((sys.executable, "-m", module, *deck)) for module in _DRAWN_CLUSTERS if clusters],
-        *[Run((*suites, part, "--tries", "1" if part == "kills" else "3")) for part in kafka_parts],
+        *[
+            Run((*suites, part, "--replay", "--tries", "1" if part == "kills" else "3"))
+            for part in kafka_parts
+        ],
     )
 
 
