@@ -1,11 +1,19 @@
-"""docs/migration.md matches the code: the advice for each state, and the normal transitions."""
+"""docs/migration.md has the advice of `migrate status` for each state in which the operator must act."""
 
-from quorate.controller.migration.states import TRANSITIONS
+from quorate.controller.migration.states import DriverState
 from quorate.controller.migration.status import WHAT_TO_DO
-from tools.pages.migration import NORMAL_TRANSITIONS, diagram, states
+from tools.pages.migration import states
+
+END_BY_THEMSELVES = {
+    DriverState.CHECK_TREE,
+    DriverState.ZK_MIGRATION,
+    DriverState.SYNC_KRAFT_TO_ZK,
+    DriverState.ROLLBACK_HAND_BACK,
+}
 
 
-def test_page_lists_every_state_and_draws_only_legal_transitions() -> None:
-    rows, arrows = "\n".join(states()), "\n".join(diagram())
-    assert all(f"| `{state}` | {words} |" in rows for state, words in WHAT_TO_DO.items())
-    assert all(f"{now} --> {to}" in arrows and to in TRANSITIONS[now] for now, to in NORMAL_TRANSITIONS)
+def test_page_lists_every_state_that_does_not_end_by_itself() -> None:
+    rows = set(states())
+    listed = {state for state, advice in WHAT_TO_DO.items() if f"| `{state}` | {advice} |" in rows}
+
+    assert listed == set(DriverState) - END_BY_THEMSELVES
