@@ -4,7 +4,7 @@ import pathlib
 
 import pytest
 
-from quorate.admin.cli.command import _client_settings
+from quorate.admin.cli.command import login_from
 from quorate.admin.client.client_settings import load_client_settings
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
@@ -331,7 +331,7 @@ def test_key_that_loses_against_another_gets_one_warning(more: dict[str, str], k
     ],
 )
 def test_client_file_warns_of_a_security_key_that_is_dropped(tmp_path, capsys, lines, words) -> None:
-    _client_settings(client(tmp_path, *lines))
+    login_from(client(tmp_path, *lines))
 
     shown = " ".join(capsys.readouterr().err.split())
     assert words in shown
