@@ -81,7 +81,7 @@ def belongs_to_ensemble(subject: str, where: object) -> Refused:
         where=str(where),
         why="it has a tree of znodes, and this command needs the metadata of a Kafka cluster",
         remedy="`quorate zookeeper ls`, `get` and `dump` read the tree, with --directory or --zookeeper;\n"
-        "`quorate log` reads a member's records, and `quorate quorum` asks a peers' port",
+        "`quorate log` reads a member's records, and `quorate quorum` asks a quorum port",
     )
 
 

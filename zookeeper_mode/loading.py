@@ -109,7 +109,8 @@ def load(
     delta.replay_all(records.with_states(reading.records()))
     repairs += records.repairs
     if records.repairs:
-        notes.append(f"{len(records.repairs)} partitions had no state")
+        noun = "partition" if len(records.repairs) == 1 else "partitions"
+        notes.append(f"{len(records.repairs)} {noun} had no state")
     child_index = ChildIndex(known)
     there = KnownZnodes(tree, (one.path for one in reading.issues if _would_be_lost(one)))
     for ops in repairs:

@@ -31,7 +31,7 @@ _DirectoryOption = Annotated[
     typer.Option(
         "--directory",
         metavar="DIRECTORY",
-        help="Read a node's directory instead, also while it runs. A standalone server has no peers' port.",
+        help="Read a node's directory instead, also while it runs. A standalone server has no quorum port.",
     ),
 ]
 
@@ -56,7 +56,7 @@ def save(
     """Backs up a running cluster or ensemble.
 
     Reads the committed state from the leader as a replica does, writes a new file, reads the file again and compares.
-    For an ensemble, --bootstrap names a peers' port. The file contains SCRAM credentials, ACLs and other secrets.
+    For an ensemble, --bootstrap names a quorum port. The file contains SCRAM credentials, ACLs and other secrets.
     Restore it with `quorate storage restore`.
     """
     printer, common = given
@@ -135,7 +135,7 @@ def _read_cluster(printer: Printer, common: dict[str, Any]) -> ReadState:
     except NoResponse:
         printer.warn(
             [
-                "for a ZooKeeper ensemble, --bootstrap needs a peers' port, not the client port",
+                "for a ZooKeeper ensemble, --bootstrap needs a quorum port, not the client port",
                 "without a leader, `quorate snapshot save --directory` still backs up a node's files",
             ]
         )

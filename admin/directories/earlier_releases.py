@@ -27,11 +27,11 @@ class Release:
     highest: Mapping[str, int] = attrs.Factory(dict)
 
 
-FIRST_RELEASE: Final = Release("the first 0.1.0 (commit 0491d6f)", {METADATA_VERSION: 30, SHARE_VERSION: 1})
+FIRST_RELEASE: Final = Release("the first 0.1.0", {METADATA_VERSION: 30, SHARE_VERSION: 1})
 RELEASES: Final[Mapping[str, Release]] = {
-    "0.1.0": FIRST_RELEASE,  # two commits have this number: it must hold for both
+    "0.1.0": FIRST_RELEASE,  # Two releases have this number, and the check must hold for both.
     "0491d6f": FIRST_RELEASE,
-    "2c718cc": Release("the second 0.1.0 (commit 2c718cc)"),
+    "2c718cc": Release("the second 0.1.0"),
     "0.2.0": Release("0.2.0"),
     "7ec3180": Release("0.2.0"),
     "0.3.0": Release("0.3.0"),

@@ -45,7 +45,7 @@ Passwords = Callable[[int], Configs | None]
 
 _AGAIN = (
     "put back what the inventory saw. Or release this conversion with `revert --zookeeper`, and begin again with "
-    "`inspect`; once a broker has started in KRaft mode, that is the whole way back, with --backup"
+    "`inspect`; once a broker has started in KRaft mode, that needs a full rollback, with --backup"
 )
 
 

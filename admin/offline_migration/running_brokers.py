@@ -80,8 +80,9 @@ async def check_brokers(session: Session, ids: Collection[int]) -> BrokerFinding
     if unasked and not await _may_have_defaults(session):
         unasked = ()
     hold = (
-        f"brokers {', '.join(map(str, holding))} still have the hold of `migrate offline prepare`, which delays "
-        f"compaction and keeps removed segments: once `verify` has passed, remove {' and '.join(HOLD)} from their files"
+        f"brokers {', '.join(map(str, holding))} still delay compaction and the deletion of segments, as "
+        "`migrate offline prepare` has set them to: once `verify` has passed, "
+        f"remove {' and '.join(HOLD)} from their files"
     )
     return BrokerFindings(rejections=tuple(rejections), unasked=unasked, holds=(hold,) if holding else ())
 

@@ -454,7 +454,7 @@ def _notices(draft: _Draft, manifest: Manifest, secrets: Sequence[str]) -> Itera
     if f"{own}:sasl" in values.get(_MAP, "").lower() and login not in values:
         yield f"The login to the controllers must be in the JAAS file, in KafkaServer or {own}.KafkaServer."
     if any("file.delete.delay.ms" in topic.configs for topic in manifest.topics.values()):
-        yield "A topic's own file.delete.delay.ms overrides the hold: its deleted segments may not wait for `verify`."
+        yield "A topic's own file.delete.delay.ms overrides the delay: its deleted segments may not wait for `verify`."
     if values.get("principal.builder.class"):
         yield "The class in principal.builder.class must implement KafkaPrincipalSerde: brokers forward requests."
     if old.keys() & {"quota.producer.default", "quota.consumer.default"}:

@@ -422,7 +422,7 @@ def _check_features(image: MetadataImage, manifest: Manifest, issues: IssueColle
                 f"feature {name}",
                 "feature-raised",
                 words,
-                "There is no way back. Stay in KRaft mode: `prepare` restores a disk that is already reverted",
+                "A rollback is not possible. Stay in KRaft mode: `prepare` restores a disk that is already reverted",
             )
 
 

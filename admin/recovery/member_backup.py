@@ -172,7 +172,7 @@ class Founded:
             "  stop every other member, and move its files away, except myid (those in dataLogDir too)",
             "  wait until maxSessionTimeout has passed since the last old member stopped: the copy may lack held locks",
             f"  start {member}, then the others: they fetch the tree, and become voters by themselves",
-            "  unless it is a standalone server, run `quorate quorum check-recovery` on a peers' port until it passes",
+            "  unless it is a standalone server, run `quorate quorum check-recovery` on a quorum port until it passes",
         ]
 
 

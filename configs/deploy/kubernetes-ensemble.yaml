@@ -50,7 +50,7 @@ spec:
   ports:
     - {name: client, port: 2181}
 ---
-# Whoever reaches the peers' port is trusted, so only members and the backup may. Clients must be in this namespace.
+# Whoever reaches the quorum port is trusted, so only members and the backup may. Clients must be in this namespace.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

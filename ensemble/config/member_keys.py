@@ -130,7 +130,7 @@ def warn_of_quorum_port(keys: KeyReader, config: MemberConfig, *, has_tls: bool)
         who = "has a certificate of a member" if has_tls else "reaches it"
         keys.warn(
             key,
-            "it opens the peers' port, which Apache's server does not for a single server line. "
+            "it opens the quorum port, which Apache's server does not for a single server line. "
             f"Whoever {who} can write as any client. Remove the line to close the port, "
             "or set standaloneEnabled=false to keep it without this warning",
         )

@@ -47,7 +47,7 @@ def read_peer_tls(keys: KeyReader) -> TlsSettings | None:
     check_caller = keys.read_switch("ssl.quorum.clientHostnameVerification", default=True)
     reverse_dns = keys.read_switch("ssl.quorum.allowReverseDnsLookup", default=True)
     if settings.client_auth != "required":
-        keys.problem("ssl.quorum.clientAuth", "It must be need: whoever reaches the peers' port is trusted.")
+        keys.problem("ssl.quorum.clientAuth", "It must be need: whoever reaches the quorum port is trusted.")
     # Turning off hostnameVerification turns off the check in both directions.
     return attrs.evolve(
         settings, check_host=check_host, check_caller=check_host and check_caller, reverse_dns=reverse_dns

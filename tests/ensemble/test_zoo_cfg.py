@@ -176,7 +176,7 @@ def test_single_server_line_warns_of_the_peers_port_unless_apache_would_open_it(
     (warning,) = read(line)[1]
 
     assert (warning.origin[-2:], warning.key) == (":3", "server.2")
-    assert "opens the peers' port" in warning.why
+    assert "opens the quorum port" in warning.why
     assert read(line + "standaloneEnabled=false")[1] == read("")[1] == []
 
 

@@ -208,12 +208,15 @@ def _unwritable_topics(image: MetadataImage) -> Iterator[Unwritable]:
             eligible += bool(partition.eligible_leader_replicas or partition.last_known_elr)
         about = f"topic {topic.name}"
         if placed:
-            message = f"the log directories of {placed} partitions; the brokers report them again"
+            message = f"the log directories of {_partition_count(placed)}; the brokers report them again"
             yield Unwritable(Category.PARTITIONS, about, message)
         if eligible:
-            yield Unwritable(
-                Category.PARTITIONS, about, f"the eligible leader replicas of {eligible} partitions"
-            )
+            message = f"the eligible leader replicas of {_partition_count(eligible)}"
+            yield Unwritable(Category.PARTITIONS, about, message)
+
+
+def _partition_count(count: int) -> str:
+    return "1 partition" if count == 1 else f"{count} partitions"
 
 
 def _unwritable_configs(image: MetadataImage, *, with_secret: bool) -> Iterator[Unwritable]:

@@ -131,7 +131,7 @@ async def check_lasting_guards(site: Site) -> None:
             except Refused as error:
                 status = error.text()
     assert "broker 1 has rejected" not in status
-    assert "brokers 1, 2 still have the hold" in status
+    assert "brokers 1, 2 still delay compaction" in status
 
     plan = {"version": 1, "partitions": [{"topic": "single", "partition": 0, "replicas": [1, 2]}]}
     (site.directory / "plan.json").write_text(json.dumps(plan))

@@ -28,7 +28,7 @@ def inspect(
     """Writes the inventory of a stopped broker's disks.
 
     Run it on each broker's host. It only reads the log directories. After the first start in KRaft mode the broker
-    may be running, and the inventory lists its stray directories for `verify`. The way back needs an inventory of the
+    may be running, and the inventory lists its stray directories for `verify`. A rollback needs an inventory of the
     stopped broker.
     """
     check_replaceable(out)

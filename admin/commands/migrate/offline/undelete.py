@@ -28,8 +28,9 @@ def undelete(
 ) -> None:
     """Brings back segments that retention removed after the start.
 
-    Run it on each broker's host if `verify` says so, within the hour of the hold. The broker must be stopped, and must
-    not have been started again. Each log then begins where it did at the stop. Exit code 10 if one cannot.
+    Run it on each broker's host if `verify` says so, within the hour for which `prepare` delays deletion. The broker
+    must be stopped, and must not have been started again. Each log then begins where it did at the stop. Exit code 10
+    if one cannot.
     """
     config = pathlib.Path(os.path.abspath(server_properties))
     done = undelete_broker(config, read_manifest(manifest), dry_run=dry_run, progress=printer.progress)

@@ -45,7 +45,7 @@ _UNSEEN: Final = (
 )
 _MEND: Final = (
     "Mend what differs, and verify again; --accept KEY allows a change, and `quorate migrate offline revert` "
-    "is the way back"
+    "rolls the migration back"
 )
 _UNDELETE: Final = """Retention may have removed messages, and they can be brought back:
 1. Stop all brokers now. Removed segments stay for an hour, and a start deletes them: do not restart one.
