@@ -1,0 +1,81 @@
+"""The procedures of docs/mixed-quorum.md and docs/standby.md, command by command."""
+
+from typing import Final
+
+from quorate.metadata.ids import uuid_to_text
+from tests.e2e.mixed.cluster import STANDBY_ID, MixedCluster
+from tests.e2e.mixed.nodes import WITHIN_S, Kind, Node
+
+_JOINING: Final = "--no-initial-controllers"
+
+
+def reach(cluster: MixedCluster) -> tuple[str, ...]:
+    """Returns the options with which Quorate's commands reach the controllers."""
+    return "--bootstrap", cluster.bootstrap, *cluster.login_options, "--timeout", f"{WITHIN_S:g}"
+
+
+async def attach_standby(cluster: MixedCluster) -> Node:
+    standby = cluster.new_node(Kind.QUORATE, cluster.new_place(STANDBY_ID))
+    await cluster.launch(standby, _JOINING)
+    return standby
+
+
+async def make_dynamic(cluster: MixedCluster) -> None:
+    """Upgrades a static quorum, and changes the files of Kafka's nodes without a restart."""
+    broker = cluster.of_kind(Kind.BROKER)[0].place.advertised
+    await cluster.tool(
+        "kafka-features", "--bootstrap-server", broker, "upgrade", "--feature", "kraft.version=1"
+    )
+    cluster.is_static = False
+    for node in cluster.nodes.values():
+        node.configure(cluster.settings(node))
+
+
+async def replace(cluster: MixedCluster, old: Node) -> Node:
+    """Replaces one of Kafka's voters by a controller of Quorate, and returns that."""
+    new = cluster.new_node(Kind.QUORATE, old.place)
+    await old.stop()
+    await cluster.launch(new, _JOINING)
+    await cluster.until(lambda: _is_observer(cluster, new), f"{new} fetches")
+    await cluster.quorate("quorum", "replace-controller", str(new.id), *reach(cluster))
+    await _check_votes(cluster, new)
+    return new
+
+
+async def roll_back(cluster: MixedCluster, old: Node) -> Node:
+    """Replaces one of Quorate's voters by a controller of Kafka, with Kafka's tools alone, and returns that."""
+    new = cluster.new_node(Kind.KAFKA, old.place)
+    await old.stop()
+    await cluster.launch(new, _JOINING)
+    await cluster.until(lambda: _has_caught_up(cluster, new), f"{new} is an observer without lag")
+    other = next(voter for voter in cluster.voters if voter is not new)
+    tool = ("kafka-metadata-quorum", "--bootstrap-controller", other.place.advertised)
+    table = await cluster.tool(*tool, *cluster.login_options, "describe", "--replication")
+    rows = [line.split() for line in table.splitlines()]
+    (directory_id,) = [row[1] for row in rows if row[:1] == [str(old.id)] and row[-1] == "Follower"]
+    assert directory_id == old.directory_id
+    voter = ("--controller-id", str(old.id), f"--controller-directory-id={directory_id}")
+    await cluster.tool(*tool, *cluster.login_options, "remove-controller", *voter)
+    with_login = new.files.home / "with-login.properties"
+    with_login.write_text(new.files.config.read_text() + cluster.client_config.read_text())
+    await cluster.tool(*tool, "--command-config", str(with_login), "add-controller")
+    await _check_votes(cluster, new)
+    return new
+
+
+async def _has_caught_up(cluster: MixedCluster, node: Node) -> bool:
+    return await _is_observer(cluster, node, log_end=(await cluster.report()).high_watermark)
+
+
+async def _is_observer(cluster: MixedCluster, node: Node, log_end: int = 0) -> bool:
+    return any(
+        uuid_to_text(observer.replica_directory_id) == node.directory_id
+        and observer.log_end_offset >= log_end
+        for observer in (await cluster.report()).observers
+    )
+
+
+async def _check_votes(cluster: MixedCluster, node: Node) -> None:
+    voters = (await cluster.report()).current_voters
+    directories = {voter.replica_id: uuid_to_text(voter.replica_directory_id) for voter in voters}
+    assert directories == {voter.id: voter.directory_id for voter in cluster.voters}, f"{node} has no vote"

@@ -1,0 +1,120 @@
+"""Mistakes, moves and lost writes in a quorum of two of Kafka's controllers and one of Quorate's."""
+
+import pathlib
+
+import pytest
+
+from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
+from tests.e2e.mixed import manual
+from tests.e2e.mixed.cluster import STANDBY_ID, Cell, background
+from tests.e2e.mixed.elections import leave_behind
+from tests.e2e.mixed.judge import image_of
+from tests.e2e.mixed.nodes import Kind, Node
+from tests.e2e.mixed.one_voter import OneVoter, one_voter
+from tests.secured import NODE_PASSWORD
+
+pytestmark = [pytest.mark.e2e, pytest.mark.full]
+
+
+async def test_a_wrong_listener_name_costs_only_our_voter(tmp_path: pathlib.Path) -> None:
+    async with one_voter(tmp_path, Cell()) as quorum:
+        listener = f"OTHER://{quorum.ours.place.advertised}"
+        mistake = {
+            "listeners": listener,
+            "advertised.listeners": listener,
+            "controller.listener.names": "OTHER",
+            "listener.security.protocol.map": "OTHER:PLAINTEXT",
+        }
+
+        await quorum.survive(mistake, "-> leader")
+
+
+async def test_a_wrong_password_costs_only_our_voter(tmp_path: pathlib.Path) -> None:
+    async with one_voter(tmp_path, Cell(is_secured=True)) as quorum:
+        key = "listener.name.controller.plain.sasl.jaas.config"
+        mistake = {key: quorum.cluster.settings(quorum.ours)[key].replace(NODE_PASSWORD, "mistyped")}
+
+        await quorum.survive(mistake, "failed authentication")
+
+
+async def test_a_voter_of_kafka_moves_to_a_new_address_under_our_leader(tmp_path: pathlib.Path) -> None:
+    async with one_voter(tmp_path, Cell()) as quorum:
+        cluster = quorum.cluster
+        await quorum.hand_over(quorum.ours)
+        moved = quorum.kafkas[0]
+        await moved.stop()
+        moved.place = cluster.new_place(moved.id)
+        moved.configure(cluster.settings(moved))
+
+        await moved.start()
+
+        async def is_in_log() -> bool:
+            response = await cluster.ask(quorum.ours, DESCRIBE_QUORUM)
+            return any(one.port == moved.place.port for node in response.nodes for one in node.listeners)
+
+        await cluster.until(is_in_log, "our leader reports the new address")
+        await quorum.hand_over(moved)
+        await quorum.judge.check()
+
+
+async def test_kafka_replays_our_unregistration_below_level_33_and_upgrades_after_it(
+    tmp_path: pathlib.Path,
+) -> None:
+    async with one_voter(tmp_path, Cell(format_options=("--release-version", "4.1"))) as quorum:
+        cluster = quorum.cluster
+        retired = cluster.new_node(Kind.KAFKA, cluster.new_place(STANDBY_ID))
+        await cluster.launch(retired, "--no-initial-controllers")
+        await cluster.until(lambda: retired.has_logged("Our registration has been persisted"), "it registers")
+        await retired.stop()
+        await quorum.hand_over(quorum.ours)
+
+        await cluster.quorate("quorum", "unregister-controller", str(retired.id), *manual.reach(cluster))
+
+        leader = await quorum.kafkas_leader()
+        await cluster.tool(
+            "kafka-features",
+            "--bootstrap-controller",
+            leader.place.advertised,
+            "upgrade",
+            "--metadata",
+            "4.4",
+        )
+        await quorum.judge.check()
+        assert (await image_of(quorum.ours)).features.metadata_version == 33
+
+
+async def die_with_a_write(quorum: OneVoter, leader: Node, successor: Node) -> str:
+    """Kills the leader with a write in its log that no other voter has, and returns the name of that write."""
+    await quorum.hand_over(leader)
+    laggard = await leave_behind(quorum.cluster, quorum.writes, leader, successor)
+    await successor.pause()
+    async with background() as nursery:
+        for _ in range(2):  # the response to the successor's open Fetch may have the first
+            name = quorum.writes.new_name()
+            nursery.start_soon(quorum.writes.write_at, leader, name)
+            await quorum.cluster.until(lambda name=name: is_on_disk(leader, name), f"{leader} has {name}", 30)
+            await quorum.cluster.report_of(leader)
+        await leader.crash()
+    successor.resume()
+    laggard.resume()
+    assert await quorum.cluster.leader() is successor
+    return name
+
+
+def is_on_disk(node: Node, name: str) -> bool:
+    return any(name.encode() in segment.read_bytes() for segment in node.files.data.rglob("*.log"))
+
+
+async def test_each_kind_truncates_its_tail_for_a_leader_of_the_other(tmp_path: pathlib.Path) -> None:
+    # A leader without a majority resigns after one and a half fetch timeouts.
+    async with one_voter(tmp_path, Cell(fetch_timeout_ms=10_000)) as quorum:
+        kafkas = await quorum.kafkas_leader()
+        for leader, successor in ((kafkas, quorum.ours), (quorum.ours, kafkas)):
+            name = await die_with_a_write(quorum, leader, successor)
+
+            await leader.start()
+
+            await quorum.judge.check()
+            for voter in quorum.cluster.voters:
+                assert name not in await quorum.writes.names_at(voter)
+                assert not is_on_disk(voter, name)

@@ -1,0 +1,91 @@
+"""Rules without which a mixed quorum breaks. Each test passes with its rule, and then sees the fault without it."""
+
+import pathlib
+
+import pytest
+import trio
+
+from tests.e2e.mixed import planted, stand_ins
+from tests.e2e.mixed.cluster import Cell
+from tests.e2e.mixed.one_voter import OneVoter, one_voter
+from tests.e2e.mixed.stand_ins import StandIns
+
+pytestmark = [pytest.mark.e2e, pytest.mark.full]
+
+DIVERGED = 10
+"""The exit code of `log diff`."""
+
+
+async def faults_after_death_while_fencing(quorum: OneVoter, brokers: StandIns, broker_id: int) -> list[str]:
+    await quorum.hand_over(quorum.ours)
+    await brokers.set_fenced(broker_id, is_fenced=True)
+    await quorum.ours.crash()
+    await quorum.writes.settle()
+    checkpoint = await brokers.checkpoint()
+    return await trio.to_thread.run_sync(stand_ins.faults_at, [checkpoint], await quorum.cluster.leader())
+
+
+async def test_no_fenced_broker_leads_when_kafka_succeeds_our_leader(tmp_path: pathlib.Path) -> None:
+    async with one_voter(tmp_path, Cell(heap="512m", settings=stand_ins.SETTINGS)) as quorum:
+        brokers = StandIns(quorum.cluster, (201, 202))
+        await brokers.register()
+        await brokers.create_partitions(30_000)
+
+        assert await faults_after_death_while_fencing(quorum, brokers, 201) == []
+
+        await brokers.set_fenced(201, is_fenced=False)
+        await quorum.plant("slices")
+        (fault,) = await faults_after_death_while_fencing(quorum, brokers, 202)
+        assert "the fenced brokers {202} lead" in fault
+
+
+async def test_kafkas_controllers_survive_wrong_super_users_on_our_voter(tmp_path: pathlib.Path) -> None:
+    mistake = {"super.users": "User:somebody"}
+    async with one_voter(tmp_path, Cell()) as quorum:
+        await quorum.survive(mistake, "UNKNOWN_SERVER_ERROR")
+        assert quorum.ours.has_logged("denied")
+
+        await quorum.plant("fatal-codes")
+        with pytest.raises(AssertionError, match=r"kafka-\d has exited"):
+            await quorum.survive(mistake, "UNKNOWN_SERVER_ERROR")
+        assert any(node.has_logged("ClusterAuthorizationException") for node in quorum.kafkas)
+
+
+async def winner_without_leader(quorum: OneVoter) -> str:
+    """Returns "ours" if our voter wins, and "nobody" if Kafka's candidate has lost eight elections before."""
+    leader, laggard = await quorum.lose_leader()
+    earlier_lines = len(laggard.lines())
+    laggard.resume()
+
+    async def outcome() -> str | None:
+        if await quorum.cluster.report_of(quorum.ours):
+            return "ours"
+        candidacies = sum("transition to CandidateState" in line for line in laggard.lines()[earlier_lines:])
+        return "nobody" if candidacies > 8 else None
+
+    winner: str = await quorum.cluster.until(outcome, "the elections have an outcome")
+    await leader.start()
+    return winner
+
+
+async def test_our_voter_wins_with_the_vote_of_a_kafka_without_pre_votes(tmp_path: pathlib.Path) -> None:
+    async with one_voter(tmp_path, Cell(version="3.9.2")) as quorum:
+        assert await winner_without_leader(quorum) == "ours"
+        await quorum.judge.check()
+
+        await quorum.plant("needs-pre-votes")
+        assert await winner_without_leader(quorum) == "nobody"
+
+
+async def test_log_diff_finds_no_divergence_at_our_leader_change(tmp_path: pathlib.Path) -> None:
+    async with one_voter(tmp_path, Cell()) as quorum:
+        await quorum.hand_over(quorum.ours)
+        await quorum.judge.check()
+        diff = ("log", "diff", str(quorum.ours.files.data), str(quorum.kafkas[0].files.data))
+
+        await quorum.cluster.quorate(*diff)
+
+        quorum.cluster.quorate_launcher = planted.launcher("diff-in-own-form")
+        ran = await quorum.cluster.try_quorate(*diff)
+        assert ran.exit == DIVERGED
+        assert "LeaderChange" in ran.output
