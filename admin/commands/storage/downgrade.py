@@ -1,6 +1,7 @@
 """`quorate storage downgrade`: prepares a stopped node's directory for an earlier release."""
 
 import pathlib
+from collections.abc import Iterable
 from typing import Annotated
 
 import typer
@@ -16,14 +17,23 @@ from quorate.admin.directories.earlier_releases import (
     has_raised_counters,
     obstacles,
 )
-from quorate.admin.directories.offline_log import described, described_either, refuse_kafka_directory
+from quorate.admin.directories.offline_log import (
+    LogFiles,
+    described,
+    described_either,
+    refuse_kafka_directory,
+)
+from quorate.admin.directories.unwrapping import Wrapped, find_wrapped, unwrap_log, unwrapped_snapshot
 from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.recovery.recover import kafkas_voters
 from quorate.admin.text.wording import plural
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.packed import RECORDS_FORMAT
+from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.raft.log.files import Files, RealFiles, failing_storage
 from quorate.metadata.raft.log.identity import DirectoryLock
 from quorate.metadata.raft.log.snapshot_files import FileSnapshotWriter, SnapshotReader
+from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.server.snapshot_formats import in_format_1, stored_format
 
 
@@ -43,10 +53,11 @@ def downgrade_storage(
         ),
     ] = None,
 ) -> None:
-    """Rewrites snapshots for an earlier release.
+    """Rewrites a directory for an earlier release.
 
-    The node must be stopped. Its snapshots get format 1, with the same metadata. Each is replaced atomically, so an
-    interrupted command can be run again. Records that an earlier release cannot replay get a warning.
+    The node must be stopped. Its snapshots, and the batches that Kafka's controllers wrote, get format 1, with the same
+    records. Each file is replaced atomically, so an interrupted command can be run again. Records that an earlier
+    release cannot replay get a warning.
     """
     if release is not None and release not in RELEASES:
         raise WrongUsage(f"Unknown release {release!r}.", remedy=f"name one of {', '.join(RELEASES)}")
@@ -58,8 +69,9 @@ def downgrade_storage(
     described(directory)  # before the lock file is created in a directory that is not a node's
     lock = DirectoryLock.take(files, directory)
     try:
-        log = described(directory).log
-        is_empty = not log.end.offset
+        info = described(directory)
+        is_empty = not info.log.end.offset
+        wrapped = Wrapped() if is_empty else find_wrapped(directory, info.log)
         if not is_empty and has_raised_counters(directory):
             raise _recovered(directory)
         found = (
@@ -67,12 +79,11 @@ def downgrade_storage(
         )
         if found and release is not None:
             raise _refused(directory, release, found)
-        reader = SnapshotReader(files, directory)
-        packed = [one for one in log.snapshots if stored_format(reader.batches(one)) != RECORDS_FORMAT]
-        for snapshot_id in packed:
-            _rewrite(files, directory, snapshot_id)
+        warnings = _mixed_warnings(directory, info.voters) if wrapped.log_batches else []
+        converted = _convert(files, directory, info.log.snapshots, wrapped)
     finally:
         lock.release()
+    printer.warn(warnings)
     printer.warn(
         f"{one.release.title} cannot run on this directory: {one.why}. To go back to it: {one.remedy}"
         for one in found
@@ -80,13 +91,55 @@ def downgrade_storage(
     printer.show(
         {
             "directory": str(directory),
-            "converted": [str(one) for one in packed],
+            "converted": [str(one) for one in converted],
+            "converted_batches": wrapped.log_batches,
             "unsupported_levels": [
                 {"feature": one.feature, "level": one.level, "offset": one.offset} for one in found
             ],
         },
-        f"Converted {plural(len(packed), 'snapshot')}. All snapshots in {directory} have format 1.",
+        f"Converted {plural(len(converted), 'snapshot')}. All snapshots in {directory} have format 1.",
+        *_log_lines(wrapped),
     )
+
+
+def _convert(
+    files: Files, directory: pathlib.Path, snapshots: Iterable[OffsetAndEpoch], wrapped: Wrapped
+) -> list[OffsetAndEpoch]:
+    """Rewrites the snapshots and the log. Returns the snapshots that it has changed."""
+    reader = SnapshotReader(files, directory)
+    converted = []
+    for snapshot_id in snapshots:
+        if snapshot_id in wrapped.snapshots:
+            batches = unwrapped_snapshot(snapshot_id, reader.batches(snapshot_id))
+        elif stored_format(reader.batches(snapshot_id)) != RECORDS_FORMAT:
+            batches = in_format_1(reader.batches(snapshot_id))
+        else:
+            continue
+        _rewrite(files, directory, snapshot_id, batches)
+        converted.append(snapshot_id)
+    if wrapped.log_batches:
+        unwrap_log(files, directory)
+    return converted
+
+
+def _log_lines(wrapped: Wrapped) -> list[str]:
+    if not wrapped.log_batches:
+        return []
+    return [
+        f"Converted {plural(wrapped.log_batches, 'batch', 'batches')} of Kafka's controllers in the log.",
+        "An earlier release cannot fetch such batches, so convert every node before you start one (docs/upgrading.md).",
+    ]
+
+
+def _mixed_warnings(directory: pathlib.Path, voters: VoterSet) -> list[str]:
+    kafkas = kafkas_voters(LogFiles.at(directory).image(), voters)
+    if not kafkas:
+        return []
+    warning = (
+        f"this log has voters of Apache Kafka: {', '.join(map(str, kafkas))}. No release before 0.4.0 can follow "
+        "them or vote with them, so replace them first"
+    )
+    return [warning]
 
 
 def _refused(directory: pathlib.Path, release: str, found: list[Obstacle]) -> Refused:
@@ -108,10 +161,12 @@ def _recovered(directory: pathlib.Path) -> Refused:
     )
 
 
-def _rewrite(files: Files, directory: pathlib.Path, snapshot_id: OffsetAndEpoch) -> None:
+def _rewrite(
+    files: Files, directory: pathlib.Path, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]
+) -> None:
     writer = FileSnapshotWriter(files, directory, snapshot_id, lambda held: None, failing_storage)
     try:
-        for batch in in_format_1(SnapshotReader(files, directory).batches(snapshot_id)):
+        for batch in batches:
             writer.append(batch)
         writer.finish()
     finally:

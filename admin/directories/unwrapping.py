@@ -1,0 +1,147 @@
+"""Rewrites the batches that Kafka's controllers sealed (format 2) in format 1, which releases before 0.4.0 read.
+
+A batch keeps its offsets, its epoch, its time and its flush mark. So the node's log still matches those of its peers,
+and an uncommitted tail stays what it is: the quorum may commit it or truncate it. Each file is replaced atomically.
+
+Safety rule: a batch that is too large for format 1 is cut only if a snapshot covers it. Otherwise: the node leads, and
+commits the first piece alone. Its peers have the whole batch, and can neither keep nor truncate half of it.
+"""
+
+import contextlib
+import pathlib
+from collections.abc import Iterable, Iterator
+from itertools import chain
+
+import attrs
+
+from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.directories.salvage import batches_between
+from quorate.admin.errors import Refused
+from quorate.metadata.ids import Offset, OffsetAndEpoch
+from quorate.metadata.raft.log.files import File, Files, failing_storage, write_fully
+from quorate.metadata.raft.log.layout import TEMPORARY_SUFFIX, pack_prefix, segment_base, snapshot_name
+from quorate.metadata.raft.log.recovery import RecoveryReport, recover, survey
+from quorate.metadata.raft.log.scan import Found, scan
+from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
+from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.batching import cut_if_too_large, sealed
+from quorate.metadata.records.codec import MalformedRecord
+
+
+@attrs.frozen(kw_only=True)
+class Wrapped:
+    """Where a directory has batches in format 2."""
+
+    log_batches: int = 0
+    snapshots: tuple[OffsetAndEpoch, ...] = ()
+
+
+def find_wrapped(directory: pathlib.Path, log: RecoveryReport) -> Wrapped:
+    """Converts every such batch on trial, and changes nothing.
+
+    Raises:
+        Refused: one of them cannot be converted.
+    """
+    files = LogFiles.at(directory)
+    snapshots = []
+    for snapshot_id in log.snapshots:
+        wrapped = [batch for batch in files.snapshot_batches(snapshot_id) if batch.wraps_kafka_batch]
+        for batch in wrapped:
+            _convert_or_refuse(batch, directory / snapshot_name(snapshot_id))
+        if wrapped:
+            snapshots.append(snapshot_id)
+    covered = log.snapshots[-1].offset if log.snapshots else 0
+    count = 0
+    for batch in batches_between(files, log.start, log.end.offset):
+        if batch.wraps_kafka_batch:
+            count += 1
+            pieces = _convert_or_refuse(batch, directory)
+            if len(pieces) > 1 and batch.end_offset > covered:
+                raise _too_large(batch, directory)
+    return Wrapped(log_batches=count, snapshots=tuple(snapshots))
+
+
+def unwrap_log(files: Files, directory: pathlib.Path) -> None:
+    """Rewrites the segments that have batches in format 2. The caller holds the lock, and has called `find_wrapped`.
+
+    Raises:
+        StorageFailed: an I/O error. The directory stays usable.
+    """
+    found = survey(files, directory, "update")
+    try:
+        recover(files, directory, found)  # removes a torn tail, as a start would
+    finally:
+        found.close()
+    for name in files.names(directory):
+        base = segment_base(name)
+        if base is not None:
+            with failing_storage("Converting the log", directory / name):
+                _unwrap_segment(files, directory / name, base)
+
+
+def unwrapped_snapshot(snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
+    """Yields a snapshot with the same header and records, all in batches of format 1."""
+    rest = iter(batches)
+    header = next(rest)
+    composer = SnapshotComposer(snapshot_id, wall_ms=header.append_time_ms)
+    yield composer.same_header(header)
+    yield from composer.data(chain.from_iterable(batch.records() for batch in rest if not batch.is_control))
+    yield composer.footer()
+
+
+def _unwrap_segment(files: Files, path: pathlib.Path, base: Offset) -> None:
+    temporary = path.with_name(path.name + TEMPORARY_SUFFIX)
+    with contextlib.closing(files.open(path, "read")) as source:
+        if not any(found.batch.wraps_kafka_batch for found in _stored(source, base)):
+            return
+        with contextlib.closing(files.open(temporary, "replace")) as target:
+            position = 0
+            for found in _stored(source, base):
+                for batch in _in_format_1(found.batch):
+                    prefix = pack_prefix(base, position, found.flushed_to, batch.data)
+                    position = write_fully(target, [prefix, batch.data], position)
+            target.fsync()
+    files.rename(temporary, path)
+    files.sync_directory(path.parent)
+
+
+def _stored(file: File, base: Offset) -> Iterator[Found]:
+    """Yields a segment's batches. Safety rule: it never ends early, or the copy would lack the rest."""
+    for found in scan(file, base, 0, file.size()):
+        if isinstance(found, Found):
+            yield found
+        elif found.bad is not None:
+            raise Refused("The log is damaged.", why=f"byte {found.position} of segment {base}: {found.bad}")
+
+
+def _in_format_1(batch: RecordBatch) -> list[RecordBatch]:
+    if not batch.wraps_kafka_batch:
+        return [batch]
+    parts = cut_if_too_large(batch.records())
+    return list(
+        sealed(parts, batch.base_offset, batch.epoch, batch.append_time_ms, is_control=batch.is_control)
+    )
+
+
+def _convert_or_refuse(batch: RecordBatch, where: pathlib.Path) -> list[RecordBatch]:
+    try:
+        return _in_format_1(batch)
+    except MalformedRecord as error:
+        raise Refused(
+            "Kafka's controllers have written a record that cannot be converted. Nothing was changed.",
+            where=str(where),
+            why=f"neither this release nor an earlier one knows it: {error}",
+            remedy="this directory needs a later release of Quorate",
+        ) from error
+
+
+def _too_large(batch: RecordBatch, directory: pathlib.Path) -> Refused:
+    return Refused(
+        "A batch of Kafka's controllers is too large for earlier releases. Nothing was changed.",
+        where=str(directory),
+        why=f"the batch at offset {batch.base_offset} has {batch.record_count:,} records and {len(batch.data):,} "
+        "bytes. It can be cut only when a snapshot covers it",
+        remedy="start this node with the current release and metadata.log.max.snapshot.interval.ms=1000 until it\n"
+        f"logs `has snapshot` with an offset of at least {batch.end_offset}. Then stop it, remove that setting, and\n"
+        "run this command again",
+    )
