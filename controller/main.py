@@ -13,6 +13,7 @@ import trio
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import BootstrapRead
+from quorate.controller.findings_peers import MixedQuorumWatch
 from quorate.controller.findings_watch import FindingsWatch
 from quorate.controller.founder_check import FounderCheck, explaining_second_founding
 from quorate.controller.handlers.policy_checks import Policies
@@ -135,6 +136,7 @@ async def _run(
     kafka = _kafka_broker_service(config, parts, machine, guard)
     older_readers = OlderReaderService(parts.node, config.metadata_log_dir)
     watch = FindingsWatch(config, machine, guard)
+    mixed = MixedQuorumWatch(config, machine, is_recovered=directory.meta.recovery_id is not None)
     server = ControllerServer(
         config=config,
         machine=machine,
@@ -144,7 +146,8 @@ async def _run(
         older_readers=older_readers,
         cluster_id=parts.cluster_id,
         migration_requests=migration,
-        findings=watch.findings,
+        findings=lambda: [*watch.findings(), *mixed.status_findings()],
+        observed=mixed.observed,
     )
     listeners = _listeners(config, certificates, server, machine)
     async with trio.open_nursery() as nursery:
@@ -152,12 +155,9 @@ async def _run(
         await nursery.start(parts.links.run, parts.node.submit)
         await nursery.start(parts.node.run)
         await _compare_quorums(nursery, config, parts, bound)
-        supervise(nursery, "comparing its id with those of Kafka's voters", identity.run, parts.login)
+        _compare_with_kafka(nursery, parts, identity, mixed)
         nursery.start_soon(scheduler.run)
-        supervise(nursery, "serving Kafka's brokers", kafka.run)
-        supervise(nursery, "converting snapshots for earlier releases", older_readers.run)
-        supervise(nursery, "collecting garbage", freeze_as_topics_change, machine.complete_image)
-        supervise(nursery, "checking brokers and ACLs", watch.run)
+        _start_background_work(nursery, machine, kafka, older_readers, watch)
         if migration is not None:
             nursery.start_soon(migration.run)
         for listener, one in zip(listeners, bound, strict=True):
@@ -165,7 +165,7 @@ async def _run(
         registration = _registration(config, bound, rng)
         supervise(nursery, "registering", keep_registered, machine, registration, rng, parts.login)
         if metrics is not None:
-            await _serve_metrics(nursery, metrics, parts, machine, listeners, certificates, stop)
+            await _serve_metrics(nursery, metrics, parts, machine, mixed, listeners, certificates, stop)
         _log.info("listening", node=config.node_id, on=[str(one.advertised) for one in bound])
         report_started(Running.of(parts.cluster_id, bound, metrics))
         await stop.wait()
@@ -181,6 +181,26 @@ async def _compare_quorums(
     await founder.check_once()
     supervise(nursery, "looking for an earlier quorum", founder.run)
     supervise(nursery, "comparing quorums", warn_of_other_quorums, config, parts.login, parts.node)
+
+
+def _compare_with_kafka(
+    nursery: trio.Nursery, parts: NodeParts, identity: StandbyIdentity, mixed: MixedQuorumWatch
+) -> None:
+    supervise(nursery, "comparing its id with those of Kafka's voters", identity.run, parts.login)
+    supervise(nursery, "comparing its settings with those of Kafka's voters", mixed.run, parts.login)
+
+
+def _start_background_work(
+    nursery: trio.Nursery,
+    machine: ControllerMachine,
+    kafka: KafkaBrokerService,
+    older_readers: OlderReaderService,
+    watch: FindingsWatch,
+) -> None:
+    supervise(nursery, "serving Kafka's brokers", kafka.run)
+    supervise(nursery, "converting snapshots for earlier releases", older_readers.run)
+    supervise(nursery, "collecting garbage", freeze_as_topics_change, machine.complete_image)
+    supervise(nursery, "checking brokers and ACLs", watch.run)
 
 
 def _node_parts(
@@ -287,6 +307,7 @@ async def _serve_metrics(
     bound: BoundMetrics,
     parts: NodeParts,
     machine: ControllerMachine,
+    mixed: MixedQuorumWatch,
     listeners: list[Listener],
     certificates: NodeCertificates,
     stop: trio.Event,
@@ -302,8 +323,10 @@ async def _serve_metrics(
             image=lambda: machine.image,
             listeners=lambda: listeners,
             certificates=certificates,
-            of_the_role=lambda: chain(controller_samples(active), health_samples(machine.image.topics.table)),
-            readiness=parts.node.readiness,
+            of_the_role=lambda: chain(
+                controller_samples(active), health_samples(machine.image.topics.table), mixed.samples()
+            ),
+            readiness=lambda: parts.node.readiness() | mixed.readiness(),
             stop=stop,
         )
     )

@@ -97,10 +97,12 @@ class ControllerServer:
         older_readers: OlderReaderService | None = None,
         migration_requests: "MigrationRequests | None" = None,
         findings: Callable[[], Sequence[Finding]] = tuple,
+        observed: Callable[[], dict[str, str]] = dict,
     ) -> None:
         """`migration_requests`: handles requests for the migration from ZooKeeper; None: it is disabled here."""
         self._machine = machine
         self._findings = findings
+        self._observed_elsewhere = observed
         self._node = node
         self._kafka = kafka
         self._older_readers = older_readers
@@ -220,7 +222,7 @@ class ControllerServer:
 
     def _observed(self) -> dict[str, str]:
         """This node's observations: the speed of its disk and, on the leader, ids that two processes try to use."""
-        seen = self._quorum.observed_disk()
+        seen = self._quorum.observed_disk() | self._observed_elsewhere()
         if self._node.leads:
             seen[OBSERVED_SHARED_IDS] = observed(self._shared_ids())
             seen[OBSERVED_REFUSED_BROKERS] = observed(self._machine.active.refused_brokers)

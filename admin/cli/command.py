@@ -58,13 +58,18 @@ def cluster_command(
 
 
 @contextlib.asynccontextmanager
-async def command_session(printer: Printer, common: dict[str, Any]) -> AsyncIterator[CommandSession]:
-    """Opens a session with the values of `CLUSTER_OPTIONS`.
+async def command_session(
+    printer: Printer, common: dict[str, Any], defaults: ClientSettings | None = None
+) -> AsyncIterator[CommandSession]:
+    """Opens a session with the values of `CLUSTER_OPTIONS`. `defaults` has the servers and the login that they omit.
 
     Raises:
         WrongUsage: no cluster is given, or its address is invalid.
     """
     settings = _client_settings(common["command_config"])
+    if defaults is not None:
+        security = defaults.security if settings.security is None else settings.security
+        settings = attrs.evolve(settings, servers=settings.servers or defaults.servers, security=security)
     async with open_session(
         _servers(common["bootstrap"], settings.servers),
         reporter=printer,

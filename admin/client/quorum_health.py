@@ -1,5 +1,6 @@
 """The status of a quorum at one moment, its problems and their remedy. `quorum_view` asks the nodes for it."""
 
+import enum
 import uuid
 from collections.abc import Mapping
 from typing import Any, Final
@@ -40,6 +41,13 @@ _RECOVER: Final = (
 )
 
 
+class Kind(enum.StrEnum):
+    """Whose code a node runs."""
+
+    QUORATE = "quorate"
+    KAFKA = "kafka"
+
+
 @attrs.frozen(kw_only=True)
 class Replica:
     """One node of the quorum. Times are measured by the leader's clock; None: never."""
@@ -48,6 +56,8 @@ class Replica:
     role: str
     address: str | None
     directory_id: uuid.UUID | None = None
+    kind: Kind | None = None
+    """None: the node could not be asked. The leader knows no address of an observer."""
     leads: bool = False
     log_end_offset: int | None = None
     lag: int | None = None
@@ -95,6 +105,7 @@ class Replica:
         return {
             "id": self.id,
             "role": self.role,
+            "kind": None if self.kind is None else self.kind.value,
             "address": self.address,
             "directory_id": directory,
             "leader": self.leads,
@@ -189,7 +200,11 @@ class QuorumView:
         if self.leader_id is not None:
             replaced = [one.id for one in self.voters if one.is_replaced]
             if replaced and not self.is_ensemble:  # a member asks for its vote by itself
-                return f"if its former disk is lost, run `quorate quorum replace-controller {replaced[0]}`"
+                is_mixed = any(one.kind is Kind.KAFKA for one in self.replicas)
+                condition = (
+                    "to give the new controller the vote" if is_mixed else "if its former disk is lost"
+                )
+                return f"{condition}, run `quorate quorum replace-controller {replaced[0]}`"
             return None
         if self._has_lost_majority and self.is_ensemble:
             then = "then move the other members' files away except myid, and start all members"

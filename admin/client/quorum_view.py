@@ -23,7 +23,7 @@ from quorate.admin.client.node_client import (
     call_node,
     failure_text,
 )
-from quorate.admin.client.quorum_health import QuorumView, Replica
+from quorate.admin.client.quorum_health import LAGGING_MS, Kind, QuorumView, Replica
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused
 from quorate.metadata.configs.codes import ResourceType
@@ -141,18 +141,19 @@ async def quorum_view(session: Session) -> QuorumView:
         {**requests, **_about([*of_voters, *session.servers])}, session.request_options
     )
     unreachable = {id: unreachable_reason(responses[id], has_leader=True) for id in requests}
+    replicas = [
+        _with_vote(with_flushes(one, responses[one.id]), addresses[one.id], responses)
+        if one.role == "voter" and one.id in requests
+        else one
+        for one in replicas_of(partition, addresses, unreachable)
+    ]
     return QuorumView(
         cluster_id=await session.cluster_id(),
         leader_id=partition.leader_id,
         leader_epoch=partition.leader_epoch,
         high_watermark=partition.high_watermark,
         recovery_id=await recovery_id(session, partition, addresses.get(partition.leader_id)),
-        replicas=tuple(
-            _with_vote(with_flushes(one, responses[one.id]), addresses[one.id], responses)
-            if one.role == "voter" and one.id in requests
-            else one
-            for one in replicas_of(partition, addresses, unreachable)
-        ),
+        replicas=with_observers(replicas, responses.values()),
         quorums=_quorums(session, responses),
         remarks=remarks([response, *responses.values()]),
         is_ensemble=has_members(responses.values()),
@@ -174,8 +175,64 @@ def has_members(responses: Iterable[Any]) -> bool:
     return any(api.api_key == DescribeMemberRequest.api_key for api in offered)
 
 
+def kind_of(versions: ApiVersionsResponse | Failure | None) -> Kind | None:
+    """Returns the kind of the replica that sent this response; None for a failure, and for Kafka's brokers."""
+    if not isinstance(versions, ApiVersionsResponse):
+        return None
+    if versions.is_from_kafkas_controller:
+        return Kind.KAFKA
+    return Kind.QUORATE if versions.quorum_name or versions.replica_id >= 0 else None
+
+
 def _with_vote(voter: Replica, address: Address, responses: Mapping[Any, Any]) -> Replica:
-    return with_identity(voter, responses[address, API_VERSIONS], responses[address])
+    """The process at the voter's address gives it its kind only if it is that voter."""
+    versions = responses[address, API_VERSIONS]
+    voter = with_identity(voter, versions, responses[address])
+    return voter if voter.no_vote else attrs.evolve(voter, kind=kind_of(versions))
+
+
+def with_observers(replicas: Sequence[Replica], responses: Iterable[Any]) -> tuple[Replica, ...]:
+    """Adds the kinds of the observers that have responded, and finds the voters that a node of Kafka has replaced.
+
+    Kafka's controllers do not report their directory. But if the voter at an address is silent while an observer with
+    its id fetches, the process there is that observer.
+    """
+    identified = {
+        (response.replica_id, response.replica_directory_id)
+        for response in responses
+        if isinstance(response, ApiVersionsResponse)
+    }
+    fetching = {
+        replica.id
+        for replica in replicas
+        if replica.role == "observer"
+        and (replica.id, replica.directory_id) not in identified
+        and _fetches(replica)
+    }
+    replaced = {
+        replica.id
+        for replica in replicas
+        if replica.kind is Kind.KAFKA
+        and replica.id in fetching
+        and replica.directory_id
+        and not _fetches(replica)
+    }
+
+    def completed(replica: Replica) -> Replica:
+        if replica.role == "voter" and replica.id in replaced:
+            why = f"the process at {replica.address} is a controller of Kafka with a new directory"
+            return attrs.evolve(replica, kind=None, no_vote=why, is_replaced=True)
+        if replica.role == "observer" and (replica.id, replica.directory_id) in identified:
+            return attrs.evolve(replica, kind=Kind.QUORATE)
+        if replica.role == "observer" and replica.id in replaced and _fetches(replica):
+            return attrs.evolve(replica, kind=Kind.KAFKA)
+        return replica
+
+    return tuple(map(completed, replicas))
+
+
+def _fetches(replica: Replica) -> bool:
+    return replica.fetched_ms_ago is not None and replica.fetched_ms_ago <= LAGGING_MS
 
 
 def with_identity(
@@ -315,6 +372,7 @@ async def _leaderless(session: Session) -> QuorumView:
     responses |= of_kafka
     received = [responses[address] for address in requests if failure_text(responses[address]) is None]
     of_voters = {one.address for one, _ in voters}
+    kinds = {str(address): kind_of(responses[address, API_VERSIONS]) for address in session.servers}
     return QuorumView(
         cluster_id=received[0].cluster_id if received else None,
         leader_id=None,
@@ -333,6 +391,7 @@ async def _leaderless(session: Session) -> QuorumView:
                     id=controllers.get(address),
                     role="asked",
                     address=address,
+                    kind=kinds.get(address),
                     leaderless=True,
                     error=failure_text(responses[address]),
                 )

@@ -6,15 +6,21 @@ to see whether the change was made, so every command can be repeated.
 """
 
 import uuid
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
 import trio
 
 from quorate.admin.client.node_client import API_VERSIONS, call_node
-from quorate.admin.client.quorum_health import EMPTY_MEMBER, QuorumView
-from quorate.admin.client.quorum_view import describe_quorum, has_members, quorum_view
+from quorate.admin.client.quorum_health import EMPTY_MEMBER, LAGGING_MS, QuorumView
+from quorate.admin.client.quorum_view import (
+    call_nodes,
+    describe_quorum,
+    has_members,
+    quorum_view,
+    replicas_of,
+)
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused, TimedOut
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -44,7 +50,17 @@ class VoterReport:
     observers: tuple[ReplicaKey, ...]
     endpoints: Mapping[int, Endpoint]
     """The voters' endpoints on the controller listener."""
+    listeners: Mapping[int, tuple[Endpoint, ...]] = attrs.field(factory=dict)
+    """All endpoints of each voter. Kafka's leader reports only that of the controller listener."""
+    fetching: frozenset[ReplicaKey] = frozenset()
+    """The replicas that have fetched lately. A leader lists a stopped observer for minutes."""
+    caught_up: frozenset[ReplicaKey] = frozenset()
+    """The replicas that lately had the whole log."""
     is_ensemble: bool = False
+
+    @property
+    def is_static(self) -> bool:
+        return all(key.directory_id is None for key in self.voters.values())
 
     @property
     def listener(self) -> str:
@@ -61,6 +77,8 @@ class Step:
     adds: bool
     key: ReplicaKey
     endpoint: Endpoint | None = None
+    other_endpoints: tuple[Endpoint, ...] = ()
+    """The endpoints of the new voter's further listeners."""
     already: bool = False
     """The voter set already has the change; but only the leader's response confirms that it is committed."""
 
@@ -71,9 +89,12 @@ class Step:
         directory = self.key.directory_id or ZERO_UUID
         if not self.adds or self.endpoint is None:
             return RemoveRaftVoterRequest(voter_id=self.key.id, voter_directory_id=directory)
-        where = Listener(name=self.endpoint.name, host=self.endpoint.host, port=self.endpoint.port)
+        listeners = tuple(
+            Listener(name=endpoint.name, host=endpoint.host, port=endpoint.port)
+            for endpoint in (self.endpoint, *self.other_endpoints)
+        )
         return AddRaftVoterRequest(
-            timeout_ms=timeout_ms, voter_id=self.key.id, voter_directory_id=directory, listeners=(where,)
+            timeout_ms=timeout_ms, voter_id=self.key.id, voter_directory_id=directory, listeners=listeners
         )
 
     def document(self, outcome: str) -> dict[str, Any]:
@@ -93,18 +114,31 @@ class Step:
 async def describe_voters(session: Session) -> VoterReport:
     """Raises: TimedOut (the client's): no leader in time."""
     response, partition = await describe_quorum(session, session.timeout_ms)
+    listeners = {
+        node.node_id: tuple(Endpoint(one.name, one.host, one.port) for one in node.listeners)
+        for node in response.nodes
+        if node.listeners
+    }
+    replicas = {
+        ReplicaKey(NodeId(replica.id), replica.directory_id): replica
+        for replica in replicas_of(partition, {}, {})
+        if replica.id is not None
+    }
     return VoterReport(
         leader_id=partition.leader_id,
         voters={
             one.replica_id: _key(one.replica_id, one.replica_directory_id) for one in partition.current_voters
         },
         observers=tuple(_key(one.replica_id, one.replica_directory_id) for one in partition.observers),
-        endpoints={
-            node.node_id: Endpoint(node.listeners[0].name, node.listeners[0].host, node.listeners[0].port)
-            for node in response.nodes
-            if node.listeners
-        },
+        endpoints={node_id: endpoints[0] for node_id, endpoints in listeners.items()},
+        listeners=listeners,
+        fetching=frozenset(key for key, replica in replicas.items() if _is_recent(replica.fetched_ms_ago)),
+        caught_up=frozenset(key for key, replica in replicas.items() if _is_recent(replica.caught_up_ms_ago)),
     )
+
+
+def _is_recent(ms_ago: int | None) -> bool:
+    return ms_ago is not None and ms_ago <= LAGGING_MS
 
 
 def after(report: VoterReport, steps: tuple[Step, ...]) -> dict[int, ReplicaKey]:
@@ -131,7 +165,7 @@ async def describe_for_change(session: Session, node_id: int, *, adds: bool) -> 
     if adds and (leader := report.endpoints.get(report.leader_id)) is not None:
         versions = await call_node(Address(leader.host, leader.port), API_VERSIONS, session.request_options)
         report = attrs.evolve(report, is_ensemble=has_members([versions]))
-    if all(key.directory_id is None for key in report.voters.values()):
+    if report.is_static:
         raise Refused(
             "This quorum has static voters.",
             why="its kraft.version is 0: controller.quorum.voters lists the voters in every node's configuration",
@@ -186,7 +220,7 @@ async def plan_to_add(
             remedy=f"if its disk is lost, run `quorate quorum replace-controller {node_id}`",
         )
     key = _observer(report, node_id, directory_id)
-    return (Step(adds=True, key=key, endpoint=await _endpoint(session, report, node_id, address)),)
+    return (Step(adds=True, key=key, endpoint=await _endpoint(session, report, key, address)),)
 
 
 def plan_to_remove(report: VoterReport, node_id: int, directory_id: uuid.UUID | None) -> tuple[Step, ...]:
@@ -230,13 +264,18 @@ async def plan_to_replace(
             else "format its new directory with --no-initial-controllers, start it, then repeat this command",
         )
     key = _observer(report, node_id, directory_id)
-    add = Step(adds=True, key=key, endpoint=await _endpoint(session, report, node_id, address))
+    endpoint = await _endpoint(session, report, key, address)
+    former = report.listeners.get(node_id, ())
+    add = Step(
+        adds=True, key=key, endpoint=endpoint, other_endpoints=former[1:] if endpoint in former[:1] else ()
+    )
     return (add,) if known is None else (Step(adds=False, key=known), add)
 
 
 def _observer(report: VoterReport, node_id: int, directory_id: uuid.UUID | None) -> ReplicaKey:
-    """The node's observer: the one with the given directory id, or the only one."""
-    found = [one for one in report.observers if one.id == node_id]
+    """The node's observer: the one with the given directory id, or the only one that still fetches."""
+    listed = [one for one in report.observers if one.id == node_id]
+    found = [one for one in listed if one in report.fetching] or listed
     if directory_id is not None:
         return ReplicaKey(NodeId(node_id), directory_id)
     if len(found) == 1:
@@ -257,18 +296,46 @@ def _observer(report: VoterReport, node_id: int, directory_id: uuid.UUID | None)
     )
 
 
-async def _endpoint(session: Session, report: VoterReport, node_id: int, given: Address | None) -> Endpoint:
-    """The controller's endpoint: the given one, or the one that it registered."""
+async def _endpoint(
+    session: Session, report: VoterReport, key: ReplicaKey, given: Address | None
+) -> Endpoint:
+    """Returns the controller's endpoint: the given one, or else the best of those that its id is known by.
+
+    Beside Kafka's voters, Quorate's controller does not register before it votes. A registration with its id is then
+    that of the voter which it replaces.
+    """
     if given is not None:
         return Endpoint(report.listener, given.host, given.port)
-    registered = await _registered_controllers(session, report)
-    if node_id in registered:
-        return registered[node_id]
+    former = report.endpoints.get(key.id)
+    if former is not None and await _found_at(session, key, [Address(former.host, former.port)]):
+        return former
+    registered = (await _registered_controllers(session, report)).get(key.id)
+    places = [] if registered is None else [Address(registered.host, registered.port)]
+    found = await _found_at(session, key, [*places, *session.servers])
+    if found is not None:
+        return Endpoint(report.listener, found.host, found.port)
+    if registered is not None:
+        return registered
+    if former is not None:
+        return former
     raise Refused(
-        f"Node {node_id} has not registered as a controller.",
-        why="it is a broker, which cannot vote, or a controller that has just started",
-        remedy="if it is a controller, wait a moment, or add --address HOST:PORT of its controller listener",
+        f"Node {key.id} has not registered as a controller.",
+        why="it is a broker, which cannot vote, a controller that has just started, or a standby of Kafka's quorum",
+        remedy="if it is a controller, add --address HOST:PORT of its controller listener",
     )
+
+
+async def _found_at(session: Session, key: ReplicaKey, addresses: Sequence[Address]) -> Address | None:
+    """Returns the first address at which a node of Quorate says that it is this replica."""
+    responses = await call_nodes(
+        {address: (address, API_VERSIONS) for address in addresses}, session.request_options
+    )
+    for address, versions in responses.items():
+        if isinstance(versions, Failure):
+            continue
+        if (versions.replica_id, versions.replica_directory_id) == (key.id, key.directory_id):
+            return address
+    return None
 
 
 # ---- changes -----------------------------------------------------------------------------------------

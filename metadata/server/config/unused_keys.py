@@ -17,7 +17,7 @@ from quorate.metadata.network.security.settings import REFUSED, listener_prefix,
 from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
 from quorate.metadata.server.config.settings import OWN_PREFIX, Reader, closest_key
 
-_BUILT_IN_CLASSES: Final = frozenset(
+BUILT_IN_CLASSES: Final = frozenset(
     f"org.apache.kafka.common.security.{name}"
     for name in (
         "authenticator.AbstractLogin$DefaultLoginCallbackHandler",
@@ -130,7 +130,7 @@ def check_unsupported(reader: Reader, key: str, protocols: Collection[SecurityPr
     text, base = reader.raw.texts[key].value.strip(), base_name(key)
     if not text:
         return
-    if text in _BUILT_IN_CLASSES:
+    if text in BUILT_IN_CLASSES:
         reader.warn(key, "this key is ignored: it names Kafka's default, which is built in")
     elif any(base in _ACCESS_KEYS or uses(protocol, base) for protocol in protocols):
         reader.problem(key, REFUSED[base])

@@ -1,0 +1,35 @@
+"""`quorate quorum`: the quorum's status, the check of a new controller, and changes of the voters."""
+
+from quorate.admin.cli.lazy import Entry, lazy_group
+
+app = lazy_group(
+    (
+        Entry("status", "Shows the quorum's status.", "quorum.status:status"),
+        Entry(
+            "check-recovery", "Checks that a recovery or restore is finished.", "quorum.status:check_recovery"
+        ),
+        Entry("describe", "Describes the quorum as kafka-metadata-quorum does.", "quorum.describe:describe"),
+        Entry("watch", "Prints the quorum status periodically.", "quorum.status:watch"),
+        Entry(
+            "check-controller",
+            "Checks a controller's file against a quorum of Kafka's controllers.",
+            "quorum.check:check_controller",
+        ),
+        Entry("add-controller", "Adds a controller as a voter.", "quorum.voters:add_controller"),
+        Entry(
+            "remove-controller", "Removes a controller from the voters.", "quorum.voters:remove_controller"
+        ),
+        Entry(
+            "replace-controller",
+            "Gives a voter's vote to the same node id on a new directory.",
+            "quorum.voters:replace_controller",
+        ),
+        Entry(
+            "unregister-controller",
+            "Unregisters a permanently removed controller.",
+            "quorum.voters:unregister_controller",
+        ),
+    ),
+    help="Show quorum status; add, remove and replace voters.",
+    add_completion=False,
+)

@@ -1,0 +1,181 @@
+"""`quorate quorum check-controller`: what Quorate could not carry in a quorum of Kafka's controllers."""
+
+import pathlib
+from collections.abc import Callable, Iterator, Sequence
+from typing import Annotated, Any, Final
+
+import trio
+import typer
+
+from quorate.admin.cli.command import CLUSTER_OPTIONS, command_session
+from quorate.admin.cli.make_command import make_command
+from quorate.admin.cli.options import ConfigArgument
+from quorate.admin.cli.output import Printer
+from quorate.admin.client.session import ClientSettings
+from quorate.admin.errors import Unhealthy, WrongUsage, option_value
+from quorate.admin.mixed_quorum.file_check import ControllerFile, Verdict, check_file, load_file
+from quorate.admin.mixed_quorum.kafka_files import KafkaFile, Place, WrittenFile, read_kafka_file, write_from
+from quorate.admin.text.wording import printable
+from quorate.controller.findings_mixed import Severity
+from quorate.metadata.network.addresses import parse_server
+
+_LABELS: Final = {
+    Severity.REFUSED: "Refused",
+    Severity.NO_VOTE: "Cannot vote yet",
+    Severity.WARNING: "Warning",
+    Severity.UNKNOWN: "Not checked",
+}
+
+KafkaConfigOption = Annotated[
+    list[pathlib.Path] | None,
+    typer.Option(
+        "--kafka-config",
+        metavar="FILE",
+        help="The file of one of Kafka's controllers, for the settings that it does not show. Repeatable.",
+    ),
+]
+WriteFromOption = Annotated[
+    pathlib.Path | None,
+    typer.Option(
+        "--write-from", metavar="FILE", help="First write CONFIG from this file of Kafka's controller."
+    ),
+]
+NodeIdOption = Annotated[
+    int | None,
+    typer.Option("--node-id", metavar="ID", min=0, help="With --write-from: an unused id, for a standby."),
+]
+AddressOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--address",
+        metavar="HOST:PORT",
+        help="With --write-from: the controller's own address. Repeat it for further controller listeners.",
+    ),
+]
+DirectoryOption = Annotated[
+    pathlib.Path | None,
+    typer.Option(
+        "--metadata-log-dir",
+        metavar="DIRECTORY",
+        help="With --write-from: a new directory. Default: beside Kafka's.",
+    ),
+]
+
+
+def _with_cluster_options(function: Callable[..., None]) -> Callable[..., None]:
+    """The function gets the common options and no session, since the controller's file has their defaults."""
+
+    def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
+        function(printer, common, **own)
+
+    return make_command(function, CLUSTER_OPTIONS, run, supplied=2)
+
+
+@_with_cluster_options
+def check_controller(
+    printer: Printer,
+    common: dict[str, Any],
+    config: ConfigArgument,
+    kafka_config: KafkaConfigOption = None,
+    source: WriteFromOption = None,
+    node_id: NodeIdOption = None,
+    address: AddressOption = None,
+    directory: DirectoryOption = None,
+) -> None:
+    """Checks a controller's file against a quorum of Kafka's controllers.
+
+    Says what Quorate could not carry in this cluster, and which settings differ. It changes nothing in the cluster, and
+    the controller need not run. Without --bootstrap and --command-config it uses the servers and the login of CONFIG.
+
+    Exit code 10 if the controller cannot replace the voter that has its node.id, or, with another id, be a standby.
+    """
+    with option_value("--address", remedy="use the form HOST:PORT"):
+        addresses = tuple(map(parse_server, address or ()))
+    place = Place(node_id=node_id, addresses=addresses, directory=directory)
+    if source is None and place != Place():
+        raise WrongUsage(
+            "--node-id, --address and --metadata-log-dir need --write-from.", remedy="edit CONFIG instead"
+        )
+    kafka_files = [read_kafka_file(path) for path in kafka_config or ()]
+    written = None
+    if source is not None:
+        kafka_files.append(read_kafka_file(source))
+        written = write_from(kafka_files[-1], config, place)
+        if printer.for_people:  # now, because the cluster may not respond
+            printer.show({}, *_written_lines(config, written))
+    _report(printer, _verdict(printer, common, config, kafka_files), written)
+
+
+def _verdict(
+    printer: Printer, common: dict[str, Any], config: pathlib.Path, kafka_files: Sequence[KafkaFile]
+) -> Verdict:
+    file = load_file(config)
+    if isinstance(file, Verdict):
+        return file
+    printer.warn(file.warnings)
+    return trio.run(_check, printer, common, file, kafka_files)
+
+
+async def _check(
+    printer: Printer, common: dict[str, Any], file: ControllerFile, kafka_files: Sequence[KafkaFile]
+) -> Verdict:
+    as_node = ClientSettings(servers=file.config.bootstrap_servers, security=file.config.controller_security)
+    async with command_session(printer, common, as_node) as session:
+        return await check_file(session, file, kafka_files)
+
+
+def _report(printer: Printer, verdict: Verdict, written: WrittenFile | None) -> None:
+    document = {
+        "node_id": verdict.node_id,
+        "cluster_id": verdict.cluster_id,
+        "replaces_voter": verdict.replaces_voter,
+        "can_be_standby": verdict.allows(voting=False),
+        "can_vote": verdict.allows(voting=True),
+        "compared_with": list(verdict.compared_with),
+        "findings": [finding.document() for finding in verdict.findings],
+        "written": None if written is None else written.document(),
+    }
+    printer.show(document, *_finding_lines(verdict), *_conclusion(verdict))
+    if not verdict.allows(voting=verdict.replaces_voter):
+        role = f"replace voter {verdict.node_id}" if verdict.replaces_voter else "join this quorum"
+        raise Unhealthy(
+            f"The controller cannot {role} yet.", remedy="mend what is listed, and repeat the check"
+        )
+
+
+def _written_lines(config: pathlib.Path, written: WrittenFile) -> Iterator[str]:
+    yield f"Wrote {config} from {written.source}. Only its owner can read it."
+    for key, value in written.changed.items():
+        yield printable(f"  set {key} = {value}")
+    keys_by_reason: dict[str, list[str]] = {}
+    for key, why in written.dropped.items():
+        keys_by_reason.setdefault(why, []).append(key)
+    for why, keys in keys_by_reason.items():
+        yield printable(f"  dropped {', '.join(keys)}: {why}")
+    yield ""
+
+
+def _finding_lines(verdict: Verdict) -> Iterator[str]:
+    for finding in verdict.findings:
+        yield printable(f"{_LABELS[finding.severity]}: {finding.what}")
+        yield printable(f"  why: {finding.why}")
+        yield printable(f"  what to do: {finding.remedy}")
+        yield ""
+
+
+def _conclusion(verdict: Verdict) -> Iterator[str]:
+    if verdict.cluster_id is not None:
+        compared = ", ".join(map(str, verdict.compared_with)) or "none"
+        yield f"Cluster {verdict.cluster_id}. Kafka's controllers that were compared: {compared}."
+    if not verdict.allows(voting=False):
+        return
+    name = f"Controller {verdict.node_id}"
+    is_complete = all(finding.severity is not Severity.UNKNOWN for finding in verdict.findings)
+    caveat = "" if is_complete else ", as far as it was checked"
+    if not verdict.allows(voting=True):
+        if not verdict.replaces_voter:
+            yield f"{name} can be a standby. It cannot vote yet, which a standby does not need."
+    elif verdict.replaces_voter:
+        yield f"{name} can replace voter {verdict.node_id}{caveat}."
+    else:
+        yield f"{name} can be a standby, and could be added as a voter{caveat}."

@@ -1,0 +1,200 @@
+"""`quorate quorum status`, `watch` and `check-recovery`: the commands that judge a quorum's health."""
+
+import datetime
+import pathlib
+from typing import Annotated
+
+import attrs
+import trio
+import typer
+
+from quorate.admin.cli.command import CommandSession, cluster_command, login_from
+from quorate.admin.cli.explain import translate
+from quorate.admin.client.quorum_health import SHOWN_WORDS, Kind, QuorumView, Replica
+from quorate.admin.client.quorum_view import quorum_view
+from quorate.admin.errors import CommandError, TimedOut, Unhealthy
+from quorate.admin.offline_migration.running_brokers import with_broker_findings
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
+from quorate.metadata.errors import RequestRejected
+from quorate.metadata.ids import uuid_to_text
+from quorate.metadata.network import cluster_client
+
+
+@cluster_command
+async def status(session: CommandSession) -> None:
+    """Shows the quorum's status. Exit code 10 if it is unhealthy, 3 if no node responds."""
+    view = await with_broker_findings(session, await quorum_view(session))
+    lines: list[str | Table] = [_headline(view), _table(view)]
+    not_asked = [str(one.id) for one in view.replicas if one.not_asked]
+    if not_asked:
+        lines.append(
+            f"These nodes rejected this client, so their status is the leader's report: "
+            f"{', '.join(not_asked)}."
+        )
+    if view.is_reachable or not session.printer.for_people:
+        session.printer.show(view.document(), *lines)
+    session.printer.warn(view.warnings)
+    _end(view)
+
+
+_TITLES = ("NODE", "ROLE", "STATE", "ADDRESS", "LOG END", "LAG", "CAUGHT UP")
+
+
+def _headline(view: QuorumView) -> str:
+    if view.leader_id is None:
+        return f"Cluster {view.cluster_id or '(unknown)'} has no active controller."
+    recovered = "" if view.recovery_id is None else f"\nRecovery id: {uuid_to_text(view.recovery_id)}."
+    return (
+        f"Cluster {view.cluster_id}: controller {view.leader_id} leads epoch {view.leader_epoch}, "
+        f"high watermark {view.high_watermark}.{recovered}"
+    )
+
+
+def _table(view: QuorumView) -> Table:
+    """The kinds are shown only if there is a node of Kafka."""
+    if all(replica.kind is not Kind.KAFKA for replica in view.replicas):
+        return Table(_TITLES, [_row(replica) for replica in view.replicas])
+    return Table((*_TITLES, "KIND"), [(*_row(replica), replica.kind) for replica in view.replicas])
+
+
+def _row(one: Replica) -> tuple[object, ...]:
+    return (
+        one.id,
+        "leader" if one.leads else SHOWN_WORDS.get(one.role, one.role),
+        SHOWN_WORDS.get(one.state, one.state),
+        one.address,
+        one.log_end_offset,
+        one.lag,
+        None if one.caught_up_ms_ago is None else f"{one.caught_up_ms_ago / 1000:.1f} s ago",
+    )
+
+
+def _end(view: QuorumView) -> None:
+    """Returns if the quorum is healthy; otherwise raises the error with the exit code."""
+    if not view.is_reachable:
+        reasons = dict.fromkeys(one.error for one in view.replicas if one.error)
+        raise TimedOut(
+            "No node responded.",
+            where=", ".join(one.address or "?" for one in view.replicas),
+            why="\n".join(reasons) or None,
+            remedy="check that the nodes are running and that --bootstrap names them",
+        )
+    problems = view.problems()
+    if problems:
+        raise Unhealthy("The quorum is not healthy.", why="\n".join(problems), remedy=view.remedy)
+
+
+# --- check-recovery
+
+
+@cluster_command
+async def check_recovery(
+    session: CommandSession,
+    inventory: Annotated[
+        list[pathlib.Path] | None,
+        typer.Option(
+            "--inventory", metavar="FILE", help="Check that this broker's messages are served. Repeatable."
+        ),
+    ] = None,
+    voter_count: Annotated[
+        int | None,
+        typer.Option("--voters", metavar="N", min=1, help="Intended number of voters. Default: as before."),
+    ] = None,
+    broker_config: Annotated[
+        pathlib.Path | None,
+        typer.Option(
+            "--broker-command-config", metavar="FILE", help="Client settings for the brokers, if they differ."
+        ),
+    ] = None,
+) -> None:
+    """Checks that a recovery or restore is finished. Exit code 10 if not.
+
+    The quorum must be healthy and have all its voters. Every broker must serve, and every partition must have a leader
+    and its replicas in sync. With inventories, no partition may end earlier than it did on the disks.
+    In an ensemble, every member with a server line must have the new tree, and every participant must vote.
+    """
+    # The image and the readers of disks are slow to import, and no other command of this group needs them.
+    from quorate.admin.recovery.completion_check import recovery_problems
+    from quorate.admin.recovery.disks import Disks
+    from quorate.admin.recovery.inventories import read_inventories
+
+    view = await with_broker_findings(session, await quorum_view(session))
+    if not view.is_reachable:
+        _end(view)
+    disks = None
+    if inventory and view.cluster_id is not None:
+        disks = Disks(inventories=read_inventories(inventory, view.cluster_id))
+    at_brokers = session.request_options
+    if broker_config is not None:
+        at_brokers = attrs.evolve(at_brokers, security=login_from(broker_config))
+    problems = await recovery_problems(session, view, voters=voter_count, disks=disks, at_brokers=at_brokers)
+    lines = [_headline(view)]
+    if not problems:
+        compared = "" if disks is None else " No partition ends earlier than in the inventories."
+        lines.append(f"The recovery is finished.{compared}")
+    session.printer.show({"finished": not problems, "problems": problems}, *lines)
+    if problems:
+        raise Unhealthy("The recovery is not finished.", why="\n".join(problems), remedy=view.remedy)
+
+
+# --- watch
+
+
+@cluster_command
+async def watch(
+    session: CommandSession,
+    interval: Annotated[float, typer.Option(metavar="SECONDS", help="Time between two status lines.")] = 1.0,
+    count: Annotated[int | None, typer.Option(metavar="N", min=1, help="Exit after N status lines.")] = None,
+    until_healthy: Annotated[
+        bool, typer.Option("--until-healthy", help="Exit as soon as the quorum is healthy.")
+    ] = False,
+) -> None:
+    """Prints the quorum status periodically.
+
+    With --output json, each line is the document of `quorum status`. Ends at Ctrl-C, --count or --until-healthy. The
+    exit code is that of the last status.
+    """
+    printed = 0
+    failure: CommandError | None = None
+    while count is None or printed < count:
+        if printed:
+            await trio.sleep(interval)
+        printed += 1
+        try:
+            view = await quorum_view(session)
+        except (cluster_client.NoResponse, RequestRejected) as error:
+            failure = translate(error)
+            session.printer.line({"time": _now(), "error": failure.document()}, f"{_now()}  {failure.what}")
+            continue
+        failure = _watch_line(session, view)
+        if until_healthy and failure is None:
+            return
+    if failure is not None:
+        raise failure
+
+
+def _watch_line(session: CommandSession, view: QuorumView) -> CommandError | None:
+    """Prints one line. Returns the error to exit with if it is the last line."""
+    problems = view.problems()
+    lags = " ".join(
+        f"{one.id}{'*' if one.leads else ''}:{'?' if one.lag is None or one.error else -one.lag}"
+        for one in view.replicas
+        if one.id is not None
+    )
+    leader = "none" if view.leader_id is None else f"{view.leader_id} epoch {view.leader_epoch}"
+    verdict = "healthy" if not problems else "; ".join(problems)
+    if view.warnings:
+        verdict += f" ({plural(len(view.warnings), 'warning')}: see `quorate quorum status`)"
+    committed = "?" if view.high_watermark is None else view.high_watermark
+    text = f"{_now()}  leader {leader}  hw {committed}  {lags}  {verdict}"
+    session.printer.line({"time": _now(), **view.document()}, text)
+    try:
+        _end(view)
+    except CommandError as error:
+        return error
+    return None
+
+
+def _now() -> str:
+    return datetime.datetime.now(datetime.UTC).strftime("%H:%M:%S.%f")[:-3]

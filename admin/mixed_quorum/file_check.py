@@ -1,0 +1,228 @@
+"""Checks the file of a controller of Quorate against a running quorum. The controller itself need not run.
+
+The log is read from the bootstrap servers of that file with its login, and replayed. So the check also shows that the
+controller will be admitted, and that it understands every record that a new replica gets.
+"""
+
+import os
+import pathlib
+import socket
+from collections.abc import Iterator, Sequence
+
+import attrs
+
+from quorate.admin.client.quorum_health import Kind
+from quorate.admin.client.quorum_voters import VoterReport, describe_voters
+from quorate.admin.client.session import Session, open_session
+from quorate.admin.directories import kraft_log
+from quorate.admin.directories.live_log import committed_image
+from quorate.admin.error_translation import as_command_error
+from quorate.admin.errors import CommandError
+from quorate.admin.mixed_quorum.kafka_files import KafkaFile
+from quorate.admin.mixed_quorum.nodes import AskedNode, ask_voters, place_findings, unasked
+from quorate.controller.compared_settings import ComparedSettings
+from quorate.controller.config import ControllerConfig
+from quorate.controller.findings_mixed import (
+    MixedFinding,
+    Severity,
+    image_findings,
+    static_voters,
+    unreadable_log,
+    worst_first,
+)
+from quorate.controller.findings_settings import settings_findings
+from quorate.controller.policy_loading import load_policies
+from quorate.metadata.errors import RequestRejected
+from quorate.metadata.image.replay import ReplayError
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.cluster_client import NoResponse
+from quorate.metadata.network.connection import CallFailed, ClientSecurity, ConnectFailed
+from quorate.metadata.network.security.tls import TlsConfigError
+from quorate.metadata.records.batch import CorruptBatch
+from quorate.metadata.records.codec import MalformedRecord
+from quorate.metadata.server.authorizer_loading import load_hook
+from quorate.metadata.server.config.files import read
+from quorate.metadata.server.config.settings import InvalidSettings
+from quorate.metadata.server.node_certificates import NodeCertificates
+
+
+@attrs.frozen(kw_only=True)
+class ControllerFile:
+    """A file with which a controller can start."""
+
+    config: ControllerConfig
+    login: ClientSecurity
+    warnings: tuple[str, ...]
+
+    @property
+    def settings(self) -> ComparedSettings:
+        texts = {key: text.value for key, text in self.config.source.raw.texts.items()}
+        return ComparedSettings.of(self.config.node_id, texts)
+
+    @property
+    def address(self) -> Address:
+        """Its advertised address on the listener that the voters use among themselves."""
+        name = self.config.controller_listener_names[0]
+        endpoint = next(one for one in self.config.advertised_listeners if one.name == name)
+        return Address(endpoint.host, endpoint.port)
+
+
+@attrs.frozen(kw_only=True)
+class Verdict:
+    """The result of the check."""
+
+    findings: Sequence[MixedFinding]
+    node_id: int | None = None
+    cluster_id: str | None = None
+    replaces_voter: bool = False
+    """A voter has the controller's id. Otherwise the controller begins as a standby."""
+    compared_with: Sequence[int] = ()
+    """The ids of Kafka's controllers whose settings are known."""
+
+    def allows(self, *, voting: bool) -> bool:
+        return not any(finding.severity.forbids(voting=voting) for finding in self.findings)
+
+
+def load_file(path: pathlib.Path) -> ControllerFile | Verdict:
+    """Loads all that the controller loads at its start. Returns a verdict if it would not start.
+
+    Raises:
+        InvalidSettings: the file cannot be read.
+    """
+    raw = read(path)
+    try:
+        config, warnings = ControllerConfig.from_file(raw, os.environ, socket.gethostname())
+        load_policies(config)
+        load_hook(config)
+        login = NodeCertificates(config).login()
+    except InvalidSettings as error:
+        # A problem's value is left out: a misspelt key may have a password.
+        problems = [(f"{problem.key} in {problem.origin}", problem.why) for problem in error.problems]
+    except TlsConfigError as error:
+        problems = [(error.what.rstrip("."), f"{error.why}; {error.remedy}")]
+    else:
+        return ControllerFile(config=config, login=login, warnings=tuple(map(str, warnings)))
+    findings = [
+        MixedFinding(
+            "invalid-file",
+            Severity.REFUSED,
+            f"The controller would not start: {subject}.",
+            why=why.rstrip("."),
+            remedy=f"correct {path}, and repeat the check. The cluster was not asked yet",
+        )
+        for subject, why in problems
+    ]
+    return Verdict(findings=findings)
+
+
+async def check_file(session: Session, file: ControllerFile, kafka_files: Sequence[KafkaFile]) -> Verdict:
+    """Compares the file with the quorum of the session, and with the files of Kafka's controllers.
+
+    Raises:
+        NoResponse, RequestRejected: the quorum could not be described, and the files alone refuse nothing.
+    """
+    settings = file.settings
+    try:
+        report = await describe_voters(session)
+    except (NoResponse, RequestRejected, ConnectFailed, CallFailed):
+        # A wrong protocol keeps the cluster from responding, and the files can say so.
+        verdict = _compare(settings, [], kafka_files)
+        if verdict.allows(voting=False):
+            raise
+        return verdict
+    voters = await ask_voters(session, report)
+    verdict = _compare(settings, voters, kafka_files)
+    cluster_id = await session.cluster_id()
+    findings = [*verdict.findings, *_own_findings(file, report)]
+    if verdict.allows(voting=False):  # otherwise the controller's own connection would only time out
+        is_mixed = any(voter.kind is not Kind.QUORATE for voter in voters)
+        findings += await _log_findings(session, file, cluster_id, is_mixed=is_mixed)
+    return attrs.evolve(
+        verdict,
+        findings=worst_first(findings),
+        cluster_id=cluster_id,
+        replaces_voter=settings.node_id in report.voters,
+    )
+
+
+def _compare(settings: ComparedSettings, voters: Sequence[AskedNode], files: Sequence[KafkaFile]) -> Verdict:
+    """What a running controller shows counts more than its file, which may have been edited since its start."""
+    texts = {file.node_id: file.texts for file in files}
+    for voter in voters:
+        if voter.texts is not None:
+            in_file = texts.get(voter.node_id, {})
+            texts[voter.node_id] = {
+                key: in_file.get(key) if text is None else text for key, text in voter.texts.items()
+            }
+    kafkas = [ComparedSettings.of(node_id, texts[node_id]) for node_id in sorted(texts)]
+    # The voter that is being replaced may be stopped already.
+    unknown = [voter for voter in voters if voter.node_id not in (*texts, settings.node_id)]
+    findings = [*settings_findings(settings, kafkas), *unasked(unknown)]
+    return Verdict(findings=worst_first(findings), node_id=settings.node_id, compared_with=sorted(texts))
+
+
+def _own_findings(file: ControllerFile, report: VoterReport) -> Iterator[MixedFinding]:
+    if report.is_static:
+        yield static_voters()
+    yield from place_findings(file.settings, file.address, report, voting=False)
+    name = file.config.controller_listener_names[0]
+    known_names = {endpoint.name for endpoint in report.listeners.get(report.leader_id, ())}
+    if known_names and name not in known_names:
+        yield MixedFinding(
+            "listener-name",
+            Severity.REFUSED,
+            f"The leader has no listener {name}, only {', '.join(sorted(known_names))}.",
+            why="the controller looks up the leader's address by the first of controller.listener.names",
+            remedy="use the names that the other controllers have",
+        )
+    directory = file.config.metadata_log_dir
+    if kraft_log.log_directory(directory) != directory:
+        yield MixedFinding(
+            "kafkas-directory",
+            Severity.REFUSED,
+            f"metadata.log.dir is {directory}, which has Kafka's log.",
+            why="Quorate's controller fetches its own copy, and Kafka's directory is the way back",
+            remedy="name a new directory",
+        )
+
+
+async def _log_findings(
+    session: Session, file: ControllerFile, cluster_id: str | None, *, is_mixed: bool
+) -> list[MixedFinding]:
+    servers = file.config.bootstrap_servers
+    try:
+        async with open_session(
+            servers, reporter=session.reporter, timeout_ms=session.timeout_ms, security=file.login
+        ) as own_session:
+            found_id = await own_session.cluster_id()
+            if found_id != cluster_id:
+                return [_other_cluster(found_id, cluster_id)]
+            image = await committed_image(own_session)
+    except (ReplayError, CorruptBatch, MalformedRecord) as error:
+        return [unreadable_log(str(error))]
+    except (NoResponse, RequestRejected, ConnectFailed, CallFailed, CommandError) as error:
+        return [_cannot_fetch(as_command_error(error))]
+    findings = image_findings(image, file.config.node_id)
+    return [finding for finding in findings if is_mixed or finding.severity is Severity.REFUSED]
+
+
+def _other_cluster(found_id: str | None, cluster_id: str | None) -> MixedFinding:
+    return MixedFinding(
+        "other-cluster",
+        Severity.REFUSED,
+        f"controller.quorum.bootstrap.servers leads to the cluster {found_id}, and --bootstrap to {cluster_id}.",
+        why="the controller would join another cluster than the one that was checked",
+        remedy="correct that key, or --bootstrap",
+    )
+
+
+def _cannot_fetch(error: CommandError) -> MixedFinding:
+    reason = " ".join(f"{error.what} {error.why or ''}".split())
+    return MixedFinding(
+        "cannot-fetch",
+        Severity.REFUSED,
+        "The log cannot be fetched with the controller's own bootstrap servers and login.",
+        why=reason.rstrip("."),
+        remedy="correct controller.quorum.bootstrap.servers or the security keys, or add the controller's principal "
+        "to super.users of the other controllers",
+    )

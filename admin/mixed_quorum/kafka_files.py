@@ -1,0 +1,246 @@
+"""Reads the file of one of Apache Kafka's controllers, and writes the file of Quorate's controller from it."""
+
+import os
+import pathlib
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import attrs
+
+from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.text.config_text import properties_text, toml_text
+from quorate.admin.text.wording import printable
+from quorate.controller.compared_settings import AUTO_JOIN, Texts
+from quorate.controller.config import ControllerConfig
+from quorate.metadata.configs.placeholders import has_placeholder
+from quorate.metadata.network.addresses import Address, servers_of_voters
+from quorate.metadata.server.config import providers
+from quorate.metadata.server.config.files import read_as_kafka
+from quorate.metadata.server.config.settings import InvalidSettings, RawSettings, Reader, settings_of
+from quorate.metadata.server.config.unused_keys import check_unused
+
+_NAMES: Final = "controller.listener.names"
+_PROTOCOLS: Final = "listener.security.protocol.map"
+_VOTERS: Final = "controller.quorum.voters"
+_SERVERS: Final = "controller.quorum.bootstrap.servers"
+_DIRECTORY: Final = "metadata.log.dir"
+_DEFAULT_DIRECTORY: Final = "/tmp/kafka-logs"
+_OWNER_ONLY: Final = 0o600
+_REPLACED_BECAUSE: Final = {
+    "broker.id": "node.id has the id",
+    "log.dir": "metadata.log.dir names the only directory",
+    "log.dirs": "metadata.log.dir names the only directory",
+    _VOTERS: f"Quorate finds the voters through {_SERVERS}",
+    AUTO_JOIN: "the controller would take a vote without the check",
+}
+
+
+@attrs.frozen(kw_only=True)
+class KafkaFile:
+    """The configuration of a node of Kafka that is a controller."""
+
+    path: pathlib.Path
+    node_id: int
+    written: Mapping[str, str] = attrs.field(repr=False)
+    """The values as they stand in the file, with the placeholders of config providers."""
+    texts: Texts = attrs.field(repr=False)
+    """The values that Kafka uses. None: a config provider has the value, and cannot be asked here."""
+
+    def listed(self, key: str) -> list[str]:
+        """Returns the members of a list.
+
+        Raises:
+            Refused: its value is not at hand.
+        """
+        text = self.texts.get(key, "")
+        if text is None:
+            raise Refused(
+                f"The value of {key} is not at hand.",
+                where=str(self.path),
+                why="it has a ${…} that no config provider replaces here",
+                remedy="run the command with the files and the environment of that controller, or write the value out",
+            )
+        return [member.strip() for member in text.split(",") if member.strip()]
+
+
+@attrs.frozen(kw_only=True)
+class Place:
+    """Where the new controller differs from Kafka's. Nothing is given for one that replaces it."""
+
+    node_id: int | None = None
+    addresses: Sequence[Address] = ()
+    """One for each controller listener, in their order."""
+    directory: pathlib.Path | None = None
+
+
+@attrs.frozen(kw_only=True)
+class WrittenFile:
+    """What became of Kafka's keys. Only values that are no secrets are in `changed`."""
+
+    source: pathlib.Path
+    changed: Mapping[str, str]
+    dropped: Mapping[str, str]
+    """The reason for each key."""
+
+    def document(self) -> dict[str, Any]:
+        return {
+            "from": str(self.source),
+            "changed": [{"key": key, "value": value} for key, value in self.changed.items()],
+            "dropped": [{"key": key, "why": why} for key, why in self.dropped.items()],
+        }
+
+
+def read_kafka_file(path: pathlib.Path) -> KafkaFile:
+    """Reads it as Kafka does.
+
+    Raises:
+        InvalidSettings: it cannot be read.
+        Refused: it is not the file of a controller.
+    """
+    raw = RawSettings(file=str(path), texts=read_as_kafka(path))
+    file = KafkaFile(
+        path=path,
+        node_id=-1,
+        written={key: text.value for key, text in raw.texts.items()},
+        texts={key: _provided(raw, key) for key in raw.texts},
+    )
+    ids = file.listed("node.id") or file.listed("broker.id")
+    if "controller" not in file.listed("process.roles"):
+        why = "its process.roles does not include controller"
+    elif len(ids) != 1 or not ids[0].removeprefix("+").isdecimal():
+        why = "its node.id is missing, or is not a number"
+    elif not file.listed(_NAMES):
+        why = f"it has no {_NAMES}"
+    else:
+        return attrs.evolve(file, node_id=int(ids[0]))
+    raise Refused(
+        "This is not the file of one of Kafka's controllers.",
+        where=str(path),
+        why=why,
+        remedy="name the .properties file with which that controller starts. If it gets keys from --override or from "
+        "its container's environment, add them to a copy",
+    )
+
+
+def _provided(raw: RawSettings, key: str) -> str | None:
+    """Resolves each key alone, so that a missing secret hides no other value."""
+    text = raw.texts[key]
+    if not has_placeholder(key, text.value):
+        return text.value
+    needed = {name: other for name, other in raw.texts.items() if name.startswith("config.providers")}
+    try:
+        value = (
+            providers.resolved(attrs.evolve(raw, texts={**needed, key: text}), os.environ).texts[key].value
+        )
+    except InvalidSettings:
+        return None
+    return None if needed and has_placeholder(key, value) else value
+
+
+def write_from(kafka: KafkaFile, path: pathlib.Path, place: Place) -> WrittenFile:
+    """Creates the file of a controller of Quorate that behaves like Kafka's. Only its owner can read it.
+
+    A key that asks for a protection which Quorate cannot give, such as a Java authorizer, is kept. The controller then
+    refuses to start, and does not run without that protection.
+
+    Raises:
+        Refused: the file exists.
+        WrongUsage: `place` does not fit.
+    """
+    own = _own_keys(kafka, place)
+    dropped = {key: why for key, why in _REPLACED_BECAUSE.items() if key in kafka.written}
+    if "advertised.listeners" in kafka.written and "advertised.listeners" not in own:
+        dropped["advertised.listeners"] = "listeners has the controller's address"
+    values = own | {key: text for key, text in kafka.written.items() if key not in own and key not in dropped}
+    dropped |= _without_effect(values)
+    kept = {key: text for key, text in values.items() if key not in dropped}
+    as_text = toml_text if path.suffix.lower() == ".toml" else properties_text
+    comment = (
+        f"Written by `quorate quorum check-controller` from {str(kafka.path)!a}. It may contain passwords."
+    )
+    _create(path, as_text(kept, [comment]))
+    changed = {key: value for key, value in own.items() if value != kafka.written.get(key, "").strip()}
+    return WrittenFile(source=kafka.path, changed=changed, dropped=dict(sorted(dropped.items())))
+
+
+def _own_keys(kafka: KafkaFile, place: Place) -> dict[str, str]:
+    """Returns the keys that say who and where the controller is. A broker's listeners are left out."""
+    names = [name.upper() for name in kafka.listed(_NAMES)]
+    _check_place(kafka, place, names)
+    node_id = kafka.node_id if place.node_id is None else place.node_id
+    if place.addresses:
+        names = names[: len(place.addresses)]
+        listeners = [f"{name}://{address}" for name, address in zip(names, place.addresses, strict=True)]
+        advertised = []
+    else:
+        listeners = _of_listeners(kafka, "listeners", names)
+        advertised = _of_listeners(kafka, "advertised.listeners", names)
+    own = {
+        "process.roles": "controller",
+        "node.id": str(node_id),
+        "listeners": ",".join(listeners),
+        "advertised.listeners": ",".join(advertised),
+        _NAMES: ",".join(names),
+        _PROTOCOLS: ",".join(_of_listeners(kafka, _PROTOCOLS, names)),
+        _SERVERS: ",".join(kafka.listed(_SERVERS)) or servers_of_voters(kafka.listed(_VOTERS)) or "",
+        _DIRECTORY: str(place.directory.absolute()) if place.directory else _new_directory(kafka, node_id),
+    }
+    return {key: value for key, value in own.items() if value}
+
+
+def _check_place(kafka: KafkaFile, place: Place, names: Sequence[str]) -> None:
+    has_new_id = place.node_id not in (None, kafka.node_id)
+    if "broker" in kafka.listed("process.roles") and not has_new_id:
+        raise WrongUsage(
+            f"Node {kafka.node_id} is a broker too.",
+            where=str(kafka.path),
+            why="Quorate's controller cannot share an id with a broker",
+            remedy="add --node-id with an unused id, and --address HOST:PORT",
+        )
+    if has_new_id and not place.addresses:
+        raise WrongUsage(
+            "A controller with a new id needs an address of its own.", remedy="add --address HOST:PORT"
+        )
+    if len(place.addresses) > len(names):
+        raise WrongUsage(
+            "There are more addresses than controller listeners.",
+            remedy=f"give one --address for each of {printable(', '.join(names))}",
+        )
+
+
+def _of_listeners(kafka: KafkaFile, key: str, names: Sequence[str]) -> list[str]:
+    """Returns the members of a list that begin with one of these names and a colon."""
+    return [member for member in kafka.listed(key) if member.partition(":")[0].strip().upper() in names]
+
+
+def _new_directory(kafka: KafkaFile, node_id: int) -> str:
+    """The new directory is beside Kafka's: inside it, a broker would take it for a partition."""
+    directories = kafka.listed(_DIRECTORY) or kafka.listed("log.dirs") or kafka.listed("log.dir")
+    kafkas = directories[0] if directories else _DEFAULT_DIRECTORY
+    return f"{kafkas.rstrip('/')}-quorate-{node_id}"
+
+
+def _without_effect(values: Mapping[str, str]) -> dict[str, str]:
+    """Returns the keys of which the controller would warn at each start that it ignores them, with its reasons."""
+    reader = Reader(RawSettings.of(values))
+    for _, declared in settings_of(ControllerConfig):
+        reader.read(declared)
+    about_values = set(reader.warnings)
+    used = ControllerConfig.used_keys()
+    for key in values:
+        check_unused(reader, key, used, ControllerConfig.ROLE)
+    return {warning.key: warning.why for warning in reader.warnings if warning not in about_values}
+
+
+def _create(path: pathlib.Path, content: str) -> None:
+    try:
+        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, _OWNER_ONLY)
+    except FileExistsError:
+        raise Refused(
+            "The controller's file exists already.",
+            where=str(path),
+            why="--write-from never overwrites a file",
+            remedy="to check this file, use --kafka-config in place of --write-from; to write it again, delete it",
+        ) from None
+    with open(descriptor, "w", encoding="ascii") as file:
+        file.write(content)

@@ -1,0 +1,133 @@
+"""Asks running controllers of either kind what they are, and which settings they run with."""
+
+from collections.abc import Iterable, Iterator, Mapping
+
+import attrs
+
+from quorate.admin.client.node_client import API_VERSIONS
+from quorate.admin.client.quorum_health import Kind
+from quorate.admin.client.quorum_view import call_nodes, kind_of
+from quorate.admin.client.quorum_voters import VoterReport
+from quorate.admin.client.session import Session
+from quorate.controller.compared_settings import (
+    AUTO_JOIN,
+    OBSERVED_REPORT,
+    ComparedSettings,
+    NodeReport,
+    Texts,
+    described_texts,
+    settings_request,
+)
+from quorate.controller.findings_mixed import MixedFinding, Severity
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.connection import Failure
+from quorate.metadata.protocol.cluster import ApiVersionsResponse
+from quorate.metadata.protocol.configs import DescribeConfigsResponse
+
+
+@attrs.frozen(kw_only=True)
+class AskedNode:
+    """What the process at a controller's address has said."""
+
+    node_id: int
+    address: Address
+    versions: ApiVersionsResponse | None = None
+    texts: Texts | None = attrs.field(default=None, repr=False)
+    """What the file of Kafka's controller sets."""
+    report: NodeReport | None = None
+    """The report of Quorate's controller; earlier releases have none."""
+    error: str | None = None
+    """Why it has not described its settings."""
+
+    @property
+    def kind(self) -> Kind | None:
+        return kind_of(self.versions)
+
+
+async def ask_voters(session: Session, report: VoterReport) -> list[AskedNode]:
+    addresses = {
+        node_id: Address(endpoint.host, endpoint.port)
+        for node_id, endpoint in sorted(report.endpoints.items())
+        if node_id in report.voters
+    }
+    return await ask_nodes(session, addresses)
+
+
+async def ask_nodes(session: Session, addresses: Mapping[int, Address]) -> list[AskedNode]:
+    """Asks all at once. A node that does not respond is in the result, with the reason."""
+    options = session.request_options
+    versions = await call_nodes({id: (address, API_VERSIONS) for id, address in addresses.items()}, options)
+    requests = {
+        id: (
+            address,
+            settings_request(id, None if kind_of(versions[id]) is Kind.KAFKA else (OBSERVED_REPORT,)),
+        )
+        for id, address in addresses.items()
+        if not isinstance(versions[id], Failure)
+    }
+    configs = await call_nodes(requests, options)
+    return [
+        _asked(AskedNode(node_id=id, address=address), versions[id], configs.get(id))
+        for id, address in addresses.items()
+    ]
+
+
+def _asked(
+    node: AskedNode,
+    versions: ApiVersionsResponse | Failure,
+    configs: DescribeConfigsResponse | Failure | None,
+) -> AskedNode:
+    if isinstance(versions, Failure):
+        return attrs.evolve(node, error=versions.text)
+    node = attrs.evolve(node, versions=versions)
+    if isinstance(configs, Failure):
+        return attrs.evolve(node, error=configs.text)
+    if configs is None or not configs.results:
+        return attrs.evolve(node, error="it described nothing")
+    result = configs.results[0]
+    if result.error_code is not ErrorCode.none:
+        return attrs.evolve(node, error=f"DescribeConfigs returned {result.error_code.name.upper()}")
+    if node.kind is Kind.KAFKA:
+        return attrs.evolve(node, texts=described_texts(result))
+    reports = [config.value for config in result.configs if config.name == OBSERVED_REPORT and config.value]
+    return attrs.evolve(node, report=NodeReport.parse(reports[0]) if reports else None)
+
+
+def unasked(nodes: Iterable[AskedNode]) -> Iterator[MixedFinding]:
+    """Yields a finding for each node whose settings could not be compared."""
+    for node in nodes:
+        if node.error is not None:
+            yield MixedFinding(
+                "not-asked",
+                Severity.UNKNOWN,
+                f"Controller {node.node_id} did not describe its settings: {node.error.rstrip('.')}.",
+                why="it may have settings that differ, or that Quorate cannot carry",
+                remedy="give its file to `quorate quorum check-controller` with --kafka-config, or use a login that "
+                "may describe the cluster's configs",
+            )
+
+
+def place_findings(
+    settings: ComparedSettings, address: Address, report: VoterReport, *, voting: bool
+) -> Iterator[MixedFinding]:
+    """Judges the id and the address of a new controller against the voters."""
+    node_id = settings.node_id
+    known = report.endpoints.get(node_id) if node_id in report.voters else None
+    if known is None and not voting and settings.values[AUTO_JOIN] == "true":
+        yield MixedFinding(
+            "auto-join",
+            Severity.WARNING,
+            f"{AUTO_JOIN} is true.",
+            why="the standby would make itself a voter, without this check",
+            remedy="remove that key, unless the controller is meant to vote",
+        )
+    if known is not None and Address(known.host, known.port) != address:
+        yield MixedFinding(
+            "new-address",
+            Severity.WARNING,
+            f"Voter {node_id} is at {Address(known.host, known.port)}, and its replacement at {address}.",
+            why="Kafka's brokers look for a new leader only at their bootstrap servers",
+            remedy="keep the address, or add the new one to controller.quorum.bootstrap.servers of all nodes. "
+            "A standby needs an unused node.id",
+        )

@@ -1,0 +1,183 @@
+"""Checks a running controller before it gets a vote beside controllers of the other kind.
+
+A replacement removes the old voter first, and a quorum of three then survives no failure. So the check waits until
+nothing is left for which the leader could reject the new voter.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+import attrs
+import trio
+
+from quorate.admin.client.quorum_health import Kind
+from quorate.admin.client.quorum_voters import Step, VoterReport, describe_voters
+from quorate.admin.client.session import Session
+from quorate.admin.errors import Refused, TimedOut
+from quorate.admin.mixed_quorum.nodes import AskedNode, ask_nodes, ask_voters, place_findings, unasked
+from quorate.controller.compared_settings import ComparedSettings
+from quorate.controller.findings_mixed import MixedFinding, Severity, worst_first
+from quorate.controller.findings_settings import settings_findings
+from quorate.metadata.ids import ReplicaKey, uuid_to_text
+from quorate.metadata.network.addresses import Address
+
+_RETRY_INTERVAL_S: Final = 0.25
+
+
+@attrs.frozen(kw_only=True)
+class _Survey:
+    """The controller that is to vote, and the voters that will stay."""
+
+    key: ReplicaKey
+    report: VoterReport
+    joining: AskedNode
+    others: Sequence[AskedNode]
+
+    @property
+    def involves_kafka(self) -> bool:
+        return any(node.kind is Kind.KAFKA for node in (self.joining, *self.others))
+
+    def of_kind(self, kind: Kind) -> list[AskedNode]:
+        return [node for node in self.others if node.kind is kind]
+
+
+async def wait_for_observer(
+    session: Session, report: VoterReport, node_id: int, given: Address | None
+) -> VoterReport:
+    """Returns the leader's report once a controller that is starting beside Kafka's has fetched, or at the timeout.
+
+    Without a node of Kafka, and while the voter with that id still runs, there is nothing to wait for.
+    """
+    known = report.endpoints.get(node_id)
+    address = given or (None if known is None else Address(known.host, known.port))
+    deadline = trio.current_time() + session.timeout_ms / 1000
+    while address is not None and not report.is_ensemble and trio.current_time() < deadline:
+        if any(key.id == node_id and key in report.fetching for key in report.observers):
+            break
+        (node,) = await ask_nodes(session, {node_id: address})
+        if all(one.kind is not Kind.KAFKA for one in (node, *await ask_voters(session, report))):
+            break
+        former = report.voters.get(node_id)
+        if former is not None and _is_running(node, former, report):
+            break
+        await trio.sleep(_RETRY_INTERVAL_S)
+        report = await describe_voters(session)
+    return report
+
+
+def _is_running(node: AskedNode, voter: ReplicaKey, report: VoterReport) -> bool:
+    """Tells whether the process that was asked is this voter. Kafka's controllers do not report their directory."""
+    if node.versions is None:
+        return False
+    if node.kind is Kind.KAFKA:
+        known = report.endpoints.get(voter.id)
+        return (
+            voter in report.fetching and known is not None and Address(known.host, known.port) == node.address
+        )
+    return node.versions.replica_directory_id == voter.directory_id
+
+
+async def check_new_voter(
+    session: Session, report: VoterReport, step: Step, waiting: Callable[[str], None]
+) -> list[MixedFinding]:
+    """Returns the findings that allow the vote. It returns none, and does not wait, if no node of Kafka is involved.
+
+    Raises:
+        Refused: a finding rules out the vote.
+        TimedOut: the controller is not ready in time.
+    """
+    if step.already or step.endpoint is None or report.is_ensemble:
+        return []
+    address = Address(step.endpoint.host, step.endpoint.port)
+    deadline = trio.current_time() + session.timeout_ms / 1000
+    while True:
+        (joining,) = await ask_nodes(session, {step.key.id: address})
+        others = [voter for voter in await ask_voters(session, report) if voter.node_id != step.key.id]
+        survey = _Survey(key=step.key, report=report, joining=joining, others=others)
+        if not survey.involves_kafka:
+            return []
+        # A refusal comes first: it may be the reason why the controller never catches up.
+        findings = worst_first(_findings(survey)) if _wrong_process(survey) is None else []
+        _refuse(step.key.id, findings)
+        obstacle = _wrong_process(survey) or _not_caught_up(survey)
+        if obstacle is None:
+            return findings
+        if trio.current_time() >= deadline:
+            raise TimedOut(
+                f"Controller {step.key.id} is not ready to vote; nothing was changed.",
+                where=str(address),
+                why=obstacle,
+                remedy="see its log, and repeat the command. If it listens elsewhere, add --address HOST:PORT",
+            )
+        waiting(obstacle)
+        await trio.sleep(_RETRY_INTERVAL_S)
+        report = await describe_voters(session)
+
+
+def _wrong_process(survey: _Survey) -> str | None:
+    """Says why the process at the address may not be the replica that is to vote; None if it is."""
+    joining, key = survey.joining, survey.key
+    if joining.versions is None:
+        return f"it does not respond: {joining.error}"
+    if joining.kind is Kind.KAFKA:
+        former = survey.report.voters.get(key.id)
+        if former is not None and _is_running(joining, former, survey.report):
+            return f"the former voter {former} still runs there; stop it first"
+        return None
+    found = (joining.versions.replica_id, joining.versions.replica_directory_id)
+    if found != (key.id, key.directory_id):
+        return (
+            f"the process there is node {found[0]} with the directory id {uuid_to_text(found[1])}, not {key}"
+        )
+    return None
+
+
+def _not_caught_up(survey: _Survey) -> str | None:
+    if survey.key not in survey.report.fetching:
+        return f"{survey.key} does not fetch from the leader"
+    if survey.key not in survey.report.caught_up:
+        return "it is still fetching the log"
+    if survey.joining.report is not None and survey.joining.report.findings is None:
+        return "it is still replaying the log"
+    return None
+
+
+def _findings(survey: _Survey) -> Iterator[MixedFinding]:
+    if survey.joining.kind is Kind.KAFKA:
+        kafkas, quorates = [survey.joining], survey.of_kind(Kind.QUORATE)
+    else:
+        kafkas, quorates = survey.of_kind(Kind.KAFKA), [survey.joining]
+    if not quorates:
+        return
+    settings = [ComparedSettings.of(node.node_id, node.texts) for node in kafkas if node.texts is not None]
+    for node in quorates:
+        if node.report is not None:
+            yield from node.report.findings or ()
+            yield from settings_findings(node.report.settings, settings)
+    for node in (survey.joining, *survey.others):
+        if node.kind is Kind.QUORATE and node.report is None and node.error is None:
+            yield _earlier_release(node.node_id)
+    yield from unasked((survey.joining, *survey.others))
+    if survey.joining.report is not None:
+        own = survey.joining.report.settings
+        yield from place_findings(own, survey.joining.address, survey.report, voting=True)
+
+
+def _earlier_release(node_id: int) -> MixedFinding:
+    return MixedFinding(
+        "earlier-release",
+        Severity.NO_VOTE,
+        f"Controller {node_id} runs Quorate 0.3.0 or earlier.",
+        why="it cannot follow a leader of Kafka",
+        remedy="upgrade it first",
+    )
+
+
+def _refuse(node_id: int, findings: Sequence[MixedFinding]) -> None:
+    refusals = [finding for finding in findings if finding.severity.forbids(voting=True)]
+    if refusals:
+        raise Refused(
+            f"Controller {node_id} cannot vote in this quorum; nothing was changed.",
+            why="\n".join(f"{finding.what} Reason: {finding.why}." for finding in refusals),
+            remedy="\n".join(dict.fromkeys(finding.remedy for finding in refusals)),
+        )

@@ -1,0 +1,148 @@
+"""What keeps a controller of Quorate and one of Apache Kafka from sharing a quorum, as far as the log says (pure).
+
+`findings_settings` compares their settings. The commands that check a controller and the running node use both.
+"""
+
+import enum
+from collections.abc import Iterable, Iterator
+from typing import Any, Final
+
+import attrs
+
+from quorate.controller.wording import listed, one_line
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.records import MigrationState
+from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED
+
+_UNFINISHED_MIGRATION: Final = (MigrationState.PRE_MIGRATION, MigrationState.MIGRATION)
+
+
+class Severity(enum.StrEnum):
+    """What a finding means for the controller, the worst first."""
+
+    REFUSED = "refused"
+    """It can be neither a standby nor a voter."""
+    NO_VOTE = "no-vote"
+    """It can be a standby, but must not vote."""
+    WARNING = "warning"
+    """It may vote, but the cluster behaves differently while it leads."""
+    UNKNOWN = "unknown"
+    """Something could not be seen from outside."""
+
+    def forbids(self, *, voting: bool) -> bool:
+        """Tells whether it rules out a voter, or a standby."""
+        return self is Severity.REFUSED or (voting and self is Severity.NO_VOTE)
+
+
+@attrs.frozen
+class MixedFinding:
+    """One result of the check. No text contains a secret."""
+
+    code: str
+    severity: Severity
+    what: str
+    why: str = attrs.field(kw_only=True)
+    remedy: str = attrs.field(kw_only=True)
+
+    def document(self) -> dict[str, Any]:
+        return {
+            "code": self.code,
+            "severity": self.severity.value,
+            "what": self.what,
+            "why": self.why,
+            "what_to_do": self.remedy,
+        }
+
+    @classmethod
+    def from_document(cls, document: dict[str, Any]) -> "MixedFinding":
+        severity = Severity(document["severity"])
+        return cls(
+            document["code"], severity, document["what"], why=document["why"], remedy=document["what_to_do"]
+        )
+
+    def __str__(self) -> str:
+        return f"{self.what} Why it matters: {self.why}. What to do: {self.remedy}."
+
+
+def worst_first(findings: Iterable[MixedFinding]) -> list[MixedFinding]:
+    """Returns each finding once, ordered by severity."""
+    order = list(Severity)
+    return sorted(dict.fromkeys(findings), key=lambda finding: order.index(finding.severity))
+
+
+def static_voters() -> MixedFinding:
+    return MixedFinding(
+        "static-voters",
+        Severity.NO_VOTE,
+        "The quorum has static voters (kraft.version 0).",
+        why="controller.quorum.voters fixes its voters, so none can be added or replaced",
+        remedy="a standby needs nothing. For a vote, run `quorate features upgrade --feature kraft.version=1` on "
+        "Kafka 4.1 or newer; that cannot be undone",
+    )
+
+
+def recovered_quorum() -> MixedFinding:
+    return MixedFinding(
+        "recovery-id",
+        Severity.NO_VOTE,
+        "The quorum was recovered or restored, and has a recovery id.",
+        why="Kafka's controllers do not know that id, and reject the requests of a node that has one",
+        remedy="stop all controllers, and convert the log with `quorate storage export-kraft`",
+    )
+
+
+def unreadable_log(problem: str) -> MixedFinding:
+    return MixedFinding(
+        "unreadable-record",
+        Severity.REFUSED,
+        f"Quorate cannot replay the log: {one_line(problem).rstrip('.')}.",
+        why="a voter would exit at that record, and a standby only copies what follows it",
+        remedy="use a release of Quorate that knows this release of Kafka",
+    )
+
+
+def image_findings(image: MetadataImage, node_id: int) -> Iterator[MixedFinding]:
+    """Judges the cluster's metadata for the controller of Quorate that has this id."""
+    for feature, level in sorted(image.features.levels.items()):
+        if level > 0 and level not in SUPPORTED.get(feature, ()):
+            yield _unsupported_level(feature, level)
+    if not image.features.levels:  # a log from before Kafka 3.3 has no feature records
+        yield _unsupported_level(METADATA_VERSION, image.features.metadata_version)
+    if image.migration in _UNFINISHED_MIGRATION:
+        yield MixedFinding(
+            "zookeeper-migration",
+            Severity.NO_VOTE,
+            "The migration from ZooKeeper is not finalized.",
+            why="a leader of the other kind would not continue it, and ZooKeeper's copy would fall behind",
+            remedy="finalize the migration with the controllers that began it",
+        )
+    lightweight = sorted(broker.id for broker in image.cluster.brokers.values() if broker.is_lightweight)
+    if lightweight:
+        yield MixedFinding(
+            "lightweight-brokers",
+            Severity.NO_VOTE,
+            f"Lightweight brokers are registered: {listed(lightweight)}.",
+            why="they cannot follow a leader of Kafka",
+            remedy="stop them, and remove each with `quorate brokers unregister`",
+        )
+    if image.cluster.broker(node_id) is not None:
+        yield MixedFinding(
+            "broker-id",
+            Severity.REFUSED,
+            f"A broker has the node.id {node_id}.",
+            why="Quorate's controller cannot share an id with a broker, not even in place of a node in combined mode",
+            remedy="give the controller an unused node.id and an address of its own",
+        )
+
+
+def _unsupported_level(feature: str, level: int) -> MixedFinding:
+    supported = SUPPORTED.get(feature)
+    remedy = "use a release of Quorate that supports it"
+    if supported is None:
+        why = "Quorate does not know this feature, so as the leader it would not keep its rules"
+    else:
+        why = f"Quorate leads only at levels {supported.lowest} to {supported.highest}"
+        if level < supported.lowest:
+            remedy = f"run `quorate features upgrade --feature {feature}={supported.lowest}`"
+    what = f"{one_line(feature)} is at level {level}."
+    return MixedFinding("feature-level", Severity.NO_VOTE, what, why=why, remedy=remedy)
