@@ -82,6 +82,7 @@ class Deployment:
         self.rng, self.say, self.marks = rng, say, marks
         self.hosts = {one.id: one for one in hosts}
         self.laws = Laws(self.serves, marks)
+        self._is_mixed = is_mixed
         self._is_ambiguous = False
         self._failover_chance = 0
         self.quorum = Quorum(rng, self._on_committed, is_mixed=is_mixed)
@@ -117,6 +118,8 @@ class Deployment:
             placed = [one for one in self.cluster.partitions.values() if id in one.replicas]
             self._is_ambiguous |= not all(self.cluster.is_online(one, id) for one in placed)
         self.laws.on_committed(batch)
+        if self._is_mixed:
+            self.laws.check_no_fenced_leader()
         after = self._replication_factors()
         self._is_ambiguous |= any(before.get(topic, factor) != factor for topic, factor in after.items())
 

@@ -55,6 +55,8 @@ class History:
     def __init__(self, seed: int, marks: Counter, say: Callable, *, is_mixed: bool) -> None:
         self.rng = rng = random.Random(seed)
         is_lightweight, disks = rng.random() < 0.1, rng.choice([1, 2])
+        if is_mixed:
+            is_lightweight = False  # a mixed quorum rejects such brokers
         hosts = [
             Host(id, [directory(id, one) for one in range(1 if is_lightweight else disks)], is_lightweight)
             for id in range(1, rng.choice([3, 3, 4, 5]) + 1)

@@ -74,6 +74,14 @@ class Laws:
             if cluster.is_active(one.leader) and self._serves(one, one.leader):
                 assert one.leader in self.holders(one), f"an incomplete replica was elected cleanly: {one}"
 
+    def check_no_fenced_leader(self) -> None:
+        """In a mixed quorum this holds after each batch, because a next leader of Kafka would not look for one."""
+        unfenced = [id for id, broker in self.cluster.brokers.items() if not broker.fenced]
+        for partition in self.cluster.partitions.values():
+            assert partition.leader in (NO_LEADER, *unfenced), (
+                f"a fenced broker leads between two batches: {partition}"
+            )
+
     def _on_change(self, before: Partition, one: Partition) -> None:
         holders = self.holders(one)
         if not self.cluster.has_elr and len(one.isr) == 1 and one.isr[0] in before.isr:

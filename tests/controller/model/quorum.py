@@ -2,15 +2,17 @@
 
 import random
 from collections.abc import Callable
+from uuid import UUID
 
 from quorate.controller.engine.events import SnapshotLoaded
 from quorate.controller.engine.limits import EngineLimits
 from quorate.metadata.image.writer import packed_snapshot_records
+from quorate.metadata.protocol.brokers import ControllerRegistrationRequest
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import LOG_BATCH, BatchLimit
 from quorate.metadata.server.voter_kinds import Fetchers
 from tests.controller.cluster_state import config
-from tests.controller.stepped_controller import OTHER, SteppedController
+from tests.controller.stepped_controller import OTHER, SteppedController, registration
 from tests.metadata.image.snapshots import loaded, snapshot
 
 SESSION_MS = 100_000
@@ -40,6 +42,13 @@ class Quorum:
         self._node = SteppedController(self._config, limits=self._limits, fetchers=self._fetchers)
         self._node.elect(self._epoch)
         self._activate()
+        if is_mixed:
+            features = registration().features
+            self.submit(
+                ControllerRegistrationRequest(
+                    controller_id=OTHER, incarnation_id=UUID(int=1), features=features
+                )
+            )
 
     def __str__(self) -> str:
         return f"slices of {self._limits.partitions_per_slice}, batches of {self._limits.batch_records}"

@@ -4,6 +4,7 @@ from collections import Counter
 
 import pytest
 
+from quorate.controller.handlers.context import Context
 from tests.controller.model import histories
 from tests.controller.model.planted_bugs import BUGS
 from tests.sizes import size
@@ -33,10 +34,16 @@ def test_the_controller_keeps_the_laws_and_equals_the_plain_one(first):
 
 
 @pytest.mark.slow
-def test_the_controller_does_the_same_in_a_mixed_quorum_but_in_another_order():
-    logs = [histories.run(seed, is_mixed=True) for seed in range(size(_PER_TEST, full=1_000))]
+def test_in_a_mixed_quorum_the_controller_also_never_leaves_a_fenced_leader():
+    for seed in range(size(_PER_TEST, full=1_000)):
+        histories.run(seed, is_mixed=True)
 
-    assert logs[0] != histories.run(0)
+
+def test_a_fenced_leader_is_noticed_if_the_controller_overlooks_kafkas_voter(monkeypatch):
+    monkeypatch.setattr(Context, "is_quorum_mixed", lambda _: False)
+
+    with pytest.raises(AssertionError, match="a fenced broker leads between two batches"):
+        [histories.run(seed, is_mixed=True) for seed in range(_PER_TEST)]
 
 
 def test_a_cancellation_between_the_slices_of_a_fence_keeps_the_laws():
