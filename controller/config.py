@@ -3,13 +3,14 @@
 These are for sessions, periodic tasks, defaults of new topics, quotas, delegation tokens, and Quorate's own limits.
 """
 
+import pathlib
 from typing import Any, ClassVar
 
 import attrs
 
 from quorate.metadata.configs.codes import ConfigType
 from quorate.metadata.records.batch import MAX_BATCH_RECORDS
-from quorate.metadata.server.config.node import NodeConfig
+from quorate.metadata.server.config.node import NodeConfig, directory
 from quorate.metadata.server.config.python_classes import dotted_name
 from quorate.metadata.server.config.settings import (
     Reader,
@@ -130,6 +131,14 @@ class ControllerConfig(NodeConfig):
         "10000",
         "How many requests may wait for their turn. Further ones are rejected as busy.",
         allowed=at_least(1),
+    )
+
+    audit_log_file: pathlib.Path | None = own_setting(  # noqa: RUF009  it is attrs.field()
+        "audit.log.file",
+        ConfigType.STRING,
+        "",
+        "The file to which the controller appends who changed what. Empty: no audit log.",
+        convert=lambda text: directory(text) if text else None,
     )
 
     zookeeper: ConnectSettings = attrs.field(factory=lambda: ConnectSettings(hosts=""), repr=False)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, cast
 import structlog
 import trio
 
+from quorate.controller.audit.file import AuditLog
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import BootstrapRead
@@ -18,7 +19,7 @@ from quorate.controller.findings_watch import FindingsWatch
 from quorate.controller.founder_check import FounderCheck, explaining_second_founding
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.metrics import controller_samples
-from quorate.controller.partition_health import health_samples
+from quorate.controller.partition_health import IsrCounter, health_samples
 from quorate.controller.policy_loading import load_policies
 from quorate.controller.recovery_guard import RecoveryGuard
 from quorate.controller.self_registration import keep_registered
@@ -44,6 +45,7 @@ from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
 from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots
 from quorate.metadata.server.kafka_controllers.dialect import KafkaDialect
 from quorate.metadata.server.kafka_controllers.snapshots import choose_converter
+from quorate.metadata.server.metrics.families import Source
 from quorate.metadata.server.node_certificates import NodeCertificates
 from quorate.metadata.server.old_objects import freeze_as_topics_change
 from quorate.metadata.server.queries.read_scheduler import ReadScheduler
@@ -102,9 +104,21 @@ async def run_controller(
 
     async def run_once(report_started: Callable[[Running], None]) -> None:
         async with bound_sockets(config) as (bound, metrics):
-            with closing(open_node_directory(config, is_controller=True)) as directory:
+            with (
+                closing(AuditLog(config)) as audit,
+                closing(open_node_directory(config, is_controller=True)) as directory,
+            ):
                 await _run(
-                    config, policies, certificates, zookeeper, directory, bound, metrics, stop, report_started
+                    config,
+                    policies,
+                    certificates,
+                    zookeeper,
+                    directory,
+                    audit,
+                    bound,
+                    metrics,
+                    stop,
+                    report_started,
                 )
 
     prepare_codecs(*[kind.api_key for kind in _FAILOVER_REQUESTS])
@@ -119,6 +133,7 @@ async def _run(
     certificates: NodeCertificates,
     zookeeper: "ConnectZooKeeper | None",
     directory: OpenDirectory,
+    audit: AuditLog,
     bound: list[BoundListener],
     metrics: BoundMetrics | None,
     stop: trio.Event,
@@ -126,7 +141,7 @@ async def _run(
 ) -> None:
     rng = random.Random()
     active = _active(config, directory.meta.cluster_id, rng, policies)
-    machine = ControllerMachine(active, wall_ms=wall_ms)
+    machine = ControllerMachine(active, wall_ms=wall_ms, audit=audit.trail)
     identity = StandbyIdentity(config, machine)
     parts = _node_parts(config, certificates, directory, bound, machine, identity, rng)
     migration = _migration(config, certificates, zookeeper, directory, machine, rng)
@@ -148,24 +163,25 @@ async def _run(
         migration_requests=migration,
         findings=lambda: [*watch.findings(), *mixed.status_findings()],
         observed=mixed.observed,
+        audit=audit.trail,
     )
     listeners = _listeners(config, certificates, server, machine)
     async with trio.open_nursery() as nursery:
         await certificates.start(nursery, lambda: machine.image)
-        await nursery.start(parts.links.run, parts.node.submit)
-        await nursery.start(parts.node.run)
-        await _compare_quorums(nursery, config, parts, bound)
+        await _start_node(nursery, config, parts, bound)
         _compare_with_kafka(nursery, parts, identity, mixed)
         nursery.start_soon(scheduler.run)
-        _start_background_work(nursery, machine, kafka, older_readers, watch)
+        _start_background_work(nursery, machine, kafka, older_readers, watch, audit)
         if migration is not None:
             nursery.start_soon(migration.run)
-        for listener, one in zip(listeners, bound, strict=True):
-            await nursery.start(listener.serve, one.sources)
+        await _start_listeners(nursery, listeners, bound)
         registration = _registration(config, bound, rng)
         supervise(nursery, "registering", keep_registered, machine, registration, rng, parts.login)
         if metrics is not None:
-            await _serve_metrics(nursery, metrics, parts, machine, mixed, listeners, certificates, stop)
+            samples = _start_sampling(nursery, config, machine, mixed, audit)
+            await _serve_metrics(
+                nursery, metrics, parts, machine, mixed, samples, listeners, certificates, stop
+            )
         _log.info("listening", node=config.node_id, on=[str(one.advertised) for one in bound])
         report_started(Running.of(parts.cluster_id, bound, metrics))
         await stop.wait()
@@ -173,10 +189,19 @@ async def _run(
         nursery.cancel_scope.cancel()
 
 
-async def _compare_quorums(
+async def _start_listeners(
+    nursery: trio.Nursery, listeners: list[Listener], bound: list[BoundListener]
+) -> None:
+    for listener, sockets in zip(listeners, bound, strict=True):
+        await nursery.start(listener.serve, sockets.sources)
+
+
+async def _start_node(
     nursery: trio.Nursery, config: ControllerConfig, parts: NodeParts, bound: list[BoundListener]
 ) -> None:
-    """Returns when the controller may serve. The comparisons go on in the nursery."""
+    """Returns when the controller may serve. The node, and its comparisons with other quorums, go on in the nursery."""
+    await nursery.start(parts.links.run, parts.node.submit)
+    await nursery.start(parts.node.run)
     founder = FounderCheck(config, parts, [one.advertised for one in bound])
     await founder.check_once()
     supervise(nursery, "looking for an earlier quorum", founder.run)
@@ -196,11 +221,13 @@ def _start_background_work(
     kafka: KafkaBrokerService,
     older_readers: OlderReaderService,
     watch: FindingsWatch,
+    audit: AuditLog,
 ) -> None:
     supervise(nursery, "serving Kafka's brokers", kafka.run)
     supervise(nursery, "converting snapshots for earlier releases", older_readers.run)
     supervise(nursery, "collecting garbage", freeze_as_topics_change, machine.complete_image)
     supervise(nursery, "checking brokers and ACLs", watch.run)
+    supervise(nursery, "writing the audit log", audit.run)
 
 
 def _node_parts(
@@ -302,17 +329,37 @@ def _migration(
     return MigrationRequests(driver, controller, partial(random_uuid, rng))
 
 
+def _start_sampling(
+    nursery: trio.Nursery,
+    config: ControllerConfig,
+    machine: ControllerMachine,
+    mixed: MixedQuorumWatch,
+    audit: AuditLog,
+) -> Source:
+    """Returns the source of the metrics that only a controller has. Some are counted in the nursery."""
+    active = machine.active
+    isrs = IsrCounter(config, lambda: machine.image)
+    supervise(nursery, "counting in-sync replicas", isrs.run)
+    return lambda: chain(
+        controller_samples(active),
+        health_samples(machine.image.topics.table),
+        isrs.samples(),
+        mixed.samples(),
+        audit.samples(),
+    )
+
+
 async def _serve_metrics(
     nursery: trio.Nursery,
     bound: BoundMetrics,
     parts: NodeParts,
     machine: ControllerMachine,
     mixed: MixedQuorumWatch,
+    samples: Source,
     listeners: list[Listener],
     certificates: NodeCertificates,
     stop: trio.Event,
 ) -> None:
-    active = machine.active
     from quorate.metadata.server.metrics.serving import serve_metrics  # slow, so only for a node with metrics
 
     await nursery.start(
@@ -323,9 +370,7 @@ async def _serve_metrics(
             image=lambda: machine.image,
             listeners=lambda: listeners,
             certificates=certificates,
-            of_the_role=lambda: chain(
-                controller_samples(active), health_samples(machine.image.topics.table), mixed.samples()
-            ),
+            of_the_role=samples,
             readiness=lambda: parts.node.readiness() | mixed.readiness(),
             stop=stop,
         )

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
+from quorate.controller.audit.trail import AuditTrail
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.requests import PendingRequest, timeout_ms
 from quorate.controller.findings import Finding
@@ -59,6 +60,8 @@ _HEARTBEAT_TIMEOUT_MS: Final = 1_000
 _ALLOWED_ON_FULL_DISK: Final = (brokers.BrokerHeartbeatRequest, brokers.ControllerRegistrationRequest)
 """Accepted on a full disk too: a rejection would fence healthy brokers and save almost no space."""
 
+_VOTER_CHANGES: Final = (raft.AddRaftVoterRequest, raft.RemoveRaftVoterRequest)
+
 _NAMING_NO_CONTROLLER: Final = (
     configs.DescribeConfigsRequest,
     tokens.DescribeDelegationTokenRequest,
@@ -98,11 +101,13 @@ class ControllerServer:
         migration_requests: "MigrationRequests | None" = None,
         findings: Callable[[], Sequence[Finding]] = tuple,
         observed: Callable[[], dict[str, str]] = dict,
+        audit: AuditTrail | None = None,
     ) -> None:
         """`migration_requests`: handles requests for the migration from ZooKeeper; None: it is disabled here."""
         self._machine = machine
         self._findings = findings
         self._observed_elsewhere = observed
+        self._audit = audit
         self._node = node
         self._kafka = kafka
         self._older_readers = older_readers
@@ -176,6 +181,8 @@ class ControllerServer:
             self._older_readers.handle(call)
         elif isinstance(request, raft.AddRaftVoterRequest):
             self._add_voter(call, request)
+        elif self._audit is not None and isinstance(request, _VOTER_CHANGES):
+            self._raft.handle(call, partial(self._audit.on_voter_response, call, self._node.leader.epoch))
         elif isinstance(request, raft.RAFT_REQUESTS):
             self._raft.handle(call)
         elif isinstance(request, envelope.EnvelopeRequest):

@@ -10,6 +10,7 @@ from typing import Protocol
 
 import structlog
 
+from quorate.controller.audit.trail import AuditTrail
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import (
     NOTHING,
@@ -87,13 +88,21 @@ class ControllerMachine(ImageMachine):
 
     node: Node
 
-    def __init__(self, active: ActiveController, *, wall_ms: Callable[[], int], log: Logger = _log) -> None:
+    def __init__(
+        self,
+        active: ActiveController,
+        *,
+        wall_ms: Callable[[], int],
+        log: Logger = _log,
+        audit: AuditTrail | None = None,
+    ) -> None:
         self.active = active
         self._log = log
         self._wall_ms = wall_ms
         self._followers: list[Callable[[], None]] = []
         self._caught_up = False
         self._unclean = UncleanElectionLog()
+        self._audit = audit
         self.kafkas_replicas: Callable[[], Collection[ReplicaKey]] = tuple
         """It returns the replicas that have fetched from this node in Kafka's form."""
         self._admission = VoterAdmission(active)
@@ -148,6 +157,8 @@ class ControllerMachine(ImageMachine):
         return self.active.prepare(batch)
 
     def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
+        if self._audit is not None:  # first, so that a change is in the audit log before its response leaves
+            self._audit.on_committed(batches, self.node.voters, self.active.active_epoch)
         self._step(Committed(tuple(batches)), self.node.now_ms())
         if not self._caught_up:
             self._caught_up = self.image.offset >= 0 and self.active.committed_end >= high_watermark
@@ -156,6 +167,8 @@ class ControllerMachine(ImageMachine):
                     self._log.warning(text)
 
     def load_image(self, end: OffsetAndEpoch, image: MetadataImage) -> None:
+        if self._audit is not None:
+            self._audit.on_snapshot_loaded()
         self._step(SnapshotLoaded(end, image), self.node.now_ms())
 
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
@@ -191,6 +204,8 @@ class ControllerMachine(ImageMachine):
         effects = self.active.step(event, now_ms)
         if effects is NOTHING:
             return effects
+        if self._audit is not None:
+            self._audit.on_appended(effects.writes)
         for fault in effects.faults:
             self._log.error("unexpected error", operation=fault.what, exc_info=fault.error)
         for note in effects.notes:

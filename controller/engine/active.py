@@ -334,6 +334,7 @@ class ActiveController:
         started = None if leadership.running is running_before else leadership.running
         return ControllerEffects(
             append=batches,
+            writes=tuple(outcome.writes),
             responses=tuple(outcome.responses),
             notes=tuple(outcome.notes),
             warnings=tuple(outcome.warnings),

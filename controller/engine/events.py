@@ -1,6 +1,6 @@
 """The events and effects of the active controller. It has no clock, no socket and no log of its own."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
 import attrs
@@ -91,11 +91,26 @@ class Fault:
 
 
 @value_class(kw_only=True)
+class Write:
+    """The records of one request, with their place in the log and the images around them. For the audit log."""
+
+    pending: PendingRequest
+    records: Sequence[AnyDataRecord]
+    epoch: Epoch
+    offset: Offset
+    end_offset: Offset
+    before: MetadataImage
+    after: MetadataImage
+
+
+@value_class(kw_only=True)
 class ControllerEffects:
     """The effects of a step. The caller executes them in the order of the fields, without an await before `append`."""
 
     append: tuple[RecordBatch, ...] = ()
     """Batches to append in this epoch at `Turn.log_end`."""
+    writes: tuple[Write, ...] = ()
+    """The requests whose records these batches have."""
     resign: str | None = None
     """The reason to resign as leader of this epoch."""
     publications: tuple[CommittedStep, ...] = ()

@@ -15,6 +15,7 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.counters import Counters
 from quorate.controller.engine.events import (
     Fault,
+    Write,
 )
 from quorate.controller.engine.faults import Situation
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest, RequestQueue
@@ -69,6 +70,7 @@ class Outcome:
     now_ms: int
     wall_ms: int
     responses: list[OutboundResponse] = attrs.Factory(list)
+    writes: list[Write] = attrs.Factory(list)
     faults: list[Fault] = attrs.Factory(list)
     notes: list[str] = attrs.Factory(list)
     warnings: list[str] = attrs.Factory(list)
@@ -164,6 +166,8 @@ class Operations(abc.ABC, Generic[U]):
             outbound = pending.reject_for(Situation.FAULT)
         else:
             self._follow(result, deltas, outcome)
+            if deltas:
+                outcome.writes.append(self._write_of(pending, context, result))
             if result.next_step is None:
                 self._on_accepted(pending, result.response, outcome)
             else:
@@ -173,6 +177,17 @@ class Operations(abc.ABC, Generic[U]):
         outcome.operations += 1
         self.counters.operations_started += 1
         return outbound
+
+    def _write_of(self, pending: PendingRequest, context: Context, result: ControllerResult[Any]) -> Write:
+        return Write(
+            pending=pending,
+            records=result.records,
+            epoch=self.epoch,
+            offset=context.next_offset,
+            end_offset=self.uncommitted.next_offset,
+            before=context.image,
+            after=self.uncommitted.image,
+        )
 
     def expire(self, pending: PendingRequest) -> OutboundResponse:
         """Rejects a request whose deadline passed in the queue."""

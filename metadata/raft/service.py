@@ -4,6 +4,7 @@ A `Listener` with a `RaftService` is all that a replica needs to be reached by i
 one inside its own service, and calls `handle` for Raft's requests.
 """
 
+from collections.abc import Callable
 from typing import Any
 
 import attrs
@@ -63,11 +64,13 @@ class RaftService:
             log_began_ms=self._node.election.log_began_ms,
         )
 
-    def handle(self, call: Call) -> None:
-        """Passes one of `RAFT_REQUESTS` to the node."""
+    def handle(self, call: Call, observe: Callable[[Response | None], None] | None = None) -> None:
+        """Passes one of `RAFT_REQUESTS` to the node. `observe` sees the response before it is sent."""
 
         def respond(response: Response | None) -> None:
             try:  # as `Call.guard`, without its cost for every Fetch
+                if observe is not None:
+                    observe(response)
                 if response is None:
                     call.reject(
                         ErrorCode.inconsistent_cluster_id, f"this is cluster {self._config.cluster_id}"

@@ -42,6 +42,8 @@ class LogSink(io.TextIOBase):
     def __init__(self, descriptor: int) -> None:
         self.notice: Callable[[int], str] = _plain_notice
         """Formats the line that reports dropped lines."""
+        self.dropped = 0
+        """The lines that this sink has dropped."""
         self._descriptor = descriptor
         self._changed = threading.Condition()
         self._unfinished = ""
@@ -109,6 +111,7 @@ class LogSink(io.TextIOBase):
 
     def _count_dropped(self, lines: int) -> None:
         self._unreported += lines
+        self.dropped += lines
         LogSink.dropped_in_process += lines
 
     def _wait_briefly(self) -> None:

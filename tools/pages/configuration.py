@@ -260,6 +260,7 @@ _DESCRIPTIONS: Final[Mapping[str, str]] = {
     "password.encoder.old.secret": "The previous secret, while the brokers' passwords are encoded again.",
     "password.encoder.secret": "The brokers' secret for passwords among their dynamic configs in ZooKeeper.",
     "process.roles": "The role of the node. A broker in ZooKeeper mode leaves it out.",
+    "quorate.audit.log.file": "File of the [audit log](audit-log.md). Empty: none.",
     "quorate.controlled.shutdown.grace.ms": "How long a broker waits for the controller before it stops anyway.",
     "quorate.free.space.floor.bytes": (
         "With less free space on the metadata disk, a leader rejects writes and hands over."

@@ -6,6 +6,7 @@ from typing import Final, Literal
 from quorate.broker import metrics as broker
 from quorate.controller import metrics as controller
 from quorate.controller import partition_health
+from quorate.controller.audit import file as audit_file
 from quorate.ensemble import metrics as member
 from quorate.metadata.server.metrics import (
     certificate_metrics,
@@ -43,7 +44,11 @@ _SECTIONS: Final[tuple[tuple[str, str, tuple[Family, ...]], ...]] = (
     ("both", "Quorum and log", declared_in(quorum_metrics)),
     ("both", "Disk, snapshots, listeners", declared_in(node_metrics)),
     ("both", "Metadata", declared_in(image_metrics)),
-    ("controller", "Controllers only", declared_in(controller) + declared_in(partition_health)),
+    (
+        "controller",
+        "Controllers only",
+        declared_in(controller) + declared_in(partition_health) + declared_in(audit_file),
+    ),
     ("broker", "Brokers only", declared_in(broker)),
     ("member", "Members of a ZooKeeper ensemble only", declared_in(member)),
     ("tls", "Nodes with TLS only", declared_in(certificate_metrics)),

@@ -429,3 +429,95 @@ tests:
           - exp_labels: {backup: quorate, severity: warning}
             exp_annotations:
               summary: Recent backups may lack acknowledged writes. Check that the backup reaches the leader and most voters.
+
+  # A follower that is still catching up does not overrule the active controller.
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_controller_active{job="quorate", instance="a"}', values: 1x400}
+      - {series: 'quorate_quorum_high_watermark{job="quorate", instance="behind"}', values: 0+100x400}
+      - {series: 'quorate_controller_under_min_isr_partitions{job="quorate", instance="a"}', values: 0x19 2x380}
+      - {series: 'quorate_controller_under_min_isr_partitions{job="quorate", instance="behind"}', values: 7x400}
+      - {series: 'quorate_controller_under_replicated_partitions{job="quorate", instance="a"}', values: 0x19 2x380}
+      - {series: 'quorate_controller_under_replicated_partitions{job="quorate", instance="behind"}', values: 7x400}
+      - {series: 'quorate_controller_reassigning_partitions{job="quorate", instance="a"}', values: 0x19 2x380}
+      - {series: 'quorate_controller_reassigning_partitions{job="quorate", instance="behind"}', values: 7x400}
+    alert_rule_test:
+      - {alertname: QuorateUnderMinIsrPartitions, eval_time: 19m, exp_alerts: []}
+      - alertname: QuorateUnderMinIsrPartitions
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: critical}
+            exp_annotations:
+              summary: Partitions reject writes with acks=all. Start the brokers that hold them, or find out why they lag.
+      - {alertname: QuorateUnderReplicatedPartitions, eval_time: 28m, exp_alerts: []}
+      - alertname: QuorateUnderReplicatedPartitions
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: warning}
+            exp_annotations:
+              summary: Replicas are out of sync. Run `quorate topics describe --under-replicated-partitions`.
+      - {alertname: QuorateReassignmentSlow, eval_time: 370m, exp_alerts: []}
+      - alertname: QuorateReassignmentSlow
+        eval_time: 390m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: warning}
+            exp_annotations:
+              summary: Partitions have been moving for six hours. Run `quorate partitions reassign list`, and check the throttle.
+
+  # A standby of Kafka's controllers never leads. After 20 minutes it loses their quorum.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="quorate", instance="a"}', values: 1x30}
+      - {series: 'quorate_controller_active{job="quorate", instance="a"}', values: 0x30}
+      - {series: 'quorate_quorum_role{job="quorate", instance="a", quorate_quorum_role="follower"}', values: 1x30}
+      - {series: 'quorate_quorum_high_watermark{job="quorate", instance="a"}', values: 0+100x19 2000x10}
+      - {series: 'quorate_controller_under_min_isr_partitions{job="quorate", instance="a"}', values: 0x4 2x25}
+      - {series: 'quorate_controller_under_replicated_partitions{job="quorate", instance="a"}', values: 0x4 2x25}
+      - {series: 'quorate_controller_offline_partitions{job="quorate", instance="a"}', values: 0x4 2x25}
+      - {series: 'quorate_metadata_brokers{job="quorate", instance="a", state="fenced"}', values: 0x4 1x25}
+    alert_rule_test:
+      - {alertname: QuorateUnderMinIsrPartitions, eval_time: 4m, exp_alerts: []}
+      - alertname: QuorateUnderMinIsrPartitions
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: critical}
+            exp_annotations:
+              summary: Partitions reject writes with acks=all. Start the brokers that hold them, or find out why they lag.
+      - alertname: QuorateUnderReplicatedPartitions
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: warning}
+            exp_annotations:
+              summary: Replicas are out of sync. Run `quorate topics describe --under-replicated-partitions`.
+      - alertname: QuorateOfflinePartitions
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: critical}
+            exp_annotations:
+              summary: Partitions have no leader. Start the brokers that hold them.
+      - alertname: QuorateBrokerFenced
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: warning}
+            exp_annotations:
+              summary: A broker is down. Run `quorate brokers list`.
+      - {alertname: QuorateNoActiveController, eval_time: 18m, exp_alerts: []}
+      - {alertname: QuorateUnderMinIsrPartitions, eval_time: 28m, exp_alerts: []}
+      - alertname: QuorateNoActiveController
+        eval_time: 28m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: critical}
+            exp_annotations:
+              summary: Metadata cannot change. Start a majority of the controllers.
+
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_controller_audit_lines_dropped_total{job="quorate", instance="a"}', values: 0x9 5x9}
+    alert_rule_test:
+      - {alertname: QuorateAuditLinesDropped, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateAuditLinesDropped
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: warning, instance: a}
+            exp_annotations:
+              summary: The audit log has a gap. Check the disk of its file.

@@ -28,8 +28,16 @@ groups:
         annotations:
           summary: A voter is no target. Start its pod, or run `quorate quorum remove-controller` if it was scaled away.
 
+      # A controller that follows a growing log has a leader, which may be one of Kafka's controllers.
       - alert: QuorateNoActiveController
-        expr: count by (job) (up{job=~"quorate.*", job!~"quorate-ensemble.*"}) unless on (job) quorate_controller_active == 1
+        expr: |
+          count by (job) (up{job=~"quorate.*", job!~"quorate-ensemble.*"})
+          unless on (job) quorate_controller_active == 1
+          unless on (job) (
+            quorate_controller_active == 0
+            and on (job, instance) quorate_quorum_role{quorate_quorum_role="follower"} == 1
+            and on (job, instance) changes(quorate_quorum_high_watermark[2m]) > 0
+          )
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -64,12 +72,42 @@ groups:
         annotations:
           summary: Leadership is unstable. The controllers' logs give the reason for each election.
 
+      # The active controller's counts decide. While one of Kafka's controllers leads, those of nodes that follow it do.
       - alert: QuorateOfflinePartitions
-        expr: max by (job) (quorate_controller_offline_partitions and on (job, instance) quorate_controller_active == 1) > 0
+        expr: |
+          (max by (job) (quorate_controller_offline_partitions and on (job, instance) quorate_controller_active == 1)
+           or max by (job) (quorate_controller_offline_partitions and on (job, instance) changes(quorate_quorum_high_watermark[2m]) > 0)) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: Partitions have no leader. Start the brokers that hold them.
+
+      - alert: QuorateUnderMinIsrPartitions
+        expr: |
+          (max by (job) (quorate_controller_under_min_isr_partitions and on (job, instance) quorate_controller_active == 1)
+           or max by (job) (quorate_controller_under_min_isr_partitions and on (job, instance) changes(quorate_quorum_high_watermark[2m]) > 0)) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Partitions reject writes with acks=all. Start the brokers that hold them, or find out why they lag.
+
+      - alert: QuorateUnderReplicatedPartitions
+        expr: |
+          (max by (job) (quorate_controller_under_replicated_partitions and on (job, instance) quorate_controller_active == 1)
+           or max by (job) (quorate_controller_under_replicated_partitions and on (job, instance) changes(quorate_quorum_high_watermark[2m]) > 0)) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Replicas are out of sync. Run `quorate topics describe --under-replicated-partitions`.
+
+      - alert: QuorateReassignmentSlow
+        expr: |
+          (max by (job) (quorate_controller_reassigning_partitions and on (job, instance) quorate_controller_active == 1)
+           or max by (job) (quorate_controller_reassigning_partitions and on (job, instance) changes(quorate_quorum_high_watermark[2m]) > 0)) > 0
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: Partitions have been moving for six hours. Run `quorate partitions reassign list`, and check the throttle.
 
       # The second line is for a controller whose first sample has the election already.
       - alert: QuorateUncleanElection
@@ -89,7 +127,9 @@ groups:
           summary: Writes may be acknowledged with fewer replicas than before. The controller's log has the values and the remedy.
 
       - alert: QuorateBrokerFenced
-        expr: max by (job) (quorate_metadata_brokers{state="fenced"} and on (job, instance) quorate_controller_active == 1) > 0
+        expr: |
+          (max by (job) (quorate_metadata_brokers{state="fenced"} and on (job, instance) quorate_controller_active == 1)
+           or max by (job) (quorate_metadata_brokers{state="fenced"} and on (job, instance) changes(quorate_quorum_high_watermark[2m]) > 0)) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -100,6 +140,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The controller met a bug. Its log has the details.
+
+      - alert: QuorateAuditLinesDropped
+        expr: increase(quorate_controller_audit_lines_dropped_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The audit log has a gap. Check the disk of its file.
 
       - alert: QuorateDiskLow
         expr: quorate_disk_low == 1

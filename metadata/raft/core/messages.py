@@ -210,6 +210,8 @@ class AddVoterResponse:
     leader: LeaderAndEpoch
     error: ErrorCode = ErrorCode.none
     message: str | None = None
+    offset: Offset | None = attrs.field(default=None, eq=False, repr=False)
+    """Where the leader appended the change, if it did. That may be so despite an error. It is not sent."""
 
 
 @attrs.frozen(kw_only=True)
@@ -225,6 +227,8 @@ class RemoveVoterResponse:
     leader: LeaderAndEpoch
     error: ErrorCode = ErrorCode.none
     message: str | None = None
+    offset: Offset | None = attrs.field(default=None, eq=False, repr=False)
+    """Where the leader appended the change, if it did. That may be so despite an error. It is not sent."""
 
 
 @attrs.frozen(kw_only=True)

@@ -317,7 +317,8 @@ class CoreState:
         if change is None:
             return
         kind = AddVoterResponse if isinstance(change.request, AddVoterRequest) else RemoveVoterResponse
-        self.respond(change.token, kind(leader=self.leader_and_epoch, error=error, message=message))
+        response = kind(leader=self.leader_and_epoch, error=error, message=message, offset=change.offset)
+        self.respond(change.token, response)
 
     def on_leader_response(self, role: Follower, now_ms: int) -> None:
         """A Fetch or FetchSnapshot succeeded: the leader is alive, and any suspicion ends."""

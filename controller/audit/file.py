@@ -1,0 +1,124 @@
+"""The file of the audit log, and its metric (shell). A `LogSink` writes it, so its disk delays no request."""
+
+import contextlib
+import os
+import pathlib
+import threading
+from collections.abc import Iterator
+from typing import Final
+
+import structlog
+import trio
+
+from quorate.controller.audit.lines import dropped_line
+from quorate.controller.audit.trail import AuditTrail
+from quorate.controller.config import ControllerConfig
+from quorate.metadata.clock import wall_ms
+from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.metadata.server.log_sink import LogSink
+from quorate.metadata.server.metrics.families import Sample, counter
+
+DROPPED: Final = counter(
+    "controller_audit_lines_dropped",
+    "Lines that are missing in the audit log, mostly because its file was full or too slow. 0 without an audit log.",
+)
+
+_ROTATION_CHECK_S: Final = 1.0
+_log = structlog.get_logger("controller")
+
+
+class AuditFile:
+    """An open audit log. `trail` writes to it."""
+
+    def __init__(self, path: pathlib.Path, node_id: int) -> None:
+        """Opens the file.
+
+        Raises:
+            StorageRefused: it cannot be written.
+        """
+        try:
+            self._descriptor = _open(path)
+        except OSError as error:
+            raise StorageRefused(
+                "The audit log cannot be opened.",
+                where=path,
+                why=error.strerror or str(error),
+                remedy="create its directory and let this user write there, or change quorate.audit.log.file",
+            ) from error
+        self._path = path
+        self._is_closed = False
+        self._replacing = threading.Lock()
+        """It keeps a late rotation from replacing a descriptor whose number another file has taken."""
+        self._sink = LogSink(self._descriptor)
+        self._sink.notice = lambda count: dropped_line(count, wall_ms())
+        self.trail: Final = AuditTrail(node_id, self._sink.write, wall_ms)
+
+    @property
+    def dropped(self) -> int:
+        return self.trail.dropped + self._sink.dropped
+
+    async def follow_rotation(self) -> None:
+        """Continues in a new file whenever the old one was renamed or removed, until it is cancelled."""
+        has_warned = False
+        while True:
+            await trio.sleep(_ROTATION_CHECK_S)
+            try:
+                await trio.to_thread.run_sync(self._reopen_if_rotated, abandon_on_cancel=True)
+            except OSError as error:
+                if not has_warned:
+                    _log.warning(
+                        "the audit log stays in its old file", path=str(self._path), why=error.strerror
+                    )
+                has_warned = True
+            else:
+                has_warned = False
+
+    def _reopen_if_rotated(self) -> None:
+        """Runs in a thread, because a stalled file system blocks each of these calls."""
+        with contextlib.suppress(FileNotFoundError):
+            if os.path.samestat(self._path.stat(), os.fstat(self._descriptor)):
+                return
+        fresh = _open(self._path)
+        with self._replacing:
+            if not self._is_closed:
+                # The sink's thread may be writing. This replaces the file behind its descriptor in one step.
+                os.dup2(fresh, self._descriptor, inheritable=False)
+        os.close(fresh)
+
+    def close(self) -> None:
+        self.trail.flush()
+        self._sink.close()
+        with self._replacing:
+            self._is_closed = True
+            os.close(self._descriptor)
+
+
+class AuditLog:
+    """The audit log of a controller, or its absence."""
+
+    def __init__(self, config: ControllerConfig) -> None:
+        """Opens the configured file, with the errors of `AuditFile`."""
+        path = config.audit_log_file
+        self._file = None if path is None else AuditFile(path, config.node_id)
+        self.trail: Final = None if self._file is None else self._file.trail
+
+    async def run(self) -> None:
+        """Writes the backlog and follows rotations, until it is cancelled."""
+        if self._file is None:
+            await trio.sleep_forever()
+            return
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._file.trail.run)
+            nursery.start_soon(self._file.follow_rotation)
+
+    def samples(self) -> Iterator[Sample]:
+        yield DROPPED.of(0 if self._file is None else self._file.dropped)
+
+    def close(self) -> None:
+        if self._file is not None:
+            self._file.close()
+
+
+def _open(path: pathlib.Path) -> int:
+    """Opens without blocking, which a named pipe without a reader would do for ever."""
+    return os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_NONBLOCK, 0o600)

@@ -1,0 +1,122 @@
+"""One request's changes as lines of JSON (pure).
+
+A line is printable ASCII: JSON escapes all else, so no name can end a line, close a string or steer a terminal. Texts,
+lists, lines and the number of a request's lines are bounded, and whatever is cut says so.
+"""
+
+import datetime
+import json
+import math
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import islice
+from typing import Any, Final
+
+import attrs
+
+from quorate.controller.audit.changes import Change
+
+MAX_TEXT: Final = 500
+"""So many characters of a text are kept. An escaped character has at most 12 bytes."""
+MAX_ITEMS: Final = 32
+"""So many items of a list are kept."""
+MAX_CHANGES_BYTES: Final = 32 * 1024
+"""The changes of one line have at most this size. With its other members, it stays below `LINE_BYTES`."""
+MAX_REQUEST_BYTES: Final = 4 * 1024 * 1024
+"""The description of a request ends at this size, which suffices for 10,000 changes with names of usual lengths."""
+CHANGES_PER_LINE: Final = 100
+"""A line ends after so many changes, so that formatting it is a short step."""
+
+
+@attrs.frozen(kw_only=True)
+class Origin:
+    """The request behind a change. Its fields are None for a change that no client asked for."""
+
+    operation: str
+    principal: str | None = None
+    by_token: bool = False
+    client_address: str | None = None
+    client_id: str | None = None
+    forwarded: bool = False
+    """Whether a broker forwarded the request. The other fields still describe the client."""
+
+
+@attrs.frozen(kw_only=True)
+class Entry:
+    """The committed records of one request."""
+
+    origin: Origin
+    wall_ms: int
+    epoch: int
+    offset: int
+    last_offset: int
+    changes: Iterable[Change | None] = attrs.field(repr=False)
+    """It is read once. None stands for a record that needs no description."""
+
+
+def lines_of(entry: Entry, node_id: int) -> Iterator[str]:
+    """Yields nothing if no record needs a description. Each line repeats who asked, for those who search."""
+    head = {
+        "time": time_text(entry.wall_ms),
+        "node": node_id,
+        "epoch": entry.epoch,
+        "offset": entry.offset,
+        "last_offset": entry.last_offset,
+        **_bounded(attrs.asdict(entry.origin)),
+    }
+    request_bytes = 0
+    for part, (changes, size, has_more) in enumerate(_in_parts(entry.changes), start=1):
+        request_bytes += size
+        is_cut = has_more and request_bytes >= MAX_REQUEST_BYTES
+        yield _json({**head, "part": part, "truncated": is_cut, "changes": changes})
+        if is_cut:
+            return
+
+
+def dropped_line(count: int, wall_ms: int) -> str:
+    """Returns the line that stands in the place of lost ones."""
+    return _json({"time": time_text(wall_ms), "dropped": count})
+
+
+def time_text(wall_ms: int) -> str:
+    return datetime.datetime.fromtimestamp(wall_ms / 1000, datetime.UTC).isoformat(timespec="milliseconds")
+
+
+def _in_parts(changes: Iterable[Change | None]) -> Iterator[tuple[list[Change], int, bool]]:
+    """Yields the changes of each line, their size in bytes, and whether another line follows."""
+    part: list[Change] = []
+    part_bytes = 0
+    for change in filter(None, changes):
+        shown = _bounded(change)
+        size = len(_json(shown))
+        if size > MAX_CHANGES_BYTES:
+            shown = {"change": change["change"], "truncated": True}
+            size = len(_json(shown))
+        if part and (len(part) == CHANGES_PER_LINE or part_bytes + size > MAX_CHANGES_BYTES):
+            yield part, part_bytes, True
+            part = []
+            part_bytes = 0
+        part.append(shown)
+        part_bytes += size
+    if part:
+        yield part, part_bytes, False
+
+
+def _bounded(value: Any) -> Any:
+    match value:
+        case str() if len(value) > MAX_TEXT:
+            return f"{value[:MAX_TEXT]}[{len(value) - MAX_TEXT} more characters]"
+        case float() if not math.isfinite(value):
+            return str(value)  # JSON has no such number
+        case tuple() | list():
+            kept = [_bounded(item) for item in islice(value, MAX_ITEMS)]
+            if len(value) > MAX_ITEMS:
+                kept.append(f"[{len(value) - MAX_ITEMS} more items]")
+            return kept
+        case dict():
+            return {key: _bounded(item) for key, item in value.items()}
+        case _:
+            return value
+
+
+def _json(value: Mapping[str, Any]) -> str:
+    return json.dumps(value, ensure_ascii=True, separators=(",", ":"))

@@ -1,0 +1,213 @@
+"""From appended records to lines of the audit log (shell).
+
+    appended ─▶ uncommitted ──committed in its epoch──▶ backlog ─▶ lines ─▶ sink
+                     └──a later epoch took its offsets: forgotten
+
+The committed batches decide, and not the response: a request that timed out may still be committed, and so may one
+whose controller has lost the leadership. The first line of a request normally reaches the sink before its response
+leaves. A task formats the further lines of a large request in slices.
+"""
+
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import islice
+from typing import Final, NamedTuple
+
+import trio
+
+from quorate.controller.audit.changes import Change, changes_of, voter_changes
+from quorate.controller.audit.lines import Entry, Origin, dropped_line, lines_of
+from quorate.controller.engine.events import Write
+from quorate.controller.engine.requests import OwnOperation
+from quorate.metadata.ids import Epoch, Offset
+from quorate.metadata.network.call import Call
+from quorate.metadata.network.supervision import survive
+from quorate.metadata.protocol import brokers, coordinators
+from quorate.metadata.protocol.table import APIS
+from quorate.metadata.raft.core.messages import AddVoterResponse, RemoveVoterResponse, Response
+from quorate.metadata.raft.core.voters import VoterHistory
+from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.slices import in_slices
+
+MAX_BACKLOG: Final = 10_000
+"""So many committed requests may wait for their lines. Further ones are dropped, and counted."""
+_LINES_AT_ONCE: Final = 8
+"""A commit formats so many lines itself, before its responses leave."""
+_REST: Final = 1.0
+
+_ROUTINE: Final = (
+    brokers.AllocateProducerIdsRequest,
+    brokers.AlterPartitionRequest,
+    brokers.AssignReplicasToDirsRequest,
+    brokers.BrokerHeartbeatRequest,
+    coordinators.InitProducerIdRequest,
+)
+"""Brokers and producers send these as a part of their normal work."""
+_OF_BROKERS: Final = (brokers.BrokerRegistrationRequest, brokers.UnregisterBrokerRequest)
+"""These requests also change the broker's partitions. That follows from them, and would flood the audit log."""
+_OWN_UPDATE: Final = Origin(operation="UpdateRaftVoter")
+
+
+class _VoterRequest(NamedTuple):
+    """The request whose change of the voters this node appended in that epoch."""
+
+    epoch: Epoch
+    origin: Origin
+
+
+class AuditTrail:
+    """Writes the changes that this node appended as the leader, once they are committed."""
+
+    def __init__(self, node_id: int, write: Callable[[str], object], wall_ms: Callable[[], int]) -> None:
+        """`write` takes a line with its newline. It must not block."""
+        self._node_id = node_id
+        self._write = write
+        self._wall_ms = wall_ms
+        self._uncommitted: deque[Write] = deque()
+        self._voter_requests: dict[Offset, _VoterRequest] = {}
+        self._backlog: deque[Iterator[str]] = deque()
+        self._has_backlog = trio.Event()
+        self._unreported = 0
+        self.dropped = 0
+        """The number of requests that got no lines, although they may be committed."""
+
+    def on_appended(self, writes: Iterable[Write]) -> None:
+        for write in writes:
+            if not isinstance(write.pending.request, (OwnOperation, *_ROUTINE)):
+                self._uncommitted.append(write)
+
+    def on_voter_response(self, call: Call, epoch: Epoch, response: Response | None) -> None:
+        """Notes who asked for a set of voters. Raft appends that record, and responds before it reports the commit."""
+        if not isinstance(response, AddVoterResponse | RemoveVoterResponse) or response.offset is None:
+            return
+        origin = Origin(
+            operation=APIS[call.api_key].name,
+            principal=str(call.principal),
+            by_token=call.by_token,
+            client_address=call.client_host,
+            client_id=call.client_id,
+            forwarded=call.forwarded,
+        )
+        self._voter_requests[response.offset] = _VoterRequest(epoch, origin)
+
+    def on_committed(self, batches: Sequence[RecordBatch], voters: VoterHistory, led: Epoch | None) -> None:
+        """`led` is the epoch in which this node is the active controller, if it is."""
+        for batch in batches:
+            self._resolve_writes(batch)
+            if batch.is_control:
+                self._resolve_voters(batch, voters, led)
+        for _ in islice(self._write_lines(), _LINES_AT_ONCE):
+            pass
+        if self._backlog:
+            self._has_backlog.set()
+
+    def on_snapshot_loaded(self) -> None:
+        """Gives up the uncommitted requests, because a snapshot does not show whether it contains their records."""
+        self._drop(len(self._uncommitted) + len(self._voter_requests))
+        self._uncommitted.clear()
+        self._voter_requests.clear()
+
+    async def run(self) -> None:
+        """Writes the backlog until it is cancelled."""
+        while True:
+            await self._has_backlog.wait()
+            self._has_backlog = trio.Event()
+            await in_slices(self._write_lines(), _REST)
+
+    def flush(self) -> None:
+        """Writes the whole backlog at once."""
+        for _ in self._write_lines():
+            pass
+
+    def _resolve_writes(self, batch: RecordBatch) -> None:
+        while self._uncommitted:
+            write = self._uncommitted[0]
+            if batch.epoch > write.epoch:
+                # Epochs never fall along the log, so its records from here on are lost. It may have earlier batches.
+                end = min(write.end_offset, batch.base_offset)
+            elif batch.end_offset >= write.end_offset:
+                end = write.end_offset
+            else:
+                return
+            self._uncommitted.popleft()
+            if end > write.offset:
+                self._add(_origin_of(write), write.epoch, range(write.offset, end), _changes(write, end))
+
+    def _resolve_voters(self, batch: RecordBatch, voters: VoterHistory, led: Epoch | None) -> None:
+        request = self._voter_requests.pop(batch.base_offset, None)
+        # A later leader's first batch is a control batch too, so no replaced request stays for ever.
+        self._voter_requests = {
+            offset: other for offset, other in self._voter_requests.items() if other.epoch >= batch.epoch
+        }
+        if request is not None and request.epoch == batch.epoch:
+            origin = request.origin
+        elif batch.epoch == led:
+            origin = _OWN_UPDATE
+        else:
+            return
+        _, before = voters.at(batch.base_offset)
+        _, after = voters.at(batch.end_offset)
+        changes = [*voter_changes(before, after)]
+        if changes:
+            self._add(origin, batch.epoch, range(batch.base_offset, batch.end_offset), changes)
+
+    def _add(self, origin: Origin, epoch: Epoch, offsets: range, changes: Iterable[Change | None]) -> None:
+        if len(self._backlog) >= MAX_BACKLOG:
+            self._drop(1)
+            return
+        entry = Entry(
+            origin=origin,
+            wall_ms=self._wall_ms(),
+            epoch=epoch,
+            offset=offsets[0],
+            last_offset=offsets[-1],
+            changes=changes,
+        )
+        self._backlog.append(lines_of(entry, self._node_id))
+
+    def _drop(self, count: int) -> None:
+        self.dropped += count
+        self._unreported += count
+
+    def _write_lines(self) -> Iterator[None]:
+        """Writes one line in each step. Several of these iterators may take turns."""
+        while self._backlog:
+            line = None
+            try:
+                line = next(self._backlog[0], None)
+            except Exception as error:  # noqa: BLE001  this runs in a turn of the Raft node, where it would be fatal
+                survive("writing the audit log", error)
+                self._drop(1)
+            if line is None:
+                self._backlog.popleft()
+            else:
+                self._write(line + "\n")
+                yield
+        if self._unreported:
+            self._write(dropped_line(self._unreported, self._wall_ms()) + "\n")
+            self._unreported = 0
+
+
+def _origin_of(write: Write) -> Origin:
+    pending = write.pending
+    return Origin(
+        operation=APIS[pending.request.api_key].name,
+        principal=str(pending.principal),
+        by_token=pending.by_token,
+        client_address=pending.client_host,
+        client_id=pending.client_id,
+        forwarded=not pending.direct,
+    )
+
+
+def _changes(write: Write, end: int) -> Iterator[Change | None]:
+    """Returns the changes of the records below `end`. The iterator does not keep the request alive."""
+    return islice(
+        changes_of(
+            write.records,
+            write.before,
+            write.after,
+            with_partitions=not isinstance(write.pending.request, _OF_BROKERS),
+        ),
+        end - write.offset,
+    )
