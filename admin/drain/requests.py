@@ -1,0 +1,83 @@
+"""The requests of a drain about partitions and reassignments.
+
+One of Kafka's brokers answers Metadata from its own image, which may lag behind the controller's. It forwards the
+list of reassignments, so that list is never stale.
+"""
+
+from collections.abc import Iterable, Mapping
+from itertools import groupby
+from operator import itemgetter
+
+from quorate.admin.client.results import ItemError, check_response
+from quorate.admin.client.session import Session
+from quorate.admin.text.partition_files import Place
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.cluster import (
+    MetadataRequest,
+    MetadataRequestTopic,
+    MetadataResponsePartition,
+)
+from quorate.metadata.protocol.topics import (
+    AlterPartitionReassignmentsRequest,
+    ListPartitionReassignmentsRequest,
+    OngoingPartitionReassignment,
+    ReassignablePartition,
+    ReassignableTopic,
+)
+
+
+async def read_partitions(
+    session: Session, topics: Iterable[str] | None = None
+) -> dict[Place, MetadataResponsePartition]:
+    """Returns the partitions of these topics, or of all. A topic that does not exist is left out."""
+    names = None if topics is None else tuple(MetadataRequestTopic(name=name) for name in sorted(set(topics)))
+    response = await session.write(MetadataRequest(topics=names, allow_auto_topic_creation=False))
+    for topic in response.topics:
+        if topic.error_code is not ErrorCode.unknown_topic_or_partition:
+            check_response(f"Could not describe topic {topic.name}.", topic.error_code, None)
+    return {
+        (topic.name, partition.partition_index): partition
+        for topic in response.topics
+        for partition in topic.partitions
+    }
+
+
+async def read_reassignments(session: Session) -> dict[Place, OngoingPartitionReassignment]:
+    """Returns the reassignments that are in progress."""
+    response = await session.write(ListPartitionReassignmentsRequest(timeout_ms=session.timeout_ms))
+    check_response("Could not list the reassignments.", response.error_code, response.error_message)
+    return {
+        (topic.name, partition.partition_index): partition
+        for topic in response.topics
+        for partition in topic.partitions
+    }
+
+
+async def reassign(
+    session: Session, targets: Mapping[Place, tuple[int, ...] | None]
+) -> dict[Place, ItemError]:
+    """Starts reassignments, or cancels those whose target is None. Returns the errors of the rejected ones."""
+    topics = tuple(
+        ReassignableTopic(
+            name=topic,
+            partitions=tuple(
+                ReassignablePartition(partition_index=index, replicas=targets[topic, index])
+                for _, index in places
+            ),
+        )
+        for topic, places in groupby(sorted(targets), key=itemgetter(0))
+    )
+    response = await session.write(
+        AlterPartitionReassignmentsRequest(timeout_ms=session.timeout_ms, topics=topics)
+    )
+    check_response("Could not change the reassignments.", response.error_code, response.error_message)
+    return {
+        (topic.name, result.partition_index): ItemError(
+            item=f"partition {topic.name}-{result.partition_index}",
+            code=result.error_code,
+            message=result.error_message,
+        )
+        for topic in response.responses
+        for result in topic.partitions
+        if result.error_code is not ErrorCode.none
+    }

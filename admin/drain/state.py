@@ -1,0 +1,172 @@
+"""The state file of a drain: what it has changed in the cluster and not yet undone.
+
+The cluster does not store who set a throttle. So each change is written here *before* it is made, and a drain that was
+killed at any moment can be resumed or cancelled without touching the throttles of others.
+"""
+
+import contextlib
+import json
+import os
+import pathlib
+from collections.abc import Iterator
+from typing import Any, Final
+
+import attrs
+
+from quorate.admin.drain.plan import Move
+from quorate.admin.errors import Refused
+from quorate.metadata import system
+
+_VERSION: Final = 1
+
+
+@attrs.frozen(kw_only=True)
+class OwnRate:
+    """A rate that the drain has set on a broker."""
+
+    broker: int
+    key: str
+    values: tuple[str, ...]
+    """Every value that the drain has given it, the newest last. Any other is somebody else's."""
+    previous: str | None
+    """The broker's own value before the drain."""
+    ceiling: int | None
+    """The rate that applied before the drain: the broker's own, or that of all brokers."""
+
+
+@attrs.frozen(kw_only=True)
+class OwnReplicas:
+    """The entries that the drain has added to a topic's list of throttled replicas."""
+
+    topic: str
+    key: str
+    entries: tuple[str, ...]
+
+
+@attrs.define(kw_only=True)
+class DrainState:
+    """The content of the state file."""
+
+    cluster_id: str | None
+    brokers: list[int]
+    """The brokers that are drained, in ascending order."""
+    receivers: list[int] | None = None
+    """The brokers that may get replicas; None: all that run."""
+    throttle: int | None = None
+    batch: list[Move] = attrs.Factory(list)
+    """The reassignments that may be in progress."""
+    rates: list[OwnRate] = attrs.Factory(list)
+    replicas: list[OwnReplicas] = attrs.Factory(list)
+
+    @property
+    def has_changes(self) -> bool:
+        return bool(self.batch or self.rates or self.replicas)
+
+
+class StateFile:
+    """A state, and the file that keeps it."""
+
+    def __init__(self, path: pathlib.Path, state: DrainState) -> None:
+        self.path: Final = path
+        self.state: Final = state
+
+    def save(self) -> None:
+        """Replaces the file in one step, and flushes it."""
+        unfinished = self.path.with_name(f"{self.path.name}.new")
+        with unfinished.open("w") as file:
+            json.dump({"version": _VERSION, **attrs.asdict(self.state)}, file, indent=2)
+            file.flush()
+            system.fsync(file.fileno())
+        unfinished.replace(self.path)
+        directory = os.open(self.path.parent, os.O_RDONLY)
+        try:
+            system.fsync(directory)
+        finally:
+            os.close(directory)
+
+
+@contextlib.contextmanager
+def open_state(path: pathlib.Path, cluster_id: str | None, brokers: list[int]) -> Iterator[StateFile]:
+    """Yields the state of an interrupted drain, or a new one. The file is removed once nothing is left to undo.
+
+    Raises:
+        Refused: the file is in use, unreadable, or of another drain.
+    """
+    with _locked(path):
+        state = read_state(path, cluster_id, brokers)
+        try:
+            yield StateFile(path, state)
+        finally:
+            if not state.has_changes:
+                path.unlink(missing_ok=True)
+
+
+def read_state(path: pathlib.Path, cluster_id: str | None, brokers: list[int]) -> DrainState:
+    """Returns the state in the file, or a new one if there is no file.
+
+    Raises:
+        Refused: the file is unreadable, or of another drain.
+    """
+    try:
+        state = _parse(json.loads(path.read_text()))
+    except FileNotFoundError:
+        return DrainState(cluster_id=cluster_id, brokers=brokers)
+    except (ValueError, TypeError, KeyError) as error:
+        raise Refused(
+            "This is not the state file of a drain.",
+            where=str(path),
+            why=f"{type(error).__name__}: {error}",
+            remedy="name another file with --state-file",
+        ) from error
+    if (state.cluster_id, state.brokers) != (cluster_id, brokers):
+        raise Refused(
+            "The state file belongs to another drain.",
+            where=str(path),
+            why=f"it is about the brokers {state.brokers} of cluster {state.cluster_id}",
+            remedy="finish or cancel that drain, or name another file with --state-file",
+        )
+    return state
+
+
+def _parse(document: Any) -> DrainState:
+    if document["version"] != _VERSION:
+        raise ValueError(f"its version is {document['version']}, and only {_VERSION} is known")
+    return DrainState(
+        cluster_id=document["cluster_id"],
+        brokers=document["brokers"],
+        receivers=document["receivers"],
+        throttle=document["throttle"],
+        batch=[Move(**_with_tuples(move)) for move in document["batch"]],
+        rates=[OwnRate(**_with_tuples(rate)) for rate in document["rates"]],
+        replicas=[OwnReplicas(**_with_tuples(replicas)) for replicas in document["replicas"]],
+    )
+
+
+def _with_tuples(fields: Any) -> dict[str, Any]:
+    return {name: tuple(value) if isinstance(value, list) else value for name, value in dict(fields).items()}
+
+
+@contextlib.contextmanager
+def _locked(path: pathlib.Path) -> Iterator[None]:
+    """Locks a file beside the state file, because that one is replaced by each change."""
+    lock_path = path.with_name(f"{path.name}.lock")
+    try:
+        lock = lock_path.open("a")
+    except OSError as error:
+        raise Refused(
+            "The state file cannot be written.",
+            where=str(path),
+            why=error.strerror,
+            remedy="name a file in a writable directory with --state-file",
+        ) from error
+    with lock:
+        if not system.try_lock(lock.fileno(), shared=False):
+            raise Refused(
+                "This drain is already running.",
+                where=str(path),
+                remedy="wait for that command, or stop it first",
+            )
+        try:
+            yield
+        finally:
+            lock_path.unlink(missing_ok=True)

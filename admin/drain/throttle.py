@@ -1,0 +1,317 @@
+"""Replication throttles (KIP-73), set and removed without harm to those of others.
+
+A throttle has two halves: a rate on each broker, and lists of the replicas that it applies to on each topic. As with
+kafka-reassign-partitions, all present replicas of a partition are throttled as leaders, and the new ones as followers.
+
+- A drain adds only the entries that a list lacks, and later removes only those. A list `*` stays as it is.
+- A broker has one rate for all throttled replicas. A drain never raises the rate of somebody else. It lowers a higher
+  one, and puts it back at the end, unless it has been changed meanwhile.
+
+After each change the drain waits until it reads that change back. Otherwise it could take its own removed throttle,
+which a lagging broker still shows, for somebody else's.
+"""
+
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from typing import Final, TypeAlias
+
+import attrs
+import trio
+
+from quorate.admin.client.results import check_response
+from quorate.admin.client.session import Session
+from quorate.admin.drain.plan import Move
+from quorate.admin.drain.state import OwnRate, OwnReplicas, StateFile
+from quorate.admin.errors import Refused, TimedOut
+from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ResourceType
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.protocol.configs import (
+    DescribeConfigsRequest,
+    DescribeConfigsResource,
+    DescribeConfigsResourceResult,
+    IncrementalAlterableConfig,
+    IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResource,
+)
+
+LEADER_REPLICAS: Final = "leader.replication.throttled.replicas"
+FOLLOWER_REPLICAS: Final = "follower.replication.throttled.replicas"
+RATES: Final = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
+
+_ALL_REPLICAS: Final = "*"
+_LOOK_AGAIN_S: Final = 0.05
+_DYNAMIC: Final = (ConfigSource.DYNAMIC_BROKER, ConfigSource.DYNAMIC_DEFAULT_BROKER)
+
+_Lists: TypeAlias = Mapping[tuple[str, str], set[str]]
+"""The entries of each list of throttled replicas, by topic and key."""
+
+
+class Throttle:
+    """The throttles of one drain."""
+
+    def __init__(self, session: Session, file: StateFile) -> None:
+        self._session = session
+        self._file = file
+        self._state = file.state
+        self.addresses: Mapping[int, Address] = {}
+        """The brokers that are running. The caller keeps it up to date."""
+        self._limited: set[int] = set()
+        """The brokers whose rates this process has checked."""
+
+    async def limit(self, moves: Sequence[Move], bytes_per_s: int) -> None:
+        """Throttles these moves. It may be repeated, also with another rate."""
+        involved = {broker for move in moves for broker in (*move.before, *move.after)}
+        for broker in sorted(involved.intersection(self.addresses) - self._limited):
+            await self._limit_broker(broker, bytes_per_s)
+            self._limited.add(broker)
+        await self._list_replicas(moves)
+
+    async def release_replicas(self) -> None:
+        """Removes the drain's entries from the topics. A list that has no others is deleted."""
+        own = self._state.replicas
+        if not own:
+            return
+        lists = await self._read_lists(entry.topic for entry in own)
+        changes = defaultdict[str, list[IncrementalAlterableConfig]](list)
+        for added in own:
+            listed = lists.get((added.topic, added.key))
+            if listed is None or listed.isdisjoint(added.entries):
+                continue
+            if listed.issubset(added.entries):
+                changes[added.topic].append(_change(added.key, AlterOperation.DELETE))
+            else:
+                changes[added.topic].append(
+                    _change(added.key, AlterOperation.SUBTRACT, ",".join(added.entries))
+                )
+        await self._alter_topics(changes)
+
+        async def are_gone() -> bool:
+            now = await self._read_lists(changes)
+            return all(now.get((added.topic, added.key), set()).isdisjoint(added.entries) for added in own)
+
+        await self._until(are_gone, "the throttled replicas")
+        self._state.replicas = []
+        self._file.save()
+
+    async def release_rates(self) -> None:
+        """Gives each broker the rates that it had before.
+
+        Raises:
+            Refused: a broker that is down keeps a rate of the drain. The others have lost theirs.
+        """
+        for broker in sorted({rate.broker for rate in self._state.rates}):
+            own = [rate for rate in self._state.rates if rate.broker == broker]
+            if broker in self.addresses:
+                await self._restore(broker, own)
+            elif not await self._try_to_restore_blindly(broker, own):
+                continue
+            self._state.rates = [rate for rate in self._state.rates if rate.broker != broker]
+            self._file.save()
+        if self._state.rates:
+            left = ", ".join(map(str, sorted({rate.broker for rate in self._state.rates})))
+            raise Refused(
+                f"The drain's rate is still set on broker {left}. It slows nothing that the drain had throttled.",
+                why="one of Kafka's brokers changes only its own configs, and that broker is not running",
+                remedy=f"repeat the command when it runs; if it never will, delete {self._file.path}",
+            )
+
+    # ---- rates ---------------------------------------------------------------------------------------
+
+    async def _limit_broker(self, broker: int, bytes_per_s: int) -> None:
+        found = await self._read_rates(broker)
+        values: dict[str, str | None] = {}
+        for key in RATES:
+            rate = self._claim_rate(broker, key, found.get(key), bytes_per_s)
+            if rate is not None:
+                others = [other for other in self._state.rates if (other.broker, other.key) != (broker, key)]
+                self._state.rates = [*others, rate]
+                values[key] = rate.values[-1]
+        if values:
+            self._file.save()
+            await self._set_rates(broker, values)
+
+    def _claim_rate(
+        self, broker: int, key: str, found: DescribeConfigsResourceResult | None, bytes_per_s: int
+    ) -> OwnRate | None:
+        """Returns the rate to set, or warns and returns None if the broker keeps the rate of somebody else."""
+        wanted = str(bytes_per_s)
+        own = next((rate for rate in self._state.rates if (rate.broker, rate.key) == (broker, key)), None)
+        if own is not None and _own_value(found) in own.values:
+            if own.ceiling is not None:
+                wanted = str(min(bytes_per_s, own.ceiling))
+            return attrs.evolve(own, values=(*own.values, wanted))
+        if found is None:
+            return OwnRate(broker=broker, key=key, values=(wanted,), previous=None, ceiling=None)
+        if found.value is not None and int(found.value) > bytes_per_s:
+            return OwnRate(
+                broker=broker, key=key, values=(wanted,), previous=_own_value(found), ceiling=int(found.value)
+            )
+        if found.value != wanted:
+            self._session.reporter.warn(
+                [f"broker {broker} keeps its {key} of {found.value or 'a hidden value'}"]
+            )
+        return None
+
+    async def _restore(self, broker: int, own: Iterable[OwnRate]) -> None:
+        found = await self._read_rates(broker)
+        values = {rate.key: rate.previous for rate in own if _own_value(found.get(rate.key)) in rate.values}
+        if values:
+            await self._set_rates(broker, values)
+
+    async def _try_to_restore_blindly(self, broker: int, own: Iterable[OwnRate]) -> bool:
+        """A broker that is down cannot be asked for its rates. A controller changes them all the same."""
+        response = await self._session.write(
+            _rates_request(broker, {rate.key: rate.previous for rate in own})
+        )
+        return all(result.error_code is ErrorCode.none for result in response.responses)
+
+    async def _read_rates(self, broker: int) -> dict[str, DescribeConfigsResourceResult]:
+        """Returns the rates that are set for this broker or for all. Only the broker itself describes them."""
+        resource = DescribeConfigsResource(
+            resource_type=ResourceType.BROKER, resource_name=str(broker), configuration_keys=RATES
+        )
+        response = await self._session.client.call_at(
+            self.addresses[broker], DescribeConfigsRequest(resources=(resource,)), self._session.timeout_ms
+        )
+        (result,) = response.results
+        check_response(
+            f"Could not read the throttle of broker {broker}.", result.error_code, result.error_message
+        )
+        return {config.name: config for config in result.configs if config.config_source in _DYNAMIC}
+
+    async def _set_rates(self, broker: int, values: Mapping[str, str | None]) -> None:
+        response = await self._session.client.call_at(
+            self.addresses[broker], _rates_request(broker, values), self._session.timeout_ms
+        )
+        (result,) = response.responses
+        check_response(
+            f"Could not change the throttle of broker {broker}.", result.error_code, result.error_message
+        )
+
+        async def are_set() -> bool:
+            found = await self._read_rates(broker)
+            return all(_own_value(found.get(key)) == value for key, value in values.items())
+
+        await self._until(are_set, f"the rates of broker {broker}")
+
+    # ---- replicas ------------------------------------------------------------------------------------
+
+    async def _list_replicas(self, moves: Sequence[Move]) -> None:
+        lists = await self._read_lists(move.topic for move in moves)
+        missing = [
+            OwnReplicas(topic=topic, key=key, entries=tuple(sorted(entries - lists.get((topic, key), set()))))
+            for (topic, key), entries in _wanted_lists(moves).items()
+            if _ALL_REPLICAS not in lists.get((topic, key), ())
+        ]
+        missing = [added for added in missing if added.entries]
+        if not missing:
+            return
+        self._state.replicas = _merged([*self._state.replicas, *missing])
+        self._file.save()
+        changes = defaultdict[str, list[IncrementalAlterableConfig]](list)
+        for added in missing:
+            changes[added.topic].append(_change(added.key, AlterOperation.APPEND, ",".join(added.entries)))
+        gone = await self._alter_topics(changes)
+
+        async def are_listed() -> bool:
+            now = await self._read_lists(changes)
+            return all(
+                added.topic in gone or now.get((added.topic, added.key), set()).issuperset(added.entries)
+                for added in missing
+            )
+
+        await self._until(are_listed, "the throttled replicas")
+
+    async def _read_lists(self, topics: Iterable[str]) -> _Lists:
+        """Returns the lists that are set on these topics. A topic that does not exist has none."""
+        keys = (LEADER_REPLICAS, FOLLOWER_REPLICAS)
+        resources = tuple(
+            DescribeConfigsResource(
+                resource_type=ResourceType.TOPIC, resource_name=topic, configuration_keys=keys
+            )
+            for topic in sorted(set(topics))
+        )
+        if not resources:
+            return {}
+        lists = {}
+        for result in (await self._session.write(DescribeConfigsRequest(resources=resources))).results:
+            if result.error_code is not ErrorCode.unknown_topic_or_partition:
+                what = f"Could not read the throttle of topic {result.resource_name}."
+                check_response(what, result.error_code, result.error_message)
+            for config in result.configs:
+                if config.config_source == ConfigSource.TOPIC:
+                    entries = {entry.strip() for entry in (config.value or "").split(",")}
+                    lists[result.resource_name, config.name] = entries - {""}
+        return lists
+
+    async def _alter_topics(
+        self, changes: Mapping[str, Sequence[IncrementalAlterableConfig]]
+    ) -> Collection[str]:
+        """Returns the topics that do not exist any more."""
+        resources = tuple(
+            IncrementalAlterConfigsResource(
+                resource_type=ResourceType.TOPIC, resource_name=topic, configs=tuple(configs)
+            )
+            for topic, configs in changes.items()
+        )
+        if not resources:
+            return ()
+        gone = []
+        for result in (
+            await self._session.write(IncrementalAlterConfigsRequest(resources=resources))
+        ).responses:
+            if result.error_code is ErrorCode.unknown_topic_or_partition:
+                gone.append(result.resource_name)
+            else:
+                what = f"Could not change the throttle of topic {result.resource_name}."
+                check_response(what, result.error_code, result.error_message)
+        return gone
+
+    async def _until(self, is_visible: Callable[[], Awaitable[bool]], what: str) -> None:
+        deadline_s = trio.current_time() + self._session.timeout_ms / 1000
+        while not await is_visible():
+            if trio.current_time() >= deadline_s:
+                raise TimedOut(f"The change of {what} was accepted, but does not show.")
+            await trio.sleep(_LOOK_AGAIN_S)
+
+
+def _wanted_lists(moves: Iterable[Move]) -> _Lists:
+    lists = defaultdict[tuple[str, str], set[str]](set)
+    for move in moves:
+        lists[move.topic, LEADER_REPLICAS].update(f"{move.partition}:{broker}" for broker in move.before)
+        lists[move.topic, FOLLOWER_REPLICAS].update(f"{move.partition}:{broker}" for broker in move.receivers)
+    return lists
+
+
+def _merged(additions: Iterable[OwnReplicas]) -> list[OwnReplicas]:
+    """Returns one item for each list, because a request may name a key only once."""
+    lists = defaultdict[tuple[str, str], set[str]](set)
+    for added in additions:
+        lists[added.topic, added.key].update(added.entries)
+    return [
+        OwnReplicas(topic=topic, key=key, entries=tuple(sorted(entries)))
+        for (topic, key), entries in lists.items()
+    ]
+
+
+def _own_value(config: DescribeConfigsResourceResult | None) -> str | None:
+    """Returns the value that is set for this very broker, and not for all."""
+    if config is None or config.config_source != ConfigSource.DYNAMIC_BROKER:
+        return None
+    return config.value
+
+
+def _change(key: str, operation: AlterOperation, value: str | None = None) -> IncrementalAlterableConfig:
+    return IncrementalAlterableConfig(name=key, config_operation=operation, value=value)
+
+
+def _rates_request(broker: int, values: Mapping[str, str | None]) -> IncrementalAlterConfigsRequest:
+    configs = tuple(
+        _change(key, AlterOperation.DELETE if value is None else AlterOperation.SET, value)
+        for key, value in values.items()
+    )
+    resource = IncrementalAlterConfigsResource(
+        resource_type=ResourceType.BROKER, resource_name=str(broker), configs=configs
+    )
+    return IncrementalAlterConfigsRequest(resources=(resource,))
