@@ -25,7 +25,7 @@ MIXED_FINDINGS: Final = gauge(
     "controller_mixed_quorum_findings",
     "Findings beside Kafka's controllers: `refused` rules out this node's present role, `no-vote` only a vote for this "
     "standby, and `warning` is a setting that differs.",
-    labels=("severity",),
+    labels=("effect",),
 )
 
 COUNTERS: Final[Mapping[str, Family]] = {

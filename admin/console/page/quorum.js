@@ -26,9 +26,11 @@ export async function quorumView(query, status) {
 function liveNodes({ leader_id, leader_epoch, high_watermark, nodes }, words) {
   const headline = Number.isInteger(leader_id)
     ? `Controller ${leader_id} leads epoch ${leader_epoch}` : "There is no active controller";
+  const hasKafka = nodes.some((node) => node.kind === "kafka");
   return card(headline, high_watermark && pill(`high watermark ${high_watermark}`),
     table(nodes.map((node) => ({
       node: node.id,
+      kind: hasKafka && node.kind,
       role: node.leader ? el("b", {}, "leader") : shown(node.role, words),
       state: pill(shown(node.state, words), stateTone(node.state)),
       "log end": node.log_end_offset,

@@ -237,6 +237,22 @@ tests:
             exp_annotations:
               summary: Flushes take longer than quorate.slow.flush.ms. Use a faster disk.
 
+  # Standby b of a static quorum cannot vote, which is no reason for an alert.
+  - interval: 1m
+    input_series:
+      - series: quorate_controller_mixed_quorum_findings{job="quorate", instance="a", effect="refused"}
+        values: 0x9 1x9
+      - series: quorate_controller_mixed_quorum_findings{job="quorate", instance="b", effect="no-vote"}
+        values: 1x19
+    alert_rule_test:
+      - {alertname: QuorateMixedQuorumRefused, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateMixedQuorumRefused
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: critical, instance: a, effect: refused}
+            exp_annotations:
+              summary: This controller does not fit the quorum of Kafka's controllers. Its log and /readyz say why.
+
   # The first certificate expires 14 days and 10 minutes after the start, the second after 10 minutes.
   - interval: 1m
     input_series:

@@ -173,6 +173,13 @@ groups:
         annotations:
           summary: Flushes take longer than quorate.slow.flush.ms. Use a faster disk.
 
+      - alert: QuorateMixedQuorumRefused
+        expr: quorate_controller_mixed_quorum_findings{effect="refused"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: This controller does not fit the quorum of Kafka's controllers. Its log and /readyz say why.
+
       - alert: QuorateCertificateExpiresSoon
         expr: quorate_certificate_expiration_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
