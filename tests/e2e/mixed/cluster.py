@@ -27,6 +27,7 @@ from tests.waiting import until
 
 VOTER_IDS: Final = (1, 2, 3)
 STANDBY_ID: Final = 4
+REGISTERED: Final = "Our registration has been persisted"
 _FIRST_BROKER_ID: Final = 101
 _LOOK_AGAIN_S: Final = 0.25
 _KAFKAS_OWN: Final = {
@@ -166,7 +167,7 @@ class MixedCluster:
         await node.start()
 
     async def found(self) -> None:
-        """Starts Kafka's controllers and brokers, and waits for a leader."""
+        """Starts Kafka's controllers and brokers, and waits until all have registered."""
         listed = (
             f"{id}@{self.places[id].advertised}:{_uuid_for_command_line(self._rng)}" for id in VOTER_IDS
         )
@@ -177,7 +178,7 @@ class MixedCluster:
         for id in range(_FIRST_BROKER_ID, _FIRST_BROKER_ID + self.cell.brokers):
             broker = self.new_node(Kind.BROKER, self.new_place(id))
             await self.launch(broker, *(() if self.is_static else ("--no-initial-controllers",)))
-        await self.leader()
+        await self.until(lambda: all(one.has_logged(REGISTERED) for one in self.voters), "voters register")
         brokers = self.of_kind(Kind.BROKER)
         await self.until(
             lambda: all(one.has_logged("Kafka Server started") for one in brokers), "brokers run"

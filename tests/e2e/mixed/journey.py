@@ -41,7 +41,7 @@ class Journey:
 
     async def replace_one(self) -> None:
         """Replaces a voter, and lets each kind lead in turn."""
-        ours = await manual.replace(self.cluster, await self._next(Kind.KAFKA))
+        ours = await self._replace_next()
         await self._check(f"{ours} votes")
         for successor in (ours, self.cluster.of_kind(Kind.KAFKA)[0]):
             await hand_over(self.cluster, self.writes, successor)
@@ -55,13 +55,17 @@ class Journey:
 
     async def replace_all(self) -> None:
         while self.cluster.of_kind(Kind.KAFKA):
-            ours = await manual.replace(self.cluster, await self._next(Kind.KAFKA))
+            ours = await self._replace_next()
             await self._check(f"{ours} votes")
 
     async def roll_back(self) -> None:
         while self.cluster.of_kind(Kind.QUORATE):
             kafkas = await manual.roll_back(self.cluster, await self._next(Kind.QUORATE))
             await self._check(f"{kafkas} votes again")
+
+    async def _replace_next(self) -> Node:
+        old = await self._next(Kind.KAFKA)
+        return await manual.replace(self.cluster, old, await manual.configured_from(self.cluster, old))
 
     async def _next(self, kind: Kind) -> Node:
         """Returns a voter of this kind, the leader last."""

@@ -7,16 +7,18 @@ from tests.e2e.mixed.cluster import STANDBY_ID, MixedCluster
 from tests.e2e.mixed.nodes import WITHIN_S, Kind, Node
 
 _JOINING: Final = "--no-initial-controllers"
+_TIMEOUT: Final = ("--timeout", f"{WITHIN_S:g}")
 
 
 def reach(cluster: MixedCluster) -> tuple[str, ...]:
     """Returns the options with which Quorate's commands reach the controllers."""
-    return "--bootstrap", cluster.bootstrap, *cluster.login_options, "--timeout", f"{WITHIN_S:g}"
+    return "--bootstrap", cluster.bootstrap, *cluster.login_options, *_TIMEOUT
 
 
 async def attach_standby(cluster: MixedCluster) -> Node:
     standby = cluster.new_node(Kind.QUORATE, cluster.new_place(STANDBY_ID))
     await cluster.launch(standby, _JOINING)
+    await cluster.quorate("quorum", "check-controller", str(standby.files.config), *_TIMEOUT)
     return standby
 
 
@@ -31,12 +33,21 @@ async def make_dynamic(cluster: MixedCluster) -> None:
         node.configure(cluster.settings(node))
 
 
-async def replace(cluster: MixedCluster, old: Node) -> Node:
-    """Replaces one of Kafka's voters by a controller of Quorate, and returns that."""
+async def configured_from(cluster: MixedCluster, old: Node) -> Node:
+    """Returns a controller of Quorate whose file `check-controller` has written from Kafka's, and has checked."""
     new = cluster.new_node(Kind.QUORATE, old.place)
+    new.files.config.unlink()
+    source = ("--write-from", str(old.files.config), "--metadata-log-dir", str(new.files.data))
+    kafkas = [f"--kafka-config={voter.files.config}" for voter in cluster.of_kind(Kind.KAFKA)]
+    await cluster.quorate("quorum", "check-controller", str(new.files.config), *source, *kafkas, *_TIMEOUT)
+    return new
+
+
+async def replace(cluster: MixedCluster, old: Node, new: Node | None = None) -> Node:
+    """Replaces one of Kafka's voters by a controller of Quorate, and returns that."""
+    new = new or cluster.new_node(Kind.QUORATE, old.place)
     await old.stop()
     await cluster.launch(new, _JOINING)
-    await cluster.until(lambda: _is_observer(cluster, new), f"{new} fetches")
     await cluster.quorate("quorum", "replace-controller", str(new.id), *reach(cluster))
     await _check_votes(cluster, new)
     return new
@@ -64,13 +75,10 @@ async def roll_back(cluster: MixedCluster, old: Node) -> Node:
 
 
 async def _has_caught_up(cluster: MixedCluster, node: Node) -> bool:
-    return await _is_observer(cluster, node, log_end=(await cluster.report()).high_watermark)
-
-
-async def _is_observer(cluster: MixedCluster, node: Node, log_end: int = 0) -> bool:
+    committed = (await cluster.report()).high_watermark
     return any(
         uuid_to_text(observer.replica_directory_id) == node.directory_id
-        and observer.log_end_offset >= log_end
+        and observer.log_end_offset >= committed
         for observer in (await cluster.report()).observers
     )
 

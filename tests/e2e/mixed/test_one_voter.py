@@ -6,7 +6,7 @@ import pytest
 
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from tests.e2e.mixed import manual
-from tests.e2e.mixed.cluster import STANDBY_ID, Cell, background
+from tests.e2e.mixed.cluster import REGISTERED, STANDBY_ID, Cell, background
 from tests.e2e.mixed.elections import leave_behind
 from tests.e2e.mixed.judge import image_of
 from tests.e2e.mixed.nodes import Kind, Node
@@ -64,7 +64,7 @@ async def test_kafka_replays_our_unregistration_below_level_33_and_upgrades_afte
         cluster = quorum.cluster
         retired = cluster.new_node(Kind.KAFKA, cluster.new_place(STANDBY_ID))
         await cluster.launch(retired, "--no-initial-controllers")
-        await cluster.until(lambda: retired.has_logged("Our registration has been persisted"), "it registers")
+        await cluster.until(lambda: retired.has_logged(REGISTERED), "it registers")
         await retired.stop()
         await quorum.hand_over(quorum.ours)
 

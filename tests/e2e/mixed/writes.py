@@ -23,7 +23,7 @@ _TOPIC: Final = 2
 _READ: Final = 3
 _ALLOW: Final = 3
 _TIMEOUT_S: Final = 10.0
-_PAUSE_S: Final = 0.1
+_PAUSE_S: Final = 0.2
 
 
 class Writes:
