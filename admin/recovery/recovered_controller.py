@@ -51,6 +51,8 @@ class NewVoter:
     directory: pathlib.Path
     has_old_directory: bool
     """The directory is among the given ones, so the new one is made beside it and then takes its name."""
+    was_voter: bool
+    """If not, as for a standby, nothing has compared its id with those of the brokers yet."""
 
 
 @attrs.frozen(kw_only=True)
@@ -88,13 +90,18 @@ def new_voter(choice: Choice, config: ControllerConfig | None) -> NewVoter | Non
             endpoints=() if endpoint is None else (endpoint,),
             directory=directory,
             has_old_directory=any(one.directory.resolve() == directory.resolve() for one in controllers),
+            was_voter=config.node_id in choice.info.voters.ids,
         )
     for one in sorted(controllers, key=lambda one: (one is choice.chosen, one.rank), reverse=True):
         if one.info is not None and one.info.meta.node_id != UNKNOWN_NODE:
             node_id = one.info.meta.node_id
             endpoints = _logged_endpoints(choice, node_id)
             return NewVoter(
-                node_id=node_id, endpoints=endpoints, directory=one.directory, has_old_directory=True
+                node_id=node_id,
+                endpoints=endpoints,
+                directory=one.directory,
+                has_old_directory=True,
+                was_voter=node_id in choice.info.voters.ids,
             )
     return None
 
@@ -115,7 +122,7 @@ def checked_voter(voter: NewVoter | None, beginning: Beginning, into: pathlib.Pa
             why="nothing that was given has the id and the address of one of Quorate's controllers",
             remedy="name its configuration with --config. The command creates the metadata.log.dir of that file",
         )
-    if not voter.has_old_directory:
+    if not (voter.has_old_directory and voter.was_voter):
         beginning.check_is_no_broker(voter.node_id)
     if into is None and voter.has_old_directory:
         if voter.directory.resolve().is_mount():

@@ -12,7 +12,7 @@ from quorate.admin.directories.backup import read_backup
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.image.writer import digest
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.records import BrokerEndpoint, RegisterControllerRecord
+from quorate.metadata.records import BrokerEndpoint, FeatureLevelRecord, RegisterControllerRecord
 from tests.admin.standby_directories import (
     WITHIN_S,
     append,
@@ -22,8 +22,9 @@ from tests.admin.standby_directories import (
     topic,
     until_fetched,
 )
-from tests.controller.recorded_kafka import RecordedKafka, standby_of
+from tests.controller.recorded_kafka import CLUSTER_ID, RecordedKafka, standby_of
 from tests.e2e.scraping import ask, scrape
+from tests.metadata.records.kafka_logs import ARTEFACTS
 from tests.ports import free_port
 
 
@@ -52,11 +53,11 @@ def halted(tmp_path_factory):
     return kafka, before, after
 
 
-def controller_file(directory, data):
+def controller_file(directory, data, node_id=77):
     path = directory / "controller.properties"
     address = f"127.0.0.1:{free_port()}"
     path.write_text(
-        "process.roles=controller\nnode.id=77\ncontroller.listener.names=CONTROLLER\n"
+        f"process.roles=controller\nnode.id={node_id}\ncontroller.listener.names=CONTROLLER\n"
         f"listeners=CONTROLLER://{address}\ncontroller.quorum.bootstrap.servers={address}\nmetadata.log.dir={data}\n"
     )
     return str(path)
@@ -169,6 +170,55 @@ async def test_recover_refuses_while_a_controller_of_a_static_quorum_runs(run, t
     assert ran.code == 1
     assert "One of Apache Kafka's controllers is running" in ran.err
     assert not (tmp_path / "new").exists()
+
+
+def test_recover_does_not_make_a_standby_the_voter_if_a_broker_has_its_id(run, tmp_path):
+    kafka = RecordedKafka()
+    trio.run(copy_to, kafka, tmp_path / "standby")
+    broker_id = min(LogFiles.at(tmp_path / "standby").image().cluster.brokers)
+    config = controller_file(tmp_path, tmp_path / "standby", broker_id)
+
+    ran = run(
+        "storage", "recover", str(tmp_path / "standby"), "--config", config, "--yes", "--ignore-live-voters"
+    )
+
+    assert (ran.code, "broker" in ran.err) == (1, True)
+
+
+def test_recover_does_not_call_the_tail_of_a_broker_of_kafkas_quorum_acknowledged(run, tmp_path, capsys):
+    kafka = RecordedKafka()
+    del kafka.batches[-5:]
+    standby, broker = tmp_path / "standby", tmp_path / "broker"
+    trio.run(copy_to, kafka, standby)
+    capsys.readouterr()  # the standby's log
+    shutil.copytree(
+        ARTEFACTS / "log-4.3.1", broker / "__cluster_metadata-0", ignore=shutil.ignore_patterns("meta.*")
+    )
+    (broker / "meta.properties").write_text(f"version=1\nnode.id=101\ncluster.id={CLUSTER_ID}\n")
+
+    ran = run(
+        "storage", "recover", str(standby), str(broker), "--from", str(standby), "--dry-run", "-o", "json"
+    )
+
+    assert ran.code == 0, ran.out
+    (compared,) = json.loads(ran.out)["comparisons"]
+    assert compared["lost"]["records"] >= 5
+    assert not compared["surely_acknowledged"]
+
+
+def test_a_standby_below_level_21_is_copied_and_backed_up_but_not_recovered(run, tmp_path):
+    kafka = RecordedKafka("3.9.2")
+    make_static(kafka)
+    del kafka.batches[1:]
+    append(kafka, FeatureLevelRecord(name="metadata.version", feature_level=14), topic("old"))
+    trio.run(copy_to, kafka, tmp_path / "standby")
+
+    saved = run("snapshot", "save", str(tmp_path / "backup"), "--directory", str(tmp_path / "standby"))
+    recovered = run("storage", "recover", str(tmp_path / "standby"), "--dry-run")
+
+    assert saved.code == 0, saved.err
+    assert read_backup(tmp_path / "backup").image.features.metadata_version == 14
+    assert (recovered.code, "metadata.version 14" in recovered.err) == (1, True)
 
 
 def test_a_standby_starts_again_and_copies_after_an_unknown_record(halted, tmp_path):
