@@ -67,6 +67,23 @@ _POM_BEFORE_2_4: Final = _POM.replace("kafka_2.13", "kafka_2.12").replace(
     "  </dependencies>\n", _NEWER_ZOOKEEPER
 )
 """These releases were not built for Scala 2.13, and their ZooKeeper 3.4 resolves no address on Java 14 and newer."""
+_TOOLS: Final = """    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-tools</artifactId>
+      <version>${kafka}</version>
+      <exclusions>
+        <exclusion>
+          <groupId>org.slf4j</groupId>
+          <artifactId>slf4j-reload4j</artifactId>
+        </exclusion>
+        <exclusion>
+          <groupId>org.apache.logging.log4j</groupId>
+          <artifactId>log4j-slf4j-impl</artifactId>
+        </exclusion>
+      </exclusions>
+    </dependency>
+  </dependencies>
+"""
 _MAVEN_WITHIN_S: Final = 900.0
 """The first run downloads about 110 MB."""
 _CACHE: Final = "quorate/kafka"
@@ -111,13 +128,15 @@ def from_home(home: pathlib.Path) -> str:
     return str(libraries / "*")
 
 
-def from_maven(version: str, announce: Announce = ignore) -> str:
+def from_maven(version: str, announce: Announce = ignore, *, with_tools: bool = False) -> str:
     """The class path of a release. Maven downloads it if necessary, which is announced because it is slow.
 
     Raises:
         Refused: Maven is missing, or it does not find the release. TimedOut: timeout.
     """
     project = _POM_BEFORE_2_4 if version.startswith(("2.0.", "2.1.", "2.2.", "2.3.")) else _POM
+    if with_tools:
+        project = project.replace("  </dependencies>\n", _TOOLS)
     cached = _cache() / f"kafka-{version}-{hashlib.sha256(project.encode()).hexdigest()[:12]}.classpath"
     if cached.exists():
         found = cached.read_text().strip()

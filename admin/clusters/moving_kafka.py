@@ -6,6 +6,7 @@
     metadata/       the controllers' directories
 
 It only starts and stops servers. `quorate migrate offline` does the move, as it does for an operator.
+`quorate demo --kafka` uses the same servers without ZooKeeper.
 """
 
 import contextlib
@@ -179,9 +180,9 @@ class MovingKafka:
             [_JavaServer(one, release.command(MAIN_CLASS, path)) for one, path in configs.items()]
         )
 
-    async def start_controllers(self) -> None:
-        """Quorate's."""
-        await self._start([_Controller(one) for one in self.controllers])
+    async def start_controllers(self, servers: Sequence[ServerFiles] | None = None) -> None:
+        """Starts Quorate's controllers: these, or else all."""
+        await self._start([_Controller(files) for files in servers or self.controllers])
 
     async def stop(self, servers: Iterable[ServerFiles]) -> None:
         """Shuts them down in turn."""

@@ -7,7 +7,7 @@ ends the demo with exit code 1.
 
 import random
 import time
-from typing import Final
+from typing import Annotated, Final
 
 import trio
 import typer
@@ -42,11 +42,26 @@ _WRITE_AFTER_S: Final = 1.0
 
 
 @app.command("demo")
-def demo() -> None:
+def demo(
+    kafka: Annotated[
+        str | None,
+        typer.Option(
+            "--kafka",
+            metavar="RELEASE",
+            help="Instead, replace the controllers of this release of Apache Kafka (3.9.1 to 4.4) while a client "
+            "writes, and roll back. Needs Java 17 with its compiler, and Maven.",
+        ),
+    ] = None,
+) -> None:
     """Starts 3 controllers and 2 brokers, kills the leader, and checks that no acknowledged write is lost.
 
     Needs no setup. All processes and files are removed at the end, also after Ctrl-C.
     """
+    if kafka is not None:
+        from quorate.admin.demos.swap import swap_demo  # the plain demo needs none of its imports
+
+        swap_demo(kafka)
+        return
     with scratch_directory("quorate-demo-") as directory, HeldPorts() as ports:
         settings = {"quorate.log.format": "json"}
         files = lay_out(
