@@ -5,6 +5,7 @@
     model        half as many fresh histories, on the controller and on its plain model
     fuzzer       every parser under atheris (the extra `fuzz`)
     ensemble     a ZooKeeper ensemble of real processes under faults, and then with overload too
+    mixed        a quorum of Kafka's and Quorate's controllers under faults, with one and with two of ours
     offline      drawn clusters of Apache Kafka leave ZooKeeper (JDK 17, Maven)
     disasters    drawn clusters of Kafka's brokers lose their controllers' disks, and are recovered
     suites       Apache Kafka's own tests on our controllers, and then with killed controllers; Kafka replays the logs
@@ -59,6 +60,7 @@ def matrix(
     fuzzer = Run((sys.executable, "-m", "tests.fuzz", "--seconds", f"{fuzz_seconds:g}"))
     simulator = (sys.executable, "-m", "tests.sim", "--seed", str(first_seed))
     faults = ("tests.e2e.ensemble_faults", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
+    mixed = ("tests.e2e.mixed", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     deck = ("--seed", str(first_seed - first_seed % DECK), "--count", str(clusters))
     suites = (sys.executable, "-m", "tests.e2e.kafka_suites")
     return (
@@ -79,6 +81,7 @@ def matrix(
         ),
         *([fuzzer] if fuzz_seconds else []),
         *[Run((sys.executable, "-m", *faults, *load)) for load in ((), ("--overload",)) if fault_minutes],
+        *[Run((sys.executable, "-m", *mixed, "--ours", count)) for count in ("1", "2") if fault_minutes],
         *[Run((sys.executable, "-m", module, *deck)) for module in _DRAWN_CLUSTERS if clusters],
         *[
             Run((*suites, part, "--replay", "--tries", "1" if part == "kills" else "3"))
@@ -112,7 +115,7 @@ def _parser() -> argparse.ArgumentParser:
         "--fault-minutes",
         type=float,
         default=FAULT_MINUTES,
-        help=f"minutes of the ensemble's fault run (default {FAULT_MINUTES:g}; 0: none)",
+        help=f"minutes of each fault run (default {FAULT_MINUTES:g}; 0: none)",
     )
     parser.add_argument(
         "--clusters",

@@ -10,9 +10,8 @@ ONLY_TWO_STEPS = ("--fuzz-seconds", "0", "--fault-minutes", "0", "--clusters", "
 
 
 def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_and_the_faults() -> None:
-    tests, _, _, _, model, fuzzer, faults, overload, offline, disasters, *suites = full.matrix(
-        first_seed=3, seeds=2_000
-    )
+    tests, _, _, _, model, fuzzer, faults, overload, *with_kafka = full.matrix(first_seed=3, seeds=2_000)
+    one_of_ours, two_of_ours, offline, disasters, *suites = with_kafka
 
     assert tests.words == (sys.executable, "-m", "pytest")
     assert tests.environment == {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
@@ -20,6 +19,8 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
     assert fuzzer.words == (sys.executable, "-m", "tests.fuzz", "--seconds", "300")
     assert faults.words[2:] == ("tests.e2e.ensemble_faults", "--minutes", "10", "--seed", "3")
     assert overload.words == (*faults.words, "--overload")
+    assert one_of_ours.words[2:] == ("tests.e2e.mixed", "--minutes", "10", "--seed", "3", "--ours", "1")
+    assert two_of_ours.words == (*one_of_ours.words[:-1], "2")
     assert offline.words[2:] == ("tests.e2e.offline", "--seed", "0", "--count", "12")
     assert disasters.words[2:] == ("tests.e2e.disasters", "--seed", "0", "--count", "12")
     assert [run.words[2:4] for run in suites] == [
