@@ -170,6 +170,8 @@ class Leases:
         """The next touches are sent at this time, or as soon as the leader has answered the last ones."""
         self._in_flight: list[_SignOfLife] | None = None
         """The leader has not answered these touches yet. Only one Forward of touches is under way."""
+        self._sent_ms = 0
+        """The last touches were sent at this time."""
         self._committed_zxid = 0
         """The leader's last confirmation has named this zxid."""
         self._applied_zxid = 0
@@ -296,6 +298,7 @@ class Leases:
         self._touch_due_ms = now_ms if self._unreported else None
         signs = [_SignOfLife(connection, connection.lease.heard_ms) for connection in _newest(connections)]
         self._in_flight = signs
+        self._sent_ms = now_ms
         # A touch has an age instead of a time, because the leader has another clock.
         touches = [
             Touch(connection.session, connection.attachment, age_ms=now_ms - sign_ms)
@@ -318,6 +321,7 @@ class Leases:
             return
         self._in_flight = None
         self._committed_zxid = result.zxid
+        self._restart_queued_waits(now_ms)
         refused_sessions = set(result.refused)
         renewed = []
         for connection, sign_ms in signs:
@@ -334,6 +338,17 @@ class Leases:
         for connection in renewed:
             self._on_renewed(connection)
 
+    def _restart_queued_waits(self, now_ms: int) -> None:
+        """Begins the wait anew for each sign of life that could not be reported while the last touches were under way.
+
+        The leader has just answered. Otherwise such a client would need two answers within the patience for one, and a
+        busy leader would cost it its connection.
+        """
+        for connection in self._unreported:
+            since_ms = connection.lease.awaits_leader_since_ms
+            if since_ms is not None and since_ms >= self._sent_ms and not connection.is_gone:
+                connection.lease.awaits_leader_since_ms = now_ms
+
     def _confirm(self, connection: Connection, sign_ms: int, now_ms: int) -> None:
         """Renews the lease from a sign of life that the leader has confirmed.
 
@@ -346,9 +361,8 @@ class Leases:
         if connection.is_gone:
             pass  # Its wait goes on, which limits the time for its last writes.
         elif connection in self._unreported:
-            lease.awaits_leader_since_ms = (
-                now_ms  # The leader has just answered, so the next wait begins anew.
-            )
+            # The leader has just answered, so the next wait begins anew.
+            lease.awaits_leader_since_ms = now_ms
         else:
             lease.awaits_leader_since_ms = None
         self._set_timer(connection, now_ms)

@@ -342,6 +342,16 @@ def test_connection_is_closed_when_the_leader_does_not_answer(heard_ms: int, clo
     assert rig.closes_ms() == closed_ms
 
 
+def test_wait_of_a_client_that_was_heard_behind_the_touches_of_others_begins_with_their_answer() -> None:
+    rig = Rig()
+    other = rig.connect()
+    rig.hear(2000, other)
+    rig.hear(3000)
+    rig.answer(4000)
+
+    assert rig.closes_ms() == 4000 + PATIENCE
+
+
 def test_wait_begins_again_with_each_answer() -> None:
     rig = Rig()
     rig.hear(2000)
