@@ -111,7 +111,9 @@ class _Run:
             await self._brokers.set_fenced(broker_id, is_fenced=is_fenced)
             await is_over.wait()
         await self._writes.write()
-        self._checkpoints.append(await self._brokers.checkpoint())
+        checkpoint = await self._brokers.checkpoint()
+        self._checkpoints.append(checkpoint)
+        self._say(f"  acknowledged; the high watermark is {checkpoint.end}")
 
     async def _inflict_all(self, faults: list[Fault], is_over: trio.Event) -> None:
         for fault in faults:

@@ -1,5 +1,6 @@
 """Brokers without a process: the test registers them, and asks the leader to fence them and to let them return."""
 
+import itertools
 import uuid
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final
@@ -64,12 +65,12 @@ class StandIns:
             await self.set_fenced(id, is_fenced=False)
 
     async def create_partitions(self, count: int) -> None:
-        """Each has two replicas."""
+        """Every second topic has one replica, so a broker that has left all larger ISRs still has partitions."""
         created = (ErrorCode.none, ErrorCode.topic_already_exists)
-        for first in range(0, count, _PARTITIONS_OF_A_TOPIC):
+        for first, factor in zip(range(0, count, _PARTITIONS_OF_A_TOPIC), itertools.cycle((2, 1))):
             partitions = min(_PARTITIONS_OF_A_TOPIC, count - first)
             topic = topics.CreatableTopic(
-                name=f"from-{first}", num_partitions=partitions, replication_factor=2
+                name=f"from-{first}", num_partitions=partitions, replication_factor=factor
             )
             request = topics.CreateTopicsRequest(topics=(topic,), timeout_ms=int(WITHIN_S * 1000))
             await self._repeat(request, lambda response: response.topics[0].error_code in created)
