@@ -29,8 +29,10 @@ from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.slices import in_slices
 
-MAX_BACKLOG: Final = 10_000
-"""So many committed requests may wait for their lines. Further ones are dropped, and counted."""
+MAX_BACKLOG: Final = 200_000
+"""Committed requests wait for their lines until they have so many records. Further ones are dropped, and counted."""
+REQUEST_WEIGHT: Final = 100
+"""A waiting request counts as so many more records, because it keeps two images alive."""
 _LINES_AT_ONCE: Final = 8
 """A commit formats so many lines itself, before its responses leave."""
 _REST: Final = 1.0
@@ -55,6 +57,13 @@ class _VoterRequest(NamedTuple):
     origin: Origin
 
 
+class _Waiting(NamedTuple):
+    """The lines of a committed request that are not written yet."""
+
+    lines: Iterator[str]
+    weight: int
+
+
 class AuditTrail:
     """Writes the changes that this node appended as the leader, once they are committed."""
 
@@ -65,7 +74,8 @@ class AuditTrail:
         self._wall_ms = wall_ms
         self._uncommitted: deque[Write] = deque()
         self._voter_requests: dict[Offset, _VoterRequest] = {}
-        self._backlog: deque[Iterator[str]] = deque()
+        self._backlog: deque[_Waiting] = deque()
+        self._backlog_weight = 0
         self._has_backlog = trio.Event()
         self._unreported = 0
         self.dropped = 0
@@ -152,7 +162,7 @@ class AuditTrail:
             self._add(origin, batch.epoch, range(batch.base_offset, batch.end_offset), changes)
 
     def _add(self, origin: Origin, epoch: Epoch, offsets: range, changes: Iterable[Change | None]) -> None:
-        if len(self._backlog) >= MAX_BACKLOG:
+        if self._backlog_weight >= MAX_BACKLOG:
             self._drop(1)
             return
         entry = Entry(
@@ -163,7 +173,9 @@ class AuditTrail:
             last_offset=offsets[-1],
             changes=changes,
         )
-        self._backlog.append(lines_of(entry, self._node_id))
+        weight = REQUEST_WEIGHT + len(offsets)
+        self._backlog.append(_Waiting(lines_of(entry, self._node_id), weight))
+        self._backlog_weight += weight
 
     def _drop(self, count: int) -> None:
         self.dropped += count
@@ -174,12 +186,12 @@ class AuditTrail:
         while self._backlog:
             line = None
             try:
-                line = next(self._backlog[0], None)
+                line = next(self._backlog[0].lines, None)
             except Exception as error:  # noqa: BLE001  this runs in a turn of the Raft node, where it would be fatal
                 survive("writing the audit log", error)
                 self._drop(1)
             if line is None:
-                self._backlog.popleft()
+                self._backlog_weight -= self._backlog.popleft().weight
             else:
                 self._write(line + "\n")
                 yield

@@ -246,12 +246,14 @@ def test_the_longest_texts_give_bounded_lines_and_a_bounded_request() -> None:
 
 
 def test_requests_beyond_the_backlog_are_counted(node: Audited, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(trail, "MAX_BACKLOG", 2)
+    monkeypatch.setattr(trail, "MAX_BACKLOG", 2 * trail.REQUEST_WEIGHT)
     for name in "abc":
         node.submit(create(name))
     node.turn()
     node.commit()
     assert [line.get("dropped") for line in node.take()] == [None, None, 1]
+    node.call(create("d"))
+    assert [change["topic"] for change in node.changes()] == ["d"]
 
 
 @pytest.mark.parametrize("committed_epoch", [1, 2])
