@@ -28,7 +28,7 @@ def test_the_leader_writes_each_change_once_with_its_client(tmp_path: pathlib.Pa
         wait_until(lambda: lines("CreateTopics"), "no line about the topic")
         (created,) = lines("CreateTopics")
         follower = next(str(node["id"]) for node in cluster["controllers"] if node["id"] != created["node"])
-        removed = quorate("quorum", "remove-controller", follower, "--yes", *at_controllers)
+        removed = quorate("quorum", "remove-controller", follower, *at_controllers)
         assert removed.code == 0, removed.err
         added = quorate("quorum", "add-controller", follower, *at_controllers)
         assert added.code == 0, added.err
