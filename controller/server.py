@@ -140,7 +140,10 @@ class ControllerServer:
             scheduler,
             {raft.DescribeQuorumRequest: self._describe_quorum},
         )
-        of_migration = () if migration_requests is None else (migration.SteerMigrationRequest,)
+        self.serves = self._served_apis()
+
+    def _served_apis(self) -> frozenset[int]:
+        of_migration = () if self._migration_requests is None else (migration.SteerMigrationRequest,)
         kinds: tuple[Any, ...] = (
             *raft.RAFT_REQUESTS,
             envelope.EnvelopeRequest,
@@ -148,7 +151,7 @@ class ControllerServer:
             *self._reads.kinds,
             *of_migration,
         )
-        self.serves = frozenset(kind.api_key for kind in kinds)
+        return frozenset(kind.api_key for kind in kinds)
 
     def api_versions(
         self, listener_name: str, request: cluster.ApiVersionsRequest | None = None
