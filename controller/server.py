@@ -60,8 +60,6 @@ _HEARTBEAT_TIMEOUT_MS: Final = 1_000
 _ALLOWED_ON_FULL_DISK: Final = (brokers.BrokerHeartbeatRequest, brokers.ControllerRegistrationRequest)
 """Accepted on a full disk too: a rejection would fence healthy brokers and save almost no space."""
 
-_VOTER_CHANGES: Final = (raft.AddRaftVoterRequest, raft.RemoveRaftVoterRequest)
-
 _NAMING_NO_CONTROLLER: Final = (
     configs.DescribeConfigsRequest,
     tokens.DescribeDelegationTokenRequest,
@@ -184,8 +182,8 @@ class ControllerServer:
             self._older_readers.handle(call)
         elif isinstance(request, raft.AddRaftVoterRequest):
             self._add_voter(call, request)
-        elif self._audit is not None and isinstance(request, _VOTER_CHANGES):
-            self._raft.handle(call, partial(self._audit.on_voter_response, call, self._node.leader.epoch))
+        elif isinstance(request, raft.RemoveRaftVoterRequest):
+            self._change_voters(call)
         elif isinstance(request, raft.RAFT_REQUESTS):
             self._raft.handle(call)
         elif isinstance(request, envelope.EnvelopeRequest):
@@ -205,9 +203,16 @@ class ControllerServer:
         voter = ReplicaKey(NodeId(request.voter_id), request.voter_directory_id)
         rejection = self._machine.on_add_voter(voter, max(request.timeout_ms, self._request_timeout_ms))
         if rejection is None:
-            self._raft.handle(call)
+            self._change_voters(call)
         else:
             call.reject(rejection.code, rejection.message)
+
+    def _change_voters(self, call: Call) -> None:
+        """Passes the request to Raft, and tells the audit log who has asked."""
+        if self._audit is None:
+            self._raft.handle(call)
+        else:
+            self._raft.handle(call, partial(self._audit.on_voter_response, call, self._node.leader.epoch))
 
     # ---- shared node ids -----------------------------------------------------------------------------
 
