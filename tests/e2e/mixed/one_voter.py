@@ -51,25 +51,26 @@ class OneVoter:
         await leader.crash()
         return leader, laggard
 
-    async def survive(self, mistake: Mapping[str, str], symptom: str) -> None:
-        """Restarts our voter with wrong settings at the worst moment: when no other running voter can be elected.
-
-        A node logs `symptom` once the mistake has had its effect. Kafka's voters must then commit, and ours is mended.
-        """
+    @contextlib.asynccontextmanager
+    async def mistaken(self, mistake: Mapping[str, str]) -> AsyncIterator[None]:
+        """Our voter runs with wrong settings during the block. Then Kafka's voters must commit, and ours is mended."""
         right = self.ours.files.config.read_text()
-        leader, laggard = await self.lose_leader()
         await self.ours.crash()
         self.ours.override(mistake)
-        before = self._count_lines(symptom)
         await self.ours.start()
-        laggard.resume()
-        await self.cluster.until(lambda: self._count_lines(symptom) > before, f"a node logs {symptom!r}")
-        await leader.start()
+        yield
+        for voter in self.kafkas:
+            await voter.start()
         await self.writes.settle(*self.kafkas)
         await self.ours.stop()
         self.ours.files.config.write_text(right)
         await self.ours.start()
         await self.judge.check()
+
+    async def until_logged(self, text: str) -> None:
+        """Waits until a voter logs a new line with this text."""
+        before = self._count_lines(text)
+        await self.cluster.until(lambda: self._count_lines(text) > before, f"a voter logs {text!r}")
 
     def _count_lines(self, text: str) -> int:
         return sum(text in line for voter in self.cluster.voters for line in voter.lines())

@@ -16,25 +16,34 @@ from tests.secured import NODE_PASSWORD
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 
 
-async def test_a_wrong_listener_name_costs_only_our_voter(tmp_path: pathlib.Path) -> None:
-    async with one_voter(tmp_path, Cell()) as quorum:
+async def survive(quorum: OneVoter, mistake: dict[str, str], symptom: str) -> None:
+    """Restarts our voter with the mistake at the worst moment: when no other running voter can be elected."""
+    _, laggard = await quorum.lose_leader()
+    async with quorum.mistaken(mistake):
+        laggard.resume()
+        await quorum.until_logged(symptom)
+
+
+async def test_a_wrong_password_super_user_or_listener_name_costs_only_our_voter(
+    tmp_path: pathlib.Path,
+) -> None:
+    async with one_voter(tmp_path, Cell(is_secured=True)) as quorum:
+        logins_key = "listener.name.controller.plain.sasl.jaas.config"
+        logins = quorum.cluster.settings(quorum.ours)[logins_key]
         listener = f"OTHER://{quorum.ours.place.advertised}"
-        mistake = {
+        other_name = {
             "listeners": listener,
             "advertised.listeners": listener,
             "controller.listener.names": "OTHER",
-            "listener.security.protocol.map": "OTHER:PLAINTEXT",
+            "listener.security.protocol.map": "OTHER:SASL_SSL",
+            "listener.name.other.plain.sasl.jaas.config": logins,
         }
 
-        await quorum.survive(mistake, "-> leader")
-
-
-async def test_a_wrong_password_costs_only_our_voter(tmp_path: pathlib.Path) -> None:
-    async with one_voter(tmp_path, Cell(is_secured=True)) as quorum:
-        key = "listener.name.controller.plain.sasl.jaas.config"
-        mistake = {key: quorum.cluster.settings(quorum.ours)[key].replace(NODE_PASSWORD, "mistyped")}
-
-        await quorum.survive(mistake, "failed authentication")
+        await survive(
+            quorum, {logins_key: logins.replace(NODE_PASSWORD, "mistyped")}, "failed authentication"
+        )
+        await survive(quorum, {"super.users": "User:somebody"}, "candidate -> leader")
+        await survive(quorum, other_name, "its pre-vote")
 
 
 async def test_a_voter_of_kafka_moves_to_a_new_address_under_our_leader(tmp_path: pathlib.Path) -> None:

@@ -5,6 +5,8 @@ import pathlib
 import pytest
 import trio
 
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from tests.e2e.mixed import planted, stand_ins
 from tests.e2e.mixed.cluster import Cell
 from tests.e2e.mixed.one_voter import OneVoter, one_voter
@@ -39,15 +41,26 @@ async def test_no_fenced_broker_leads_when_kafka_succeeds_our_leader(tmp_path: p
         assert "the fenced brokers {202} lead" in fault
 
 
+async def hold_election_with_wrong_super_users(quorum: OneVoter) -> None:
+    leader = await quorum.kafkas_leader()
+    async with quorum.mistaken({"super.users": "User:somebody"}):
+        await quorum.cluster.until(lambda: denies(quorum), "our voter has loaded the ACLs, and denies")
+        await leader.crash()
+        await quorum.until_logged("UNKNOWN_SERVER_ERROR")
+
+
+async def denies(quorum: OneVoter) -> bool:
+    response = await quorum.cluster.ask(quorum.ours, DESCRIBE_QUORUM)
+    return response is not None and response.error_code is ErrorCode.cluster_authorization_failed
+
+
 async def test_kafkas_controllers_survive_wrong_super_users_on_our_voter(tmp_path: pathlib.Path) -> None:
-    mistake = {"super.users": "User:somebody"}
     async with one_voter(tmp_path, Cell()) as quorum:
-        await quorum.survive(mistake, "UNKNOWN_SERVER_ERROR")
-        assert quorum.ours.has_logged("denied")
+        await hold_election_with_wrong_super_users(quorum)
 
         await quorum.plant("fatal-codes")
         with pytest.raises(AssertionError, match=r"kafka-\d has exited"):
-            await quorum.survive(mistake, "UNKNOWN_SERVER_ERROR")
+            await hold_election_with_wrong_super_users(quorum)
         assert any(node.has_logged("ClusterAuthorizationException") for node in quorum.kafkas)
 
 
