@@ -26,6 +26,7 @@ from quorate.controller.self_registration import keep_registered
 from quorate.controller.server import ControllerServer
 from quorate.controller.standby import StandbyIdentity
 from quorate.controller.state_machine import ControllerMachine
+from quorate.controller.unreachable_leader import hand_over_if_unreachable
 from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.ids import Endpoint, random_uuid
 from quorate.metadata.network.addresses import is_wildcard
@@ -169,7 +170,7 @@ async def _run(
     async with trio.open_nursery() as nursery:
         await certificates.start(nursery, lambda: machine.image)
         await _start_node(nursery, config, parts, bound)
-        _compare_with_kafka(nursery, parts, identity, mixed)
+        _watch_kafkas_voters(nursery, config, parts, machine, identity, mixed)
         nursery.start_soon(scheduler.run)
         _start_background_work(nursery, machine, kafka, older_readers, watch, audit)
         if migration is not None:
@@ -208,11 +209,18 @@ async def _start_node(
     supervise(nursery, "comparing quorums", warn_of_other_quorums, config, parts.login, parts.node)
 
 
-def _compare_with_kafka(
-    nursery: trio.Nursery, parts: NodeParts, identity: StandbyIdentity, mixed: MixedQuorumWatch
+def _watch_kafkas_voters(
+    nursery: trio.Nursery,
+    config: ControllerConfig,
+    parts: NodeParts,
+    machine: ControllerMachine,
+    identity: StandbyIdentity,
+    mixed: MixedQuorumWatch,
 ) -> None:
     supervise(nursery, "comparing its id with those of Kafka's voters", identity.run, parts.login)
     supervise(nursery, "comparing its settings with those of Kafka's voters", mixed.run, parts.login)
+    hand_over = partial(hand_over_if_unreachable, machine, config.node_id, config.broker_session_timeout_ms)
+    supervise(nursery, "checking that brokers reach this leader", hand_over)
 
 
 def _start_background_work(

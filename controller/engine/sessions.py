@@ -236,6 +236,10 @@ class BrokerSessions:
         """The brokers that this controller has fenced because their session expired."""
         return sorted(broker_id for broker_id, session in self._sessions.items() if session.has_expired)
 
+    def has_heard_any_broker(self) -> bool:
+        """Tells whether a heartbeat or a registration has arrived since this controller became active."""
+        return any(session.connected is not None for session in self._sessions.values())
+
     def is_any_starting(self) -> bool:
         """Whether a broker in contact with this controller waits for its first unfencing."""
         return any(one.connected is not None and not one.was_unfenced for one in self._sessions.values())

@@ -6,7 +6,7 @@ import pytest
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId
 from quorate.metadata.raft.core import messages
-from quorate.metadata.raft.core.events import PeerFailure, RequestFailed
+from quorate.metadata.raft.core.events import PeerFailure, RequestFailed, Started
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.messages_codec import request_to_wire
 from quorate.metadata.server.kafka_controllers.dialect import KafkaDialect
@@ -125,3 +125,11 @@ def test_a_voter_without_pre_votes_does_not_block_an_election():
     rig.step(RequestFailed(asked.correlation, PeerFailure.UNSUPPORTED))
 
     assert rig.role == "candidate"
+
+
+def test_a_voter_with_a_wrong_listener_name_says_so():
+    core = CoreRig().core
+    core.config = attrs.evolve(core.config, listener="MISTAKE")
+    (warning,) = core.step(Started(), 2000).warnings
+
+    assert "begins with MISTAKE, and in the log this voter has the listeners CONTROLLER" in warning

@@ -228,7 +228,15 @@ def _resend_to(core: CoreState, found: Peer, now_ms: int) -> None:
 
 def look_for_itself(core: CoreState, now_ms: int) -> None:
     """Tests whether this replica is reached at its logged or its new address, before it may become leader."""
-    if new_endpoint(core) is None or len(core.voters) < 2 or not core.is_voter:
+    if len(core.voters) < 2 or not core.is_voter:
+        return
+    if _logged(core) is None:
+        names = ", ".join(one.name for one in core.voters.voters[core.id].endpoints)
+        core.warn_once(
+            f"may not find the other voters: controller.listener.names begins with {core.config.listener}, and in the "
+            f"log this voter has the listeners {names}. All voters must use the same name"
+        )
+    if new_endpoint(core) is None:
         return
     for endpoint in (_logged(core), _configured(core)):
         if endpoint is not None:
