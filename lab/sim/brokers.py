@@ -168,6 +168,12 @@ class SimBroker(BrokerMachine):
                 self._node.note(effect.text)
 
     def _registration(self) -> brokers.BrokerRegistrationRequest:
+        marks = (
+            brokers.Feature(name=LIGHTWEIGHT, min_supported_version=1, max_supported_version=1),
+            brokers.Feature(
+                name=SNAPSHOT_FORMAT, min_supported_version=0, max_supported_version=PACKED_FORMAT
+            ),
+        )
         return brokers.BrokerRegistrationRequest(
             broker_id=self._node.id,
             cluster_id=CLUSTER_ID,
@@ -175,10 +181,7 @@ class SimBroker(BrokerMachine):
             features=(
                 brokers.Feature(name=ELR_VERSION, min_supported_version=0, max_supported_version=1),
                 brokers.Feature(name="metadata.version", min_supported_version=1, max_supported_version=25),
-                brokers.Feature(name=LIGHTWEIGHT, min_supported_version=1, max_supported_version=1),
-                brokers.Feature(
-                    name=SNAPSHOT_FORMAT, min_supported_version=0, max_supported_version=PACKED_FORMAT
-                ),
+                *(() if self._node.is_kafka else marks),
             ),
             log_dirs=self._directories,
         )

@@ -77,6 +77,8 @@ class _Notes:
 class SimController(ControllerMachine):
     """The state machine of one incarnation of a controller. Each of its images is checked."""
 
+    engine_class: type[ActiveController] = ActiveController
+
     def __init__(
         self,
         node: SimNode,
@@ -87,7 +89,7 @@ class SimController(ControllerMachine):
     ) -> None:
         self._node, self._images, self._parcels, self._rng = node, images, parcels, rng
         wall_offset_ms = rng.randint(0, WALL_CLOCKS_APART_MS)
-        active = ActiveController(
+        active = self.engine_class(
             config=config,
             cluster_id=CLUSTER_ID,
             rng=random.Random(rng.getrandbits(64)),

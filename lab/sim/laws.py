@@ -12,6 +12,7 @@ from quorate.lab.sim.disk import Disk
 from quorate.lab.sim.images import ImageLaws
 from quorate.lab.sim.machine import Digest, Machine
 from quorate.lab.sim.members import Members, Voters, majority_of, may_lead, voters_on
+from quorate.lab.sim.mixed.laws import check_nothing_is_left_to_repair
 from quorate.lab.sim.network import Network
 from quorate.metadata.errors import check
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaKey
@@ -24,6 +25,17 @@ from quorate.metadata.records.batch import RecordBatch
 
 if TYPE_CHECKING:
     from quorate.lab.sim.node import SimNode
+
+
+def _are_equal(batch: RecordBatch, other: RecordBatch) -> bool:
+    """Tells whether two batches have the same bytes. If one is stored in Kafka's form, both are compared in that."""
+    if batch is other or batch.data == other.data:
+        return True
+    if batch.wraps_kafka_batch == other.wraps_kafka_batch:
+        return False
+    from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form  # its schemas load slowly
+
+    return in_kafkas_form(batch) == in_kafkas_form(other)
 
 
 class Laws:
@@ -47,6 +59,8 @@ class Laws:
         self._voters_seen: dict[SimNode, tuple[object, object]] = {}
         self.images: ImageLaws | None = None
         """None in a bare quorum."""
+        self.kafkas: set[ReplicaKey] = set()
+        """The replicas that behave like Apache Kafka's."""
         self._network = network
         self._marks = marks
 
@@ -63,7 +77,8 @@ class Laws:
             self._marks[f"becomes {role.value}"] += 1
         if effects.truncate_to is not None:
             self._marks["truncation"] += 1
-            self.members.on_truncate(node, effects.truncate_to)
+            if not node.options.is_mixed:  # Kafka's leader serves observers uncommitted records
+                self.members.on_truncate(node, effects.truncate_to)
         if effects.install_snapshot is not None:
             self._marks["snapshot installed"] += 1
             check(role is RoleName.FOLLOWER, f"{node.name} loads a snapshot as {role.value}")
@@ -113,7 +128,7 @@ class Laws:
         if batch.end_offset <= log.start:
             return True  # in a snapshot, which `is_committed_point` and the digests check
         own = log.at(batch.base_offset)
-        return own is not None and (own is batch or own.data == batch.data)
+        return own is not None and _are_equal(own, batch)
 
     @staticmethod
     def _name(batch: RecordBatch) -> str:
@@ -137,7 +152,7 @@ class Laws:
             if known is None:
                 self._extend(node, batch)
             else:
-                same = known is batch or known.data == batch.data
+                same = _are_equal(known, batch)
                 check(same, f"{node.name} committed something other than {self._name(known)}")
 
     def _extend(self, node: "SimNode", batch: RecordBatch) -> None:
@@ -155,6 +170,8 @@ class Laws:
         self._epoch_at[batch.end_offset] = batch.epoch
         if self.images is not None:
             self.images.on_extended(batch)
+            if not self.kafkas.isdisjoint(self.members.voters):
+                check_nothing_is_left_to_repair(self.images.image)
 
     def _counted(self, node: "SimNode", batch: RecordBatch) -> Iterator[Voters]:
         """Yields the voter sets whose majority may have committed the batch.

@@ -22,6 +22,7 @@ _NOTICED_WITHIN_MS: Final = 4_000
 """Check quorum ends a leadership within this time, so what is served afterwards is served despite the fault."""
 _LOOK_EVERY_MS: Final = 250
 _HAND_OVERS: Final = 3
+_BEHIND_FOR_MS: Final = 1_000
 FAULTS: Final = ("leader_cannot_dial", "leader_cannot_be_dialled", "low_disk", "slow_lookups")
 
 
@@ -51,6 +52,7 @@ class LastingFault:
             "leader_cannot_be_dialled": self._leader_cannot_be_dialled,
             "low_disk": self._low_disk,
             "slow_lookups": self._slow_lookups,
+            "leader_dies": self._leader_dies,
         }
 
     def run(self, fault: str) -> None:
@@ -92,6 +94,17 @@ class LastingFault:
         self._world.network.connect = SlowLookups(self._world.schedule).connect
         leader.crash()
         self._check_service("while name lookups are slow")
+
+    def _leader_dies(self, leader: SimNode) -> None:
+        """It dies while one follower lacks its last commits: a voter of Kafka, if there is one."""
+        world = self._world
+        others = self._other_voters(leader)
+        behind = self._rng.choice([voter for voter in others if voter.is_kafka] or others)
+        cut = world.network.split(frozenset([behind.id]), inward=True, outward=True)
+        world.run_until(world.schedule.now_ms + _BEHIND_FOR_MS)
+        leader.crash()
+        world.network.reconnect(cut)
+        self._check_service("after the leader has died")
 
     def _other_voters(self, leader: SimNode) -> list[SimNode]:
         return [

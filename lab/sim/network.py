@@ -188,10 +188,17 @@ class Network:
         if not call.target.up or broken is not None:
             self._fail(call, broken or PeerFailure.REFUSED)
             return
-        if call.peer is not None and not call.peer.accepts(call.target.key):
-            self._fail(call, PeerFailure.WRONG_REPLICA)
+        refusal = self._refusal(call)
+        if refusal is not None:
+            self._fail(call, refusal)
             return
         call.target.deliver(RequestReceived(call.token, call.request, CLUSTER_ID))
+
+    def _refusal(self, call: Call) -> PeerFailure | None:
+        """Returns why a request that has reached a running process does not reach its core, or None."""
+        if call.peer is not None and not call.peer.accepts(call.target.key):
+            return PeerFailure.WRONG_REPLICA
+        return None
 
     def _deliver_response(self, call: Call, response: Response | None) -> None:
         if call.over:

@@ -86,6 +86,8 @@ class SimNode:
     ) -> None:
         self.config = config
         self.disk = disk
+        self.is_kafka = False
+        """Whether it behaves like a node of Apache Kafka (`mixed`)."""
         self.incarnation = 0
         """Incremented at each start and exit. Events for an earlier incarnation are dropped."""
         self.up = False

@@ -125,6 +125,14 @@ class WorldOptions:
     restore_every_ms: int | None = None
     """The disk of a node that has never been a voter is backed up or restored."""
 
+    # ---- mixed quorums (`mixed`) -------------------------------------------------------------------------
+    is_mixed: bool = False
+    """The brokers behave like Apache Kafka's, and so does each controller with a new directory, at even odds."""
+    kafka_voters: int = 0
+    """So many of the first voters behave like Kafka's."""
+    kafka_has_pre_vote: bool = True
+    """Kafka 3.9 has none."""
+
     # ---- addresses ---------------------------------------------------------------------------------------
     move_every_ms: int | None = None
     """One voter, or all, restart at a new address or advertise a wrong one."""
@@ -176,7 +184,7 @@ class WorldOptions:
     @property
     def steps(self) -> int:
         """The number of events in the safety phase. A whole cluster needs more to start up."""
-        if self.lasting_fault is not None:
+        if self.lasting_fault is not None and not self.is_mixed:
             return 500
         if self.work_ms:
             return 3000

@@ -139,7 +139,7 @@ def _brief(value: attrs.AttrsInstance) -> str:
             words.append(f"{content[0].base_offset}..{content[-1].end_offset - 1}")
         elif field.name == "preferred":
             words.append("preferred=" + ",".join(f"n{key.id}" for key in content))
-        elif field.name == "candidate" or field.name == "replica":
+        elif field.name in ("candidate", "replica") and content is not None:
             words.append(f"n{content.id}")
         elif field.name not in _OMITTED_FIELDS and content not in _NOTHING:
             text = str(content) if not isinstance(content, LeaderAndEpoch) else f"({content})"

@@ -37,6 +37,7 @@ from quorate.metadata.records import KRaftVersionRecord, VersionRange, Voter, Vo
 from quorate.metadata.records.features import ELR_SINCE, ELR_VERSION, format_records
 
 if TYPE_CHECKING:
+    from quorate.lab.sim.controllers import SimController
     from quorate.lab.sim.ensemble.ensemble import Ensemble
     from quorate.lab.sim.sessions import Sessions
 
@@ -81,7 +82,7 @@ class World:
         self.marks: Counter[str] = Counter()
         self.schedule = Schedule(self._fork(), shuffle_ties=self.options.shuffle_ties)
         self.trace = self.trace_class(self.schedule, show)
-        self.network = Network(self.options, self.schedule, self.trace, self._fork())
+        self.network = _network_class(self.options)(self.options, self.schedule, self.trace, self._fork())
         self.values = Values()
         self.network.on_corruption = lambda: self.marks.update(["snapshot part damaged"])
         self.first_voters = [
@@ -257,21 +258,34 @@ class World:
             return Machine(self.values)
         from quorate.controller.engine.events import BootstrapRead
         from quorate.lab.sim.brokers import SimBroker
-        from quorate.lab.sim.controllers import SimController, controller_config
+        from quorate.lab.sim.controllers import controller_config
 
         if node.is_broker:
             return SimBroker(node, self.options, self.images, self.parcels, self.wires, self._fork())
         config = controller_config(node.id, self.options)
-        made = SimController(node, config, self.images, self.parcels, self._fork())
+        made = _controller_class(node)(node, config, self.images, self.parcels, self._fork())
         if self.options.eligible_leaders:
             made.active.step(BootstrapRead(_WITH_ELIGIBLE_LEADERS), 0)
         return made
 
     def _node(self, key: ReplicaKey, *, durable: bool, formatted: bool) -> SimNode:
         config = self._config(key, durable=durable)
-        return self._running(
+        node = self._running(
             config, self._disk(formatted), self.laws, self._machine, self.marks, self._fork()
         )
+        self._choose_kind(node)
+        return node
+
+    def _choose_kind(self, node: SimNode) -> None:
+        """Decides whether a node with a new directory behaves like Apache Kafka's."""
+        if not self.options.is_mixed:
+            return
+        if node.key in self.first_voters:
+            node.is_kafka = node.id <= self.options.kafka_voters
+        else:
+            node.is_kafka = node.is_broker or self.rng.random() < 0.5
+        if node.is_kafka:
+            self.laws.kafkas.add(node.key)
 
     def _config(self, key: ReplicaKey, *, durable: bool) -> QuorumConfig:
         return QuorumConfig(
@@ -318,6 +332,7 @@ class World:
         key = ReplicaKey(node.id, random_uuid(self.rng))
         node.config = attrs.evolve(node.config, replica=key)
         node.disk = self._disk(formatted=False)
+        self._choose_kind(node)
 
     # ---- running -----------------------------------------------------------------------------------------
 
@@ -469,6 +484,23 @@ class World:
             for node in self.nodes
             if node.up
         )
+
+
+def _network_class(options: WorldOptions) -> type[Network]:
+    if not options.is_mixed:
+        return Network
+    from quorate.lab.sim.mixed.network import MixedNetwork
+
+    return MixedNetwork
+
+
+def _controller_class(node: SimNode) -> "type[SimController]":
+    from quorate.lab.sim.controllers import SimController
+    from quorate.lab.sim.mixed.controllers import KafkaController, MixedController
+
+    if node.is_kafka:
+        return KafkaController
+    return MixedController if node.options.is_mixed else SimController
 
 
 def _endpoint(node_id: NodeId, first_port: int = FIRST_PORT) -> Endpoint:

@@ -78,7 +78,7 @@ class RaftService:
                 elif isinstance(response, FetchResponse) and call.own_tags:
                     self._fetch_responses.send(call, response)
                 elif is_from_kafkas_raft(call.request, is_from_quorate=call.own_tags):
-                    call.respond(response_to_wire(_harmless_to_kafka(message, response)))
+                    call.respond(response_to_wire(harmless_to_kafka(message, response)))
                 else:
                     call.respond(response_to_wire(response))
             except Exception as error:  # noqa: BLE001  `fail` decides
@@ -94,7 +94,7 @@ class RaftService:
         self._node.receive(message, call.request.cluster_id, respond)
 
 
-def _harmless_to_kafka(request: Request, response: Any) -> Response:
+def harmless_to_kafka(request: Request, response: Any) -> Response:
     """Returns the response without the error codes and the leaders that would end Kafka's controller."""
     asking_id = request.candidate.id if isinstance(request, VoteRequest) else None
     leader = response.leader.for_kafka(asking_id)

@@ -1,0 +1,117 @@
+"""The controllers of a mixed quorum: Quorate's, and ones that lead as Apache Kafka's do."""
+
+import uuid
+from typing import Final
+
+import attrs
+
+from quorate.controller.engine.active import ActiveController
+from quorate.controller.engine.events import BecameActive, ControllerEffects
+from quorate.controller.engine.tasks import Tasks
+from quorate.lab.sim.controllers import SimController
+from quorate.metadata.ids import ReplicaKey
+from quorate.metadata.protocol.brokers import ControllerRegistrationRequest
+from quorate.metadata.raft.core.events import Event
+from quorate.metadata.raft.core.roles import Follower
+from quorate.metadata.raft.replica import Replica
+from quorate.metadata.records.features import supported_ranges
+from quorate.metadata.server.image_machine import SNAPSHOT_FORMATS
+from quorate.metadata.server.startup import registered_features
+from quorate.metadata.server.voter_kinds import Fetchers
+
+_REGISTER_EVERY_MS: Final = 2_000
+_NEVER_MS: Final = 1 << 60
+
+
+class MixedController(SimController):
+    """A controller of Quorate that notes who fetches in Kafka's form, as its server does."""
+
+    def attach(self, replica: Replica) -> None:
+        super().attach(replica)
+        self._fetch_in_kafkas_form: set[ReplicaKey] = set()
+        self.kafkas_replicas = lambda: self._fetch_in_kafkas_form
+
+    def may_fetch(self, replica: ReplicaKey) -> bool:
+        """Takes note of a Fetch in Kafka's form, and returns whether Raft gets it."""
+        self._fetch_in_kafkas_form.add(replica)
+        return self.on_fetch_in_kafkas_form(replica) is None
+
+    def _register_voters(self) -> None:
+        """Registers each running controller whose registration is missing, or is that of the other kind."""
+        epoch = self.active.active_epoch
+        for node in self._node.network.nodes.values():
+            known = self.image.cluster.controllers.get(node.id)
+            is_current = known is not None and known.is_quorate != node.is_kafka
+            if node.up and not node.is_broker and not is_current:
+                marks = () if node.is_kafka else (SNAPSHOT_FORMATS,)
+                request = ControllerRegistrationRequest(
+                    controller_id=node.id,
+                    incarnation_id=uuid.UUID(int=1_000 + node.id),
+                    features=registered_features((*supported_ranges(), *marks)),
+                )
+                self._submit(request, lambda _: None, lambda: True)
+
+        def again() -> None:
+            if epoch is not None and self.active.active_epoch == epoch:
+                self._register_voters()
+
+        self._node.replica.after(_REGISTER_EVERY_MS, again)
+
+
+class _KafkasEngine(ActiveController):
+    """A new leader that does not look for partitions which its predecessor has left unchanged.
+
+    It finishes a controlled shutdown, as Kafka's does at the broker's next heartbeat. It elects leaders for leaderless
+    partitions, as Kafka's does when it next balances the leaders.
+    """
+
+    def _on_became_active(self, event: BecameActive, now_ms: int) -> ControllerEffects:
+        effects = super()._on_became_active(event, now_ms)
+        leadership = self._leadership
+        if leadership is None:
+            return effects
+        uncommitted = leadership.uncommitted
+        brokers = sorted(uncommitted.image.cluster.brokers.values(), key=lambda broker: broker.id)
+        leadership.sessions.restart(brokers, now_ms)
+        leadership.tasks = Tasks(
+            self._config,
+            leadership.sessions,
+            lambda: uncommitted.image,
+            now_ms,
+            self._limits.partitions_per_slice,
+        )
+        for broker in brokers:
+            if broker.in_controlled_shutdown and not broker.fenced:
+                leadership.tasks.add_remaining_partitions(broker.id, uncommitted.image)
+        return effects
+
+
+class KafkaController(MixedController):
+    """A controller that suspects no leader, repairs nothing, and always changes a broker's partitions first."""
+
+    engine_class = _KafkasEngine
+
+    def attach(self, replica: Replica) -> None:
+        super().attach(replica)
+        core = self._node.core
+        trace_event = core.before
+
+        def before(event: Event) -> None:
+            trace_event(event)
+            if isinstance(core.role, Follower):
+                self._trust_leader(core.role)
+
+        self._role_that_fetched: Follower | None = None
+        core.before = before
+
+    def _trust_leader(self, role: Follower) -> None:
+        """Until its fetch timeout it neither stands nor grants a pre-vote, even if the leader refuses connections."""
+        role.no_suspicion_before_ms = _NEVER_MS
+        if role.has_fetched:
+            self._role_that_fetched = role
+        elif role is self._role_that_fetched and not role.leader_resigned:
+            role.has_fetched = True
+
+    def fetchers(self) -> Fetchers:
+        """Counts itself as Kafka's, so that the engine keeps Kafka's order whoever the other voters are."""
+        return attrs.evolve(super().fetchers(), joining=frozenset([self._node.id]))

@@ -1,0 +1,43 @@
+"""What Quorate's controllers must never do to those of Apache Kafka."""
+
+from typing import Any, Final
+
+from quorate.metadata.errors import ErrorCode, check
+from quorate.metadata.ids import NodeId
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.raft.core.messages import (
+    BeginQuorumEpochResponse,
+    EndQuorumEpochResponse,
+    UpdateVoterResponse,
+)
+from quorate.metadata.records import NO_LEADER
+
+_FATAL_CODES: Final = (ErrorCode.invalid_request, ErrorCode.cluster_authorization_failed)
+_TO_LEADERS: Final = (BeginQuorumEpochResponse, EndQuorumEpochResponse, UpdateVoterResponse)
+"""These responses may name their receiver as the leader."""
+
+
+def check_harmless(sender: str, receiver_id: NodeId, response: Any) -> None:
+    """Checks that a response to a Raft request would not end the process of Kafka that gets it."""
+    sends = f"{sender} sends Kafka's n{receiver_id} a {type(response).__name__}"
+    leader = response.leader
+    check(response.error not in _FATAL_CODES, f"{sends} with the fatal code {response.error.name}")
+    check(
+        leader.leader_id is None or leader.endpoint is not None,
+        f"{sends} that names leader {leader.leader_id} without an endpoint",
+    )
+    check(
+        leader.leader_id != receiver_id or isinstance(response, _TO_LEADERS),
+        f"{sends} that tells it to follow itself",
+    )
+
+
+def check_nothing_is_left_to_repair(image: MetadataImage) -> None:
+    """Checks a committed image from which Kafka's leader may have to go on. It never looks at a fenced broker again."""
+    for topic in image.topics:
+        for number, partition in topic.partitions():
+            broker = image.cluster.broker(partition.leader)
+            check(
+                partition.leader == NO_LEADER or (broker is not None and not broker.fenced),
+                f"fenced broker {partition.leader} leads {topic.name}-{number} at {image.offset}, in a mixed quorum",
+            )

@@ -1,0 +1,177 @@
+"""The network of a mixed quorum. It changes each message that one of Apache Kafka's nodes sends or gets.
+
+Such a message loses Quorate's own fields, and its batches travel in Kafka's form. The responses of Quorate's nodes pass
+through the same functions as on a real connection.
+"""
+
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+import attrs
+
+from quorate.lab.sim.mixed.controllers import MixedController
+from quorate.lab.sim.mixed.laws import check_harmless
+from quorate.lab.sim.network import LISTENER, Call, Network
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.raft import service
+from quorate.metadata.raft.core import messages
+from quorate.metadata.raft.core.effects import SendRequest
+from quorate.metadata.raft.core.events import PeerFailure, ResponseReceived, Token
+from quorate.metadata.raft.core.messages import LeaderAndEpoch, Request, Response
+from quorate.metadata.server.kafka_brokers.fetch import (
+    KafkaBatches,
+    fetched_to_kafka,
+    in_kafkas_form,
+    snapshot_to_kafka,
+)
+from quorate.metadata.server.kafka_controllers.dialect import KafkaDialect, wrapped_batches
+
+if TYPE_CHECKING:
+    from quorate.lab.sim.node import SimNode
+
+_OWN_FIELDS: Final[dict[type, tuple[str, ...]]] = {
+    messages.VoteRequest: ("endpoint", "history_id"),
+    messages.BeginQuorumEpochRequest: ("new_endpoint", "leader_directory_id", "history_id"),
+    messages.BeginQuorumEpochResponse: ("new_endpoint_works", "replaying", "receiving", "short_of_space"),
+    messages.EndQuorumEpochRequest: ("history_id",),
+    messages.FetchRequest: ("history_id", "accepted_by", "last_append_ms", "objects", "read_round"),
+    messages.FetchResponse: ("recovery_id", "history_id", "began_ms", "read_round"),
+    messages.UpdateVoterRequest: ("history_id",),
+    messages.VersionsResponse: ("replica", "incarnation_id", "leader"),
+}
+_DIALECT: Final = KafkaDialect(lambda: True)
+_FOR_OPERATORS: Final = (messages.VersionsResponse, messages.AddVoterResponse, messages.RemoveVoterResponse)
+"""Kafka's Raft client survives these whatever they say."""
+
+_Message = TypeVar("_Message")
+
+
+class MixedNetwork(Network):
+    """Leaves the messages between two of Quorate's nodes as they are."""
+
+    def request(self, source: "SimNode", message: SendRequest) -> None:
+        request = message.request
+        if _is_pre_vote(request) and _lacks_pre_vote(source):
+            # It stands without asking. Its core does that once all pre-votes are granted.
+            granted = messages.VoteResponse(leader=LeaderAndEpoch(source.core.election.epoch), granted=True)
+            source.replica.after(0, partial(source.deliver, ResponseReceived(message.correlation, granted)))
+            return
+        target = self.nodes.get(message.peer.endpoint.port)
+        if source.is_kafka or (target is not None and target.is_kafka):
+            request = _without_own_fields(request)
+        if source.is_kafka and isinstance(request, messages.UpdateVoterRequest):
+            request = attrs.evolve(request, is_from_kafka=True)
+        super().request(source, attrs.evolve(message, request=request))
+
+    def _refusal(self, call: Call) -> PeerFailure | None:
+        target = call.target
+        if not _reaches(call):
+            return PeerFailure.WRONG_REPLICA
+        if _is_pre_vote(call.request) and _lacks_pre_vote(target):
+            target.marks["pre-vote is unsupported"] += 1
+            return PeerFailure.UNSUPPORTED
+        is_fetch = isinstance(call.request, messages.FetchRequest | messages.FetchSnapshotRequest)
+        if is_fetch and call.source.is_kafka and isinstance(target.machine, MixedController):
+            return None if target.machine.may_fetch(call.source.key) else PeerFailure.RESET
+        return None
+
+    def ask(self, target: "SimNode", request: Request, callback: Callable[[Response], None]) -> None:
+        """A controller of Quorate decides about a new voter before Raft does, as in its server."""
+        pass_on = partial(super().ask, target, request, callback)
+        machine = target.machine
+        if not isinstance(request, messages.AddVoterRequest) or not isinstance(machine, MixedController):
+            pass_on()
+            return
+
+        def decide() -> None:
+            rejection = None if target.is_kafka else machine.on_add_voter(request.voter, request.timeout_ms)
+            if rejection is None:
+                pass_on()
+                return
+            target.marks["voter of Kafka has to wait"] += 1
+            leader = target.core.leader_and_epoch
+            callback(
+                messages.AddVoterResponse(leader=leader, error=rejection.code, message=rejection.message)
+            )
+
+        target.when_running(decide)
+
+    def respond(self, token: Token, response: Response | None) -> None:
+        call = self.calls.get(token)
+        if call is not None and response is not None:
+            if call.target.is_kafka:
+                response = _from_kafka(call, _without_own_fields(response))
+            elif call.source.is_kafka:
+                response = _to_kafka(call, _without_own_fields(response))
+        super().respond(token, response)
+
+
+def _reaches(call: Call) -> bool:
+    """Tells whether the sender accepts the process that it has found. Kafka's nodes report no identity, and check none.
+
+    They guess no address, and get no request at a guessed one.
+    """
+    peer = call.peer
+    if peer is None:
+        return True
+    if call.source.is_kafka:
+        return not peer.is_guess
+    if call.target.is_kafka:
+        return not peer.is_guess and peer.accepts(None)
+    return peer.accepts(call.target.key)
+
+
+def _is_pre_vote(request: Request) -> bool:
+    return isinstance(request, messages.VoteRequest) and request.pre_vote
+
+
+def _lacks_pre_vote(node: "SimNode") -> bool:
+    return node.is_kafka and not node.options.kafka_has_pre_vote
+
+
+def _without_own_fields(message: _Message) -> _Message:
+    old: Any = message
+    fields = attrs.fields_dict(type(old))
+    changes = {name: fields[name].default for name in _OWN_FIELDS.get(type(old), ())}
+    if "leader" in fields:
+        changes.setdefault("leader", attrs.evolve(old.leader, directory_id=None))
+    new: _Message = attrs.evolve(old, **changes)
+    return new
+
+
+def _to_kafka(call: Call, response: Response) -> Response:
+    """Returns what Quorate's server makes of the response of its core, and checks that."""
+    request = call.request
+    if isinstance(response, _FOR_OPERATORS):
+        return response
+    if isinstance(request, messages.FetchRequest) and isinstance(response, messages.FetchResponse):
+        sent = _DIALECT.response_from_wire(fetched_to_kafka(response, request, KafkaBatches()), LISTENER)
+    elif isinstance(response, messages.FetchSnapshotResponse):
+        sent = _DIALECT.response_from_wire(snapshot_to_kafka(response, call.source.id), LISTENER)
+    else:
+        sent = service.harmless_to_kafka(request, response)
+    check_harmless(call.target.name, call.source.id, sent)
+    return sent
+
+
+def _from_kafka(call: Call, response: Response) -> Response:
+    """Returns the batches of a response in Kafka's form. Kafka's leader sends observers uncommitted ones too."""
+    request = call.request
+    if not isinstance(request, messages.FetchRequest) or not isinstance(response, messages.FetchResponse):
+        return response
+    batches = response.batches
+    core = call.target.core
+    continues_log = (
+        response.error is ErrorCode.none and response.diverging is None and response.snapshot_id is None
+    )
+    is_observed = (
+        core.leads and request.epoch == core.election.epoch and not core.voters.contains(request.replica)
+    )
+    log = call.target.disk.log
+    if continues_log and is_observed and log.start <= request.offset < log.end_offset:
+        batches = tuple(log.read(request.offset, log.end_offset, request.max_bytes))
+        call.target.marks["observer gets uncommitted records"] += batches[-1].end_offset > (
+            core.high_watermark or 0
+        )
+    return attrs.evolve(response, batches=tuple(wrapped_batches(b"".join(map(in_kafkas_form, batches)))))

@@ -1,0 +1,39 @@
+"""The options of mixed quorums."""
+
+import random
+
+import attrs
+
+from quorate.lab.sim import options
+from quorate.lab.sim.options import WorldOptions
+
+
+def draw_mixed(seed: int) -> WorldOptions:
+    """Draws a whole cluster in which a broker's partitions take several slices, and brokers are fenced often.
+
+    A third of them end with the death of the leader, so no other fault may have cost a voter by then.
+    """
+    rng = random.Random(f"mixed {seed}")
+    drawn = options.draw_whole(seed)
+    voters = rng.choice([3, 3, 3, 5])
+    mixed = attrs.evolve(
+        drawn,
+        voters=voters,
+        is_mixed=True,
+        kafka_voters=rng.randint(1, voters - 1),
+        kafka_has_pre_vote=rng.random() < 0.6,
+        eligible_leaders=rng.random() < 0.3,
+        brokers_are_well=False,
+        crash_every_ms=drawn.crash_every_ms or rng.choice([1000, 3000]),
+        small_batches=True,
+        partitions_per_slice=rng.choice([1, 1, 2]),
+        space_every_ms=None,
+        restore_every_ms=None,
+    )
+    if seed % 3 == 0:
+        return attrs.evolve(
+            mixed, wipe_every_ms=None, rot_every_ms=None, members_every_ms=None, lasting_fault="leader_dies"
+        )
+    if seed % 3 == 1:
+        return attrs.evolve(mixed, kafka_voters=rng.randint(0, 1), spares=2, members_every_ms=500)
+    return mixed
