@@ -32,7 +32,6 @@ from quorate.controller.findings_mixed import (
     worst_first,
 )
 from quorate.controller.findings_settings import settings_findings
-from quorate.controller.metrics import MIXED_FINDINGS
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import Endpoint, NodeId
@@ -42,7 +41,14 @@ from quorate.metadata.network.connection import CallFailed, ClientSecurity
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.configs import DescribeConfigsRequest
 from quorate.metadata.protocol.own_tags import SOFTWARE_NAME
-from quorate.metadata.server.metrics.families import Sample
+from quorate.metadata.server.metrics.families import Sample, gauge
+
+MIXED_FINDINGS: Final = gauge(
+    "controller_mixed_quorum_findings",
+    "Findings beside Kafka's controllers: `refused` rules out this node's present role, `no-vote` only a vote for this "
+    "standby, and `warning` is a setting that differs.",
+    labels=("effect",),
+)
 
 _POLL_INTERVAL_S: Final = 1.0
 _RETRY_INTERVAL_S: Final = 30.0

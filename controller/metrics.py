@@ -21,12 +21,6 @@ QUEUE: Final = gauge(
 PARKED: Final = gauge(
     "controller_parked_answers", "Responses in the purgatory, waiting for their records to be committed."
 )
-MIXED_FINDINGS: Final = gauge(
-    "controller_mixed_quorum_findings",
-    "Findings beside Kafka's controllers: `refused` rules out this node's present role, `no-vote` only a vote for this "
-    "standby, and `warning` is a setting that differs.",
-    labels=("effect",),
-)
 
 COUNTERS: Final[Mapping[str, Family]] = {
     "operations_started": counter(

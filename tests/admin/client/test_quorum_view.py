@@ -5,7 +5,7 @@ import uuid
 import attrs
 import pytest
 
-from quorate.admin.client.quorum_health import LAGGING_MS, QuorumView, Replica
+from quorate.admin.client.quorum_health import LAGGING_MS, Kind, QuorumView, Replica
 from quorate.admin.client.quorum_view import (
     quorum_view,
     remarks,
@@ -14,6 +14,7 @@ from quorate.admin.client.quorum_view import (
     voters_known,
     with_flushes,
     with_identity,
+    with_observers,
 )
 from quorate.admin.client.session import Session
 from quorate.metadata.errors import ErrorCode
@@ -420,3 +421,24 @@ async def test_slow_dns_is_not_reported_as_a_quorum_without_a_leader(names, auto
         view = await quorum_view(session)
 
     assert view.leader_id == 1
+
+
+@pytest.mark.parametrize(("voter_fetched_ms_ago", "is_replaced"), [(0, False), (LAGGING_MS + 1, True)])
+def test_a_silent_voter_whose_address_has_a_fetching_controller_of_kafka_is_replaced(
+    voter_fetched_ms_ago: int, is_replaced: bool
+) -> None:
+    observer = Replica(
+        id=3, role="observer", address="three:9093", directory_id=uuid.UUID(int=2), fetched_ms_ago=0
+    )
+    former = attrs.evolve(
+        observer,
+        role="voter",
+        kind=Kind.KAFKA,
+        directory_id=uuid.UUID(int=1),
+        fetched_ms_ago=voter_fetched_ms_ago,
+    )
+
+    voter, observer = with_observers([former, observer], [])
+
+    assert (voter.is_replaced, voter.can_vote) == (is_replaced, not is_replaced)
+    assert (voter.kind, observer.kind) == ((None, Kind.KAFKA) if is_replaced else (Kind.KAFKA, None))

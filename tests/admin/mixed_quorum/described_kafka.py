@@ -1,0 +1,136 @@
+"""A stand-in for Kafka's leader that also describes its cluster, its replicas and its file, and notes voter changes."""
+
+import functools
+import json
+import uuid
+
+import trio
+
+from quorate.metadata.configs.codes import ConfigSource
+from quorate.metadata.configs.keys import BROKER_KEYS
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.ids import METADATA_TOPIC, ZERO_UUID
+from quorate.metadata.protocol import cluster, configs, raft
+from tests.controller.recorded_kafka import CLUSTER_ID, LEADER_ID, RecordedKafka
+
+NOW_MS = 1_000_000
+LEADERS_DIRECTORY = uuid.UUID(int=1070)
+_CHANGES = (raft.AddRaftVoterRequest, raft.RemoveRaftVoterRequest)
+
+
+def replica(node_id, directory_id, *, fetched_ms_ago=0, caught_up_ms_ago=0):
+    return raft.DescribeQuorumReplicaState(
+        replica_id=node_id,
+        replica_directory_id=directory_id,
+        log_end_offset=1,
+        last_fetch_timestamp=NOW_MS - fetched_ms_ago,
+        last_caught_up_timestamp=NOW_MS - caught_up_ms_ago,
+    )
+
+
+class DescribedKafka(RecordedKafka):
+    """Tests may change `file`, `voters`, `observers` and `listeners`."""
+
+    serves = RecordedKafka.serves | {
+        kind.api_key for kind in (cluster.DescribeClusterRequest, configs.DescribeConfigsRequest, *_CHANGES)
+    }
+
+    def __init__(self, **settings):
+        super().__init__()
+        self.file = {
+            "process.roles": "controller",
+            "node.id": str(LEADER_ID),
+            "listeners": f"C0://{self.address}",
+            "controller.listener.names": "C0",
+            "controller.quorum.bootstrap.servers": self.address,
+            **{name.replace("_", "."): value for name, value in settings.items()},
+        }
+        self.voters = [replica(LEADER_ID, LEADERS_DIRECTORY)]
+        self.observers = []
+        self.listeners = {LEADER_ID: [("C0", self.port)]}
+        self.denies_configs = False
+
+    @property
+    def address(self):
+        return f"127.0.0.1:{self.port}"
+
+    def make_static(self):
+        self.voters = [replica(LEADER_ID, ZERO_UUID)]
+
+    def saved(self, path):
+        path.write_text("".join(f"{key}={value}\n" for key, value in self.file.items()))
+        return str(path)
+
+    def handle(self, call):
+        request = call.request
+        if isinstance(request, cluster.DescribeClusterRequest):
+            call.respond(self._cluster(request))
+        elif isinstance(request, configs.DescribeConfigsRequest):
+            call.respond(configs.DescribeConfigsResponse(results=(self._configs(request.resources[0]),)))
+        elif isinstance(request, _CHANGES):
+            self.requests.append(request)
+            adds = isinstance(request, raft.AddRaftVoterRequest)
+            call.respond(raft.AddRaftVoterResponse() if adds else raft.RemoveRaftVoterResponse())
+        else:
+            super().handle(call)
+
+    @property
+    def changes(self):
+        return self.received(_CHANGES)
+
+    def _cluster(self, request):
+        if request.endpoint_type != 2:
+            return cluster.DescribeClusterResponse(error_code=ErrorCode.mismatched_endpoint_type)
+        node = cluster.DescribeClusterBroker(broker_id=LEADER_ID, host="127.0.0.1", port=self.port)
+        return cluster.DescribeClusterResponse(
+            endpoint_type=2, cluster_id=CLUSTER_ID, controller_id=LEADER_ID, brokers=(node,)
+        )
+
+    def _configs(self, resource):
+        """Like Kafka, it hides passwords and the keys that its broker does not define."""
+        described = []
+        for key, text in self.file.items():
+            definition = BROKER_KEYS.by_name.get(key)
+            value = None if definition is None or definition.sensitive else text
+            synonym = configs.DescribeConfigsSynonym(name=key, value=value, source=ConfigSource.STATIC_BROKER)
+            described.append(
+                configs.DescribeConfigsResourceResult(name=key, value=value, synonyms=(synonym,))
+            )
+        return configs.DescribeConfigsResult(
+            error_code=ErrorCode.cluster_authorization_failed if self.denies_configs else ErrorCode.none,
+            resource_type=resource.resource_type,
+            resource_name=resource.resource_name,
+            configs=() if self.denies_configs else tuple(described),
+        )
+
+    def _quorum(self):
+        partition = raft.DescribeQuorumResponsePartitionData(
+            partition_index=0,
+            leader_id=LEADER_ID,
+            leader_epoch=self.end.epoch,
+            high_watermark=self.end.offset,
+            current_voters=tuple(self.voters),
+            observers=tuple(self.observers),
+        )
+        nodes = tuple(
+            raft.DescribeQuorumNode(
+                node_id=node_id,
+                listeners=tuple(
+                    raft.Listener(name=name, host="127.0.0.1", port=port) for name, port in listeners
+                ),
+            )
+            for node_id, listeners in self.listeners.items()
+        )
+        topic = raft.DescribeQuorumResponseTopicData(topic_name=METADATA_TOPIC, partitions=(partition,))
+        return raft.DescribeQuorumResponse(topics=(topic,), nodes=nodes)
+
+
+async def run_beside(run, *words):
+    """Runs a command while the nodes of the test go on serving. `run` is the fixture of that name."""
+    return await trio.to_thread.run_sync(functools.partial(run, *map(str, words)))
+
+
+async def json_beside(run, *words):
+    """Returns the exit code and the document of a command."""
+    ran = await run_beside(run, *words, "--output", "json")
+    return ran.code, json.loads(ran.out)

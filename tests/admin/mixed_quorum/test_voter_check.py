@@ -1,0 +1,132 @@
+"""A real controller beside a stand-in for Kafka's leader: its own findings, its status, and the way to its vote."""
+
+import contextlib
+import urllib.error
+import urllib.request
+import uuid
+
+import trio
+
+from quorate.admin.client.node_client import API_VERSIONS, RequestOptions, call_node
+from quorate.metadata.protocol import raft
+from tests.admin.mixed_quorum.described_kafka import DescribedKafka, json_beside, replica, run_beside
+from tests.controller.recorded_kafka import standby_of
+from tests.ports import free_port
+
+FORMER_DIRECTORY = uuid.UUID(int=1001)
+STOPPED_DIRECTORY = uuid.UUID(int=2001)
+LONG_AGO_MS = 60_000
+WITHIN_S = 60
+REPLACE = ("quorum", "replace-controller", "1", "--bootstrap")
+
+
+@contextlib.asynccontextmanager
+async def replacement(kafka, tmp_path, *, caught_up_ms_ago=0, **settings):
+    """Runs controller 1 at the address of Kafka's stopped voter 1. Yields its address and its directory id."""
+    async with kafka.serving(), standby_of(kafka, tmp_path / "quorate", **settings) as address:
+        versions = await call_node(address, API_VERSIONS, RequestOptions(timeout_ms=WITHIN_S * 1000))
+        stopped = {"fetched_ms_ago": LONG_AGO_MS, "caught_up_ms_ago": LONG_AGO_MS}
+        kafka.voters.append(replica(1, FORMER_DIRECTORY, **stopped))
+        kafka.listeners[1] = [("C0", address.port), ("C1", free_port())]
+        kafka.observers = [
+            replica(1, STOPPED_DIRECTORY, **stopped),
+            replica(1, versions.replica_directory_id, caught_up_ms_ago=caught_up_ms_ago),
+        ]
+        yield address, versions.replica_directory_id
+
+
+async def test_replace_adds_the_unregistered_controller_with_all_listeners_and_warns(run, tmp_path):
+    kafka = DescribedKafka(num_partitions="3")
+    async with replacement(kafka, tmp_path) as (_, directory_id):
+        _, status = await json_beside(run, "quorum", "status", "--bootstrap", kafka.address)
+        ran = await run_beside(run, *REPLACE, kafka.address)
+
+    kinds = [(node["id"], node["role"], node["kind"]) for node in status["nodes"]]
+    assert kinds == [
+        (1, "voter", None),
+        (70, "voter", "kafka"),
+        (1, "observer", None),
+        (1, "observer", "quorate"),
+    ]
+    assert ran.code == 0, ran.err
+    assert (
+        "warning: num.partitions is 1 on Quorate's controller 1, and 3 on Kafka's controller 70." in ran.err
+    )
+    removal, addition = kafka.changes
+    assert isinstance(removal, raft.RemoveRaftVoterRequest)
+    assert (removal.voter_directory_id, addition.voter_directory_id) == (FORMER_DIRECTORY, directory_id)
+    assert [(listener.name, listener.port) for listener in addition.listeners] == kafka.listeners[1]
+
+
+async def test_replace_changes_nothing_if_a_finding_rules_out_the_vote(run, tmp_path):
+    kafka = DescribedKafka(create_topic_policy_class_name="com.example.Policy")
+    async with replacement(kafka, tmp_path):
+        ran = await run_beside(run, *REPLACE, kafka.address)
+
+    assert (ran.code, kafka.changes) == (1, [])
+    assert "create.topic.policy.class.name is com.example.Policy on Kafka's controller 70" in ran.err
+
+
+async def test_replace_keeps_the_former_voter_until_the_new_one_has_caught_up(run, tmp_path):
+    kafka = DescribedKafka()
+    async with replacement(kafka, tmp_path, caught_up_ms_ago=LONG_AGO_MS):
+        ran = await run_beside(run, *REPLACE, kafka.address, "--timeout", "2")
+
+    assert (ran.code, kafka.changes) == (3, [])
+    assert "it is still fetching the log" in ran.err
+
+
+async def test_replace_does_not_take_kafkas_running_voter_for_the_new_controller(run, tmp_path):
+    kafka = DescribedKafka()
+    kafka.observers = [replica(70, STOPPED_DIRECTORY)]
+    async with kafka.serving():
+        words = ("quorum", "replace-controller", "70", "--bootstrap", kafka.address, "--timeout", "2")
+        ran = await run_beside(run, *words)
+
+    assert (ran.code, kafka.changes) == (3, [])
+    assert "still runs there" in ran.err
+
+
+def fetch(url):
+    try:
+        with urllib.request.urlopen(url, timeout=WITHIN_S) as response:
+            return response.read().decode()
+    except urllib.error.HTTPError as error:
+        return error.read().decode()
+
+
+async def page_with(port, path, text):
+    """Returns the page once it has this text."""
+    with trio.fail_after(WITHIN_S):
+        while True:
+            page = await trio.to_thread.run_sync(fetch, f"http://127.0.0.1:{port}{path}")
+            if text in page:
+                return page
+
+
+async def test_a_standby_that_only_cannot_vote_is_ready_and_counts_its_findings(tmp_path):
+    kafka = DescribedKafka(create_topic_policy_class_name="com.example.Policy", num_partitions="3")
+    port = free_port()
+    async with (
+        kafka.serving(),
+        standby_of(kafka, tmp_path / "one", quorate_metrics_listener=f"127.0.0.1:{port}"),
+    ):
+        metrics = await page_with(port, "/metrics", 'mixed_quorum_findings{effect="no-vote"} 1')
+        await page_with(port, "/readyz", "[+]kafka ok")
+
+    assert 'mixed_quorum_findings{effect="warning"} 1' in metrics
+    assert 'mixed_quorum_findings{effect="refused"} 0' in metrics
+
+
+async def test_a_refusal_fails_the_readiness_and_the_status_of_a_running_controller(run, tmp_path):
+    kafka = DescribedKafka(listener_security_protocol_map="C0:SSL")
+    port = free_port()
+    metrics = {"quorate_metrics_listener": f"127.0.0.1:{port}"}
+    async with kafka.serving(), standby_of(kafka, tmp_path / "one", **metrics) as address:
+        await page_with(port, "/readyz", "[-]kafka failed: The listener C0 uses PLAINTEXT")
+        await page_with(port, "/metrics", 'mixed_quorum_findings{effect="refused"} 1')
+        ran = await run_beside(run, "quorum", "status", "--bootstrap", f"{kafka.address},{address}")
+
+    assert ran.code == 10
+    assert "KIND" in ran.out
+    assert "The listener C0 uses PLAINTEXT" in ran.err
