@@ -156,7 +156,8 @@ def _compare(settings: ComparedSettings, voters: Sequence[AskedNode], files: Seq
             }
     kafkas = [ComparedSettings.of(node_id, texts[node_id]) for node_id in sorted(texts)]
     # The voter that is being replaced may be stopped already.
-    unknown = [voter for voter in voters if voter.node_id not in (*texts, settings.node_id)]
+    stopped = [voter for voter in voters if voter.node_id == settings.node_id and voter.versions is None]
+    unknown = [voter for voter in voters if voter.node_id not in texts and voter not in stopped]
     findings = [*settings_findings(settings, kafkas), *unasked(unknown)]
     return Verdict(findings=worst_first(findings), node_id=settings.node_id, compared_with=sorted(texts))
 

@@ -106,7 +106,7 @@ def read_kafka_file(path: pathlib.Path) -> KafkaFile:
     )
     ids = file.listed("node.id") or file.listed("broker.id")
     if "controller" not in file.listed("process.roles"):
-        why = "its process.roles does not include controller"
+        why = f"its process.roles is {file.written.get('process.roles', '')!a}, and must include controller"
     elif len(ids) != 1 or not ids[0].removeprefix("+").isdecimal():
         why = "its node.id is missing, or is not a number"
     elif not file.listed(_NAMES):

@@ -95,7 +95,8 @@ async def check_new_voter(
         others = [voter for voter in await ask_voters(session, report) if voter.node_id != step.key.id]
         survey = _Survey(key=step.key, report=report, joining=joining, others=others)
         if not survey.involves_kafka:
-            return []
+            is_blind = bool(others) and all(voter.versions is None for voter in others)
+            return [_unknown_kinds()] if is_blind else []
         # A refusal comes first: it may be the reason why the controller never catches up.
         findings = worst_first(_findings(survey)) if _wrong_process(survey) is None else []
         _refuse(step.key.id, findings)
@@ -161,6 +162,16 @@ def _findings(survey: _Survey) -> Iterator[MixedFinding]:
     if survey.joining.report is not None:
         own = survey.joining.report.settings
         yield from place_findings(own, survey.joining.address, survey.report, voting=True)
+
+
+def _unknown_kinds() -> MixedFinding:
+    return MixedFinding(
+        "not-asked",
+        Severity.UNKNOWN,
+        "No voter responded to this client, so the new voter was not checked.",
+        why="if a voter is Kafka's, their settings may differ",
+        remedy="in that case, run `quorate quorum check-controller` on the new controller's host",
+    )
 
 
 def _earlier_release(node_id: int) -> MixedFinding:

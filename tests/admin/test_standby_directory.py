@@ -296,7 +296,9 @@ async def test_a_running_standby_serves_a_backup_metrics_and_its_probe(run, tmp_
             while text not in (await trio.to_thread.run_sync(probe))[2]:
                 await trio.lowlevel.checkpoint()
 
-    async with kafka.serving(), standby_of(kafka, directory, quorate_metrics_listener=str(metrics)):
+    # A broker of the recorded log has the id 1, which would fail the probe.
+    settings = {"node_id": "5", "quorate_metrics_listener": str(metrics)}
+    async with kafka.serving(), standby_of(kafka, directory, **settings):
         await until_fetched(kafka)
         await until_probe_says("readyz check passed")
         page = await scrape(metrics)

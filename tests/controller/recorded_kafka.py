@@ -150,7 +150,7 @@ async def standby_of(kafka, directory, **settings):
         plan = FormatPlan(
             directory=directory,
             cluster_id=CLUSTER_ID,
-            node_id=NodeId(1),
+            node_id=node.node_id,
             listener="C0",
             is_controller=True,
             quorum=Quorum.NONE,

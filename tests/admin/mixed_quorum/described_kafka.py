@@ -9,8 +9,11 @@ import trio
 from quorate.metadata.configs.codes import ConfigSource
 from quorate.metadata.configs.keys import BROKER_KEYS
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.ids import METADATA_TOPIC, ZERO_UUID
+from quorate.metadata.ids import METADATA_TOPIC, QUORATE_TOPIC_ID, ZERO_UUID, Endpoint, NodeId, ReplicaKey
 from quorate.metadata.protocol import cluster, configs, raft
+from quorate.metadata.raft.core.voters import voter_entry
+from quorate.metadata.records.control import KRaftVersionRecord, VotersRecord
+from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch, read_batch
 from tests.controller.recorded_kafka import CLUSTER_ID, LEADER_ID, RecordedKafka
 
 NOW_MS = 1_000_000
@@ -49,12 +52,28 @@ class DescribedKafka(RecordedKafka):
         self.observers = []
         self.listeners = {LEADER_ID: [("C0", self.port)]}
         self.denies_configs = False
+        self.batches.append(self._voters_batch())
+
+    def _voters_batch(self):
+        """The recorded log has static voters. This batch upgrades it, and makes the leader its only voter."""
+        key = ReplicaKey(NodeId(LEADER_ID), LEADERS_DIRECTORY)
+        voter = voter_entry(key, (Endpoint("C0", "127.0.0.1", self.port),), (0, 1))
+        records = (KRaftVersionRecord(k_raft_version=1), VotersRecord(voters=(voter,)))
+        batch = KafkaBatch(
+            base_offset=self.end.offset,
+            epoch=self.end.epoch,
+            append_time_ms=5,
+            is_control=True,
+            records=records,
+        )
+        return read_batch(encode_batch(batch))
 
     @property
     def address(self):
         return f"127.0.0.1:{self.port}"
 
     def make_static(self):
+        self.batches.pop()
         self.voters = [replica(LEADER_ID, ZERO_UUID)]
 
     def saved(self, path):
@@ -67,6 +86,8 @@ class DescribedKafka(RecordedKafka):
             call.respond(self._cluster(request))
         elif isinstance(request, configs.DescribeConfigsRequest):
             call.respond(configs.DescribeConfigsResponse(results=(self._configs(request.resources[0]),)))
+        elif isinstance(request, raft.FetchRequest) and request.topics[0].topic_id == QUORATE_TOPIC_ID:
+            call.respond(raft.FetchResponse(error_code=ErrorCode.invalid_request))
         elif isinstance(request, _CHANGES):
             self.requests.append(request)
             adds = isinstance(request, raft.AddRaftVoterRequest)
@@ -94,7 +115,9 @@ class DescribedKafka(RecordedKafka):
             value = None if definition is None or definition.sensitive else text
             synonym = configs.DescribeConfigsSynonym(name=key, value=value, source=ConfigSource.STATIC_BROKER)
             described.append(
-                configs.DescribeConfigsResourceResult(name=key, value=value, synonyms=(synonym,))
+                configs.DescribeConfigsResourceResult(
+                    name=key, value=value, read_only=True, is_sensitive=value is None, synonyms=(synonym,)
+                )
             )
         return configs.DescribeConfigsResult(
             error_code=ErrorCode.cluster_authorization_failed if self.denies_configs else ErrorCode.none,

@@ -75,7 +75,7 @@ async def test_hidden_settings_are_asked_for_and_compared_by_the_file_without_be
 
 async def test_a_controller_that_denies_its_configs_is_asked_for_and_its_file_stands_in(run, tmp_path):
     kafka = DescribedKafka()
-    path = own_file(tmp_path, kafka, node_id=4)
+    path = own_file(tmp_path, kafka)
     kafka.file["create.topic.policy.class.name"] = "com.example.Policy"
     source = kafka.saved(tmp_path / "kafka.properties")
     kafka.denies_configs = True

@@ -10,6 +10,7 @@ import trio
 from quorate.admin.client.node_client import API_VERSIONS, RequestOptions, call_node
 from quorate.metadata.protocol import raft
 from tests.admin.mixed_quorum.described_kafka import DescribedKafka, json_beside, replica, run_beside
+from tests.admin.standby_directories import until_fetched
 from tests.controller.recorded_kafka import standby_of
 from tests.ports import free_port
 
@@ -17,20 +18,21 @@ FORMER_DIRECTORY = uuid.UUID(int=1001)
 STOPPED_DIRECTORY = uuid.UUID(int=2001)
 LONG_AGO_MS = 60_000
 WITHIN_S = 60
-REPLACE = ("quorum", "replace-controller", "1", "--bootstrap")
+REPLACE = ("quorum", "replace-controller", "5", "--bootstrap")
 
 
 @contextlib.asynccontextmanager
 async def replacement(kafka, tmp_path, *, caught_up_ms_ago=0, **settings):
-    """Runs controller 1 at the address of Kafka's stopped voter 1. Yields its address and its directory id."""
-    async with kafka.serving(), standby_of(kafka, tmp_path / "quorate", **settings) as address:
+    """Runs controller 5 at the address of Kafka's stopped voter 5. Yields its address and its directory id."""
+    async with kafka.serving(), standby_of(kafka, tmp_path / "quorate", node_id="5", **settings) as address:
+        await until_fetched(kafka)
         versions = await call_node(address, API_VERSIONS, RequestOptions(timeout_ms=WITHIN_S * 1000))
         stopped = {"fetched_ms_ago": LONG_AGO_MS, "caught_up_ms_ago": LONG_AGO_MS}
-        kafka.voters.append(replica(1, FORMER_DIRECTORY, **stopped))
-        kafka.listeners[1] = [("C0", address.port), ("C1", free_port())]
+        kafka.voters.append(replica(5, FORMER_DIRECTORY, **stopped))
+        kafka.listeners[5] = [("C0", address.port), ("C1", free_port())]
         kafka.observers = [
-            replica(1, STOPPED_DIRECTORY, **stopped),
-            replica(1, versions.replica_directory_id, caught_up_ms_ago=caught_up_ms_ago),
+            replica(5, STOPPED_DIRECTORY, **stopped),
+            replica(5, versions.replica_directory_id, caught_up_ms_ago=caught_up_ms_ago),
         ]
         yield address, versions.replica_directory_id
 
@@ -43,19 +45,19 @@ async def test_replace_adds_the_unregistered_controller_with_all_listeners_and_w
 
     kinds = [(node["id"], node["role"], node["kind"]) for node in status["nodes"]]
     assert kinds == [
-        (1, "voter", None),
+        (5, "voter", None),
         (70, "voter", "kafka"),
-        (1, "observer", None),
-        (1, "observer", "quorate"),
+        (5, "observer", None),
+        (5, "observer", "quorate"),
     ]
     assert ran.code == 0, ran.err
     assert (
-        "warning: num.partitions is 1 on Quorate's controller 1, and 3 on Kafka's controller 70." in ran.err
+        "warning: num.partitions is 1 on Quorate's controller 5, and 3 on Kafka's controller 70." in ran.err
     )
     removal, addition = kafka.changes
     assert isinstance(removal, raft.RemoveRaftVoterRequest)
     assert (removal.voter_directory_id, addition.voter_directory_id) == (FORMER_DIRECTORY, directory_id)
-    assert [(listener.name, listener.port) for listener in addition.listeners] == kafka.listeners[1]
+    assert [(listener.name, listener.port) for listener in addition.listeners] == kafka.listeners[5]
 
 
 async def test_replace_changes_nothing_if_a_finding_rules_out_the_vote(run, tmp_path):
@@ -70,7 +72,7 @@ async def test_replace_changes_nothing_if_a_finding_rules_out_the_vote(run, tmp_
 async def test_replace_keeps_the_former_voter_until_the_new_one_has_caught_up(run, tmp_path):
     kafka = DescribedKafka()
     async with replacement(kafka, tmp_path, caught_up_ms_ago=LONG_AGO_MS):
-        ran = await run_beside(run, *REPLACE, kafka.address, "--timeout", "2")
+        ran = await run_beside(run, *REPLACE, kafka.address, "--timeout", "4")
 
     assert (ran.code, kafka.changes) == (3, [])
     assert "it is still fetching the log" in ran.err
@@ -80,7 +82,7 @@ async def test_replace_does_not_take_kafkas_running_voter_for_the_new_controller
     kafka = DescribedKafka()
     kafka.observers = [replica(70, STOPPED_DIRECTORY)]
     async with kafka.serving():
-        words = ("quorum", "replace-controller", "70", "--bootstrap", kafka.address, "--timeout", "2")
+        words = ("quorum", "replace-controller", "70", "--bootstrap", kafka.address, "--timeout", "4")
         ran = await run_beside(run, *words)
 
     assert (ran.code, kafka.changes) == (3, [])
@@ -104,25 +106,27 @@ async def page_with(port, path, text):
                 return page
 
 
-async def test_a_standby_that_only_cannot_vote_is_ready_and_counts_its_findings(tmp_path):
+async def test_a_standby_that_only_cannot_vote_is_ready_and_counts_its_findings(tmp_path, node_log):
     kafka = DescribedKafka(create_topic_policy_class_name="com.example.Policy", num_partitions="3")
     port = free_port()
     async with (
         kafka.serving(),
-        standby_of(kafka, tmp_path / "one", quorate_metrics_listener=f"127.0.0.1:{port}"),
+        standby_of(kafka, tmp_path / "one", node_id="5", quorate_metrics_listener=f"127.0.0.1:{port}"),
     ):
         metrics = await page_with(port, "/metrics", 'mixed_quorum_findings{effect="no-vote"} 1')
         await page_with(port, "/readyz", "[+]kafka ok")
 
     assert 'mixed_quorum_findings{effect="warning"} 1' in metrics
     assert 'mixed_quorum_findings{effect="refused"} 0' in metrics
+    levels = [line["log_level"] for line in node_log if "com.example.Policy" in line["event"]]
+    assert levels == ["info"]
 
 
 async def test_a_refusal_fails_the_readiness_and_the_status_of_a_running_controller(run, tmp_path):
     kafka = DescribedKafka(listener_security_protocol_map="C0:SSL")
     port = free_port()
     metrics = {"quorate_metrics_listener": f"127.0.0.1:{port}"}
-    async with kafka.serving(), standby_of(kafka, tmp_path / "one", **metrics) as address:
+    async with kafka.serving(), standby_of(kafka, tmp_path / "one", node_id="5", **metrics) as address:
         await page_with(port, "/readyz", "[-]kafka failed: The listener C0 uses PLAINTEXT")
         await page_with(port, "/metrics", 'mixed_quorum_findings{effect="refused"} 1')
         ran = await run_beside(run, "quorum", "status", "--bootstrap", f"{kafka.address},{address}")
