@@ -106,7 +106,6 @@ class AuditLog:
         """Writes the backlog and follows rotations, until it is cancelled."""
         if self._file is None:
             await trio.sleep_forever()
-            return
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._file.trail.run)
             nursery.start_soon(self._file.follow_rotation)
