@@ -15,6 +15,8 @@ from benchmarks import ensemble_backup, failover, offline
 from benchmarks.controllers import options as controller_options
 from benchmarks.controllers import report as controller_report
 from benchmarks.controllers import rounds as controller_rounds
+from benchmarks.mixed import options as mixed_options
+from benchmarks.mixed import report as mixed_report
 from benchmarks.options import InvalidOptions
 from benchmarks.peers import options as peer_options
 from benchmarks.peers import report as peer_report
@@ -66,6 +68,12 @@ BENCHMARKS: Final = {
             directory, plan=controller_options.plan(arguments)
         ),
         lambda results: controller_report.tables(results["medians"]),
+    ),
+    "mixed": Benchmark(
+        "a standby beside a new controller of Kafka, and commits with and without one of Quorate's voters",
+        mixed_options.add_to,
+        mixed_options.run,
+        mixed_report.tables,
     ),
     "peers": Benchmark(
         "single writes beside etcd, ZooKeeper and Kafka, or ZooKeeper ensembles side by side",

@@ -1,4 +1,4 @@
-"""A static quorum of Apache Kafka's controllers, as processes."""
+"""A quorum of Apache Kafka's controllers, as processes."""
 
 import pathlib
 import random
@@ -11,14 +11,21 @@ from quorate.admin.directories.kafka_broker_files import (
     KafkaBrokerFiles,
     write_meta,
 )
+from quorate.admin.directories.kraft_log import read_identity
 from quorate.admin.ports import LOOPBACK
+from quorate.metadata.ids import LOG_START, METADATA_TOPIC, Endpoint, NodeId
 from quorate.metadata.raft.log.directory import first_snapshot
-from quorate.metadata.records import features
+from quorate.metadata.raft.log.layout import snapshot_name
+from quorate.metadata.records import Voter, VotersRecord, features
 from quorate.metadata.records.batch import decode_batches
+from quorate.metadata.records.control import KRAFT_VERSIONS
 from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
 
 LEVEL: Final = 25
 """The metadata.version of Kafka's controllers, and of Quorate's beside them."""
+DATA: Final = "data"
+"""The metadata.log.dir, inside a controller's directory."""
+LISTENER: Final = "CONTROLLER"
 _CONTROLLER_FLAGS: Final = (
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
     "-Xmx1g",
@@ -44,7 +51,7 @@ def kafka_controllers(
     found = []
     for id, port in ports.items():
         files = KafkaBrokerFiles(id=id, port=port, directory=directory / f"controller-{id}")
-        data = files.directory / "data"
+        data = files.directory / DATA
         data.mkdir(parents=True)
         write_meta(data, cluster_id=cluster_id, broker_id=id, rng=random.Random())
         (data / "bootstrap.checkpoint").write_bytes(_bootstrap())
@@ -65,11 +72,28 @@ def kafka_controllers(
     return found
 
 
+def write_first_voters(nodes: Sequence[KafkaProcess]) -> None:
+    """Makes a formatted quorum dynamic, as `kafka-storage format --initial-controllers` would."""
+    voters = tuple(
+        Voter(
+            voter_id=NodeId(node.files.id),
+            voter_directory_id=read_identity(node.files.directory / DATA).directory_id,
+            endpoints=(Endpoint(LISTENER, LOOPBACK, node.files.port),),
+            kraft_version_feature=KRAFT_VERSIONS,
+        )
+        for node in nodes
+    )
+    for node in nodes:
+        log = node.files.directory / DATA / f"{METADATA_TOPIC}-0"
+        log.mkdir()
+        (log / snapshot_name(LOG_START)).write_bytes(_bootstrap(VotersRecord(voters=voters)))
+
+
 def _voters(ports: Mapping[int, int]) -> dict[str, str]:
     return {"controller.quorum.voters": ",".join(f"{id}@{LOOPBACK}:{port}" for id, port in ports.items())}
 
 
-def _bootstrap() -> bytes:
+def _bootstrap(voters: VotersRecord | None = None) -> bytes:
     """What `kafka-storage format --release-version` would write."""
     records = features.format_records(LEVEL, features.default_features(LEVEL))
-    return b"".join(in_kafkas_form(batch) for batch in decode_batches(first_snapshot(None, records)))
+    return b"".join(in_kafkas_form(batch) for batch in decode_batches(first_snapshot(voters, records)))

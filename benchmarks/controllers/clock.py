@@ -17,7 +17,7 @@ class Clock:
     def __init__(self, quorum: Quorum, writer: Writer) -> None:
         self._quorum = quorum
         self._writer = writer
-        self._cpu_before = {pid: _cpu_s(pid) for pid in quorum.pids().values()}
+        self._cpu_before = {pid: cpu_seconds(pid) for pid in quorum.pids().values()}
         for pid in self._cpu_before:
             pathlib.Path(f"/proc/{pid}/clear_refs").write_text("5")  # resets the peak
         writer.longest_wait_s = 0.0
@@ -28,7 +28,7 @@ class Clock:
         """The figures so far. The other client finishes its write and pauses."""
         seconds = time.perf_counter() - self.began
         pids = self._quorum.pids().values()
-        cpu = [_cpu_s(pid) - self._cpu_before.get(pid, 0.0) for pid in pids]
+        cpu = [cpu_seconds(pid) - self._cpu_before.get(pid, 0.0) for pid in pids]
         figures = {
             "seconds": seconds,
             "cpu_s": sum(cpu),
@@ -40,7 +40,7 @@ class Clock:
         return figures | {"longest_wait_s": self._writer.longest_wait_s}
 
 
-def _cpu_s(pid: int) -> float:
+def cpu_seconds(pid: int) -> float:
     """User and system time of all threads."""
     fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")

@@ -73,23 +73,20 @@ _deletions: Final = functools.lru_cache(maxsize=6)(requests.delete_topics)
 
 @contextlib.asynccontextmanager
 async def started(
-    side: Side, cluster: Cluster, directory: pathlib.Path, settings: Mapping[str, str]
+    side: Side,
+    cluster: Cluster,
+    directory: pathlib.Path,
+    settings: Mapping[str, str],
+    voters: Sequence[int] = VOTERS,
 ) -> AsyncIterator["Run"]:
-    """Three controllers with three unfenced brokers. They are killed at the end of the block."""
-    quorum = Quorum(side, directory, settings)
-    controllers = Controllers(quorum.ports, VOTERS[0])
-    try:
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(quorum.watch)
+    """Starts the voters, with three unfenced brokers. They are killed at the end of the block."""
+    quorum = Quorum(side, directory, settings, voters)
+    with contextlib.closing(Controllers(quorum.ports, voters[0])) as controllers:
+        async with quorum.watched() as nursery:
             run = Run(cluster, quorum, controllers, nursery)
-            with _within(_START_WITHIN_S, "the start"):
+            with within(_START_WITHIN_S, "the start"):
                 await run.start()
             yield run
-            nursery.cancel_scope.cancel()
-    finally:
-        controllers.close()
-        with trio.CancelScope(shield=True):
-            await quorum.kill(list(quorum.nodes))
 
 
 class Run:
@@ -100,7 +97,7 @@ class Run:
     ) -> None:
         self.quorum, self.controllers, self._nursery = quorum, controllers, nursery
         self._cluster = cluster
-        self._fetcher = Fetcher(controllers, VOTERS, quorum.cluster_id, _FETCHING)
+        self._fetcher = Fetcher(controllers, quorum.voters, quorum.cluster_id, _FETCHING)
         self._brokers: dict[int, Broker] = {}
         self._admin = controllers.channel()
         self._writer = Writer(controllers)
@@ -110,8 +107,8 @@ class Run:
         self._responses: deque[tuple[Prepared, bytes]] = deque(maxlen=20)
 
     async def start(self) -> None:
-        await self.quorum.format(VOTERS)
-        await self.quorum.start(VOTERS)
+        await self.quorum.format(self.quorum.voters)
+        await self.quorum.start(self.quorum.voters)
         self._nursery.start_soon(self._fetcher.run)
         self._nursery.start_soon(self._writer.run)
         await self._fetcher.until(lambda: self._fetcher.epoch > 0)
@@ -136,7 +133,7 @@ class Run:
             Broker(id, self._cluster.rack(id), self.quorum.cluster_id, self.controllers, self._fetcher)
             for id in ids
         ]
-        with _within(_START_WITHIN_S, "the start of the brokers"):
+        with within(_START_WITHIN_S, "the start of the brokers"):
             await _together(broker.register for broker in added)
             await _together(broker.unfence for broker in added)
         for number, broker in enumerate(added):
@@ -151,7 +148,7 @@ class Run:
         self.plan_topics("warm-up", partitions)
         for phase in possible(_WARM_UP, self._cluster):
             await self.measure(phase)
-        with _within(_PHASE_WITHIN_S, "the warm-up"):
+        with within(_PHASE_WITHIN_S, "the warm-up"):
             await _together(self._brokers[id].unfence for id in self._down)
         self._down.clear()
 
@@ -165,7 +162,7 @@ class Run:
         An epoch costs a record, so for all partitions this would take several times as long as their creation.
         """
         rng = random.Random(0)
-        with _within(_PHASE_WITHIN_S, "mixing the epochs"):
+        with within(_PHASE_WITHIN_S, "mixing the epochs"):
             for id in (_FENCED, _STOPPING):
                 await self._leave({id}, Broker.fence)
                 await self._rejoin(id)
@@ -183,7 +180,7 @@ class Run:
         await self._change(work, PARTITION_CHANGE, lambda: wanted - sum_of_epochs())
 
     async def measure(self, phase: str) -> Figures:
-        with _within(_PHASE_WITHIN_S, f"the phase {phase}"):
+        with within(_PHASE_WITHIN_S, f"the phase {phase}"):
             await self._synchronize()
             epoch = self._fetcher.epoch
             figures = await PHASES[phase](self)
@@ -349,8 +346,8 @@ class Run:
     async def write(self) -> Figures:
         """One client changes a config, one request at a time. `concurrent_s`: then many clients do so."""
         began_idle = await self._until_idle()
-        alone = await self._write_from(1, _WRITES)
-        together = await self._write_from(_CLIENTS, _WRITES_PER_CLIENT)
+        alone = await self.write_from(1, _WRITES)
+        together = await self.write_from(_CLIENTS, _WRITES_PER_CLIENT)
         return alone | {"began_idle": int(began_idle), "concurrent_s": together["seconds"]}
 
     async def _until_idle(self) -> bool:
@@ -365,7 +362,8 @@ class Run:
                 return True
         return False
 
-    async def _write_from(self, clients: int, each: int) -> Figures:
+    async def write_from(self, clients: int, each: int) -> Figures:
+        """So many clients change a config at once, each one request at a time."""
         prepared = await self._writer.prepare_writes(clients * (each + 1))
         channels = [self.controllers.channel() for _ in range(clients)]
         responses: set[bytes] = set()
@@ -453,11 +451,16 @@ class Run:
             raise LoadFailed(f"the new leader does not know the topic {self._topics[-1].name}")
         return figures | {"longest_wait_s": figures["seconds"]}
 
+    async def until_current(self, nodes: Iterable[int]) -> int:
+        """Makes a write, and waits until these controllers have replayed it. Returns the value that was written."""
+        value = await self._writer.write()
+        for node in nodes:
+            await self._writer.until_shown(node, value)
+        return value
+
     async def _synchronize(self) -> None:
         """Waits until the running controllers and the fetching broker have the whole log."""
-        value = await self._writer.write()
-        for node in self.quorum.pids():
-            await self._writer.until_shown(node, value)
+        value = await self.until_current(self.quorum.pids())
         await self._until_received(b"%d" % value, 1)
         self._replay()
 
@@ -505,7 +508,7 @@ async def _together(tasks: Iterable[Callable[[], Awaitable[object]]]) -> None:
 
 
 @contextlib.contextmanager
-def _within(seconds: float, what: str) -> Iterator[None]:
+def within(seconds: float, what: str) -> Iterator[None]:
     with trio.move_on_after(seconds) as scope:
         yield
     if scope.cancelled_caught:

@@ -1,16 +1,17 @@
 """The controllers of one side as processes: Kafka's, or those of any installation of Quorate."""
 
+import contextlib
 import os
 import pathlib
 import random
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 import attrs
 import trio
 
-from benchmarks.kafka_controllers import LEVEL, kafka_controllers
+from benchmarks.kafka_controllers import LEVEL, kafka_controllers, write_first_voters
 from benchmarks.load import LoadFailed
 from quorate.admin.clusters.child_process import ChildProcess
 from quorate.admin.ports import LOOPBACK, HeldPorts
@@ -34,29 +35,36 @@ class Side(Protocol):
 
 
 class Quorum:
-    """Three voters, and the port of a fourth controller."""
+    """The voters, and the port of a new controller."""
 
-    def __init__(self, side: Side, directory: pathlib.Path, settings: Mapping[str, str]) -> None:
+    def __init__(
+        self, side: Side, directory: pathlib.Path, settings: Mapping[str, str], voters: Sequence[int] = VOTERS
+    ) -> None:
         rng = random.Random()
+        self.voters = voters
         self.settings = {**_SETTINGS, **settings}
         self._side = side
         self.directory = directory
         self.cluster_id = uuid_to_text(random_uuid(rng))
         with HeldPorts() as held:
-            self.ports = {id: held.reserve(rng) for id in (*VOTERS, NEW_CONTROLLER)}
+            self.ports = {id: held.reserve(rng) for id in (*voters, NEW_CONTROLLER)}
         self.nodes: dict[int, ChildProcess[Any]] = {}
         self._started: set[int] = set()
 
     @property
     def bootstrap_servers(self) -> str:
-        return ",".join(f"{LOOPBACK}:{self.ports[id]}" for id in VOTERS)
+        return ",".join(f"{LOOPBACK}:{self.ports[id]}" for id in self.voters)
 
     def pids(self) -> dict[int, int]:
         """Of the running controllers, by node id."""
         return {id: pid for id, node in self.nodes.items() if (pid := node.pid) is not None}
 
-    async def format(self, ids: Sequence[int]) -> None:
-        self.nodes.update(zip(ids, await self._side.format(self, ids), strict=True))
+    def node_directory(self, id: int) -> pathlib.Path:
+        return self.directory.absolute() / f"controller-{id}"
+
+    async def format(self, ids: Sequence[int], side: Side | None = None) -> None:
+        """Formats controllers of the quorum's own side, or of another one."""
+        self.nodes.update(zip(ids, await (side or self._side).format(self, ids), strict=True))
 
     async def start(self, ids: Sequence[int]) -> None:
         for id in ids:
@@ -70,7 +78,19 @@ class Quorum:
         for id in ids:
             await self.nodes[id].wait()
 
-    async def watch(self) -> None:
+    @contextlib.asynccontextmanager
+    async def watched(self) -> AsyncIterator[trio.Nursery]:
+        """Fails the block if a controller exits. At its end, it cancels the tasks and kills all controllers."""
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._watch)
+                yield nursery
+                nursery.cancel_scope.cancel()
+        finally:
+            with trio.CancelScope(shield=True):
+                await self.kill(list(self.nodes))
+
+    async def _watch(self) -> None:
         """Raises: LoadFailed: a controller has exited."""
         while True:
             await trio.sleep(1)
@@ -82,19 +102,25 @@ class Quorum:
 
 @attrs.frozen
 class Kafka:
-    """A static quorum. The new controller finds it through bootstrap servers."""
+    """Kafka's controllers. The new controller finds the quorum through bootstrap servers."""
 
     class_path: str
     heap: str
+    is_dynamic: bool = False
 
     async def format(self, quorum: Quorum, ids: Sequence[int]) -> Sequence[ChildProcess[Any]]:
         settings = dict(quorum.settings)
-        if NEW_CONTROLLER in ids:
+        if self.is_dynamic or NEW_CONTROLLER in ids:
             settings["controller.quorum.voters"] = ""
             settings["controller.quorum.bootstrap.servers"] = quorum.bootstrap_servers
         ports = {id: quorum.ports[id] for id in ids}
         flags = (f"-Xmx{self.heap}", "-XX:+ExitOnOutOfMemoryError")
-        return kafka_controllers(quorum.directory, self.class_path, quorum.cluster_id, ports, settings, flags)
+        nodes = kafka_controllers(
+            quorum.directory, self.class_path, quorum.cluster_id, ports, settings, flags
+        )
+        if self.is_dynamic and NEW_CONTROLLER not in ids:
+            write_first_voters(nodes)
+        return nodes
 
 
 @attrs.frozen
@@ -128,7 +154,7 @@ class _Files:
 
 
 def _write_config(quorum: Quorum, id: int) -> _Files:
-    data = quorum.directory.absolute() / f"controller-{id}"
+    data = quorum.node_directory(id)
     values = {
         "node.id": id,
         "process.roles": "controller",

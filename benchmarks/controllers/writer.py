@@ -24,7 +24,8 @@ class Writer:
     def __init__(self, controllers: Controllers) -> None:
         self._channel = controllers.channel()
         self._direct = {id: controllers.channel() for id in controllers.ports}
-        self._value = 1_000_000_000
+        self._value = time.time_ns() // 1_000_000
+        """It begins above the values of earlier writers, since a quorum may start from a kept directory."""
         self._writing = trio.Lock()
         self._paused = True
         self.longest_wait_s = 0.0
