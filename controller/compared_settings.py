@@ -99,11 +99,16 @@ class NodeReport:
     settings: ComparedSettings
     findings: tuple[MixedFinding, ...] | None
     """What its log says against a mixed quorum; None until it has replayed that log."""
+    unmarked_voters: tuple[int, ...] = ()
+    """The voters that have registered without Quorate's mark. So a voter of Kafka is known while it is stopped."""
 
     def text(self) -> str:
         """Returns the value of `OBSERVED_REPORT`, which has no secrets."""
         findings = None if self.findings is None else [finding.document() for finding in self.findings]
-        return json.dumps({"settings": attrs.asdict(self.settings.without_secrets()), "findings": findings})
+        settings = attrs.asdict(self.settings.without_secrets())
+        return json.dumps(
+            {"settings": settings, "findings": findings, "unmarked_voters": self.unmarked_voters}
+        )
 
     @classmethod
     def parse(cls, text: str) -> "NodeReport":
@@ -118,9 +123,9 @@ class NodeReport:
                 for name, listener in fields["listeners"].items()
             },
         )
-        if document["findings"] is None:
-            return cls(settings=settings, findings=None)
-        return cls(settings=settings, findings=tuple(map(MixedFinding.from_document, document["findings"])))
+        listed = document["findings"]
+        findings = None if listed is None else tuple(map(MixedFinding.from_document, listed))
+        return cls(settings=settings, findings=findings, unmarked_voters=tuple(document["unmarked_voters"]))
 
 
 def settings_request(node_id: int, keys: tuple[str, ...] | None = None) -> DescribeConfigsRequest:

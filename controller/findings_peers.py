@@ -90,7 +90,15 @@ class MixedQuorumWatch:
     def observed(self) -> dict[str, str]:
         """Returns the report for the commands that add a voter. A quorum that is not mixed yet needs it too."""
         findings = self._replayed_findings()
-        report = NodeReport(settings=self._settings, findings=None if findings is None else tuple(findings))
+        registered = self._machine.image.cluster.registered_controllers
+        voter_ids = self._machine.node.voters.last.ids
+        report = NodeReport(
+            settings=self._settings,
+            findings=None if findings is None else tuple(findings),
+            unmarked_voters=tuple(
+                id for id in voter_ids if id in registered and not registered[id].is_quorate
+            ),
+        )
         return {OBSERVED_REPORT: report.text()}
 
     def status_findings(self) -> Iterator[Finding]:

@@ -330,7 +330,8 @@ async def _found_at(session: Session, key: ReplicaKey, addresses: Sequence[Addre
     responses = await call_nodes(
         {address: (address, API_VERSIONS) for address in addresses}, session.request_options
     )
-    for address, versions in responses.items():
+    for address in addresses:
+        versions = responses[address]
         if isinstance(versions, Failure):
             continue
         if (versions.replica_id, versions.replica_directory_id) == (key.id, key.directory_id):

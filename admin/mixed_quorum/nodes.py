@@ -44,6 +44,11 @@ class AskedNode:
     def kind(self) -> Kind | None:
         return kind_of(self.versions)
 
+    @property
+    def involves_kafka(self) -> bool:
+        """Tells whether it is Kafka's, or knows of a voter that is."""
+        return self.kind is Kind.KAFKA or (self.report is not None and bool(self.report.unmarked_voters))
+
 
 async def ask_voters(session: Session, report: VoterReport) -> list[AskedNode]:
     addresses = {

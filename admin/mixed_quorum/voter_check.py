@@ -35,7 +35,7 @@ class _Survey:
 
     @property
     def involves_kafka(self) -> bool:
-        return any(node.kind is Kind.KAFKA for node in (self.joining, *self.others))
+        return any(node.involves_kafka for node in (self.joining, *self.others))
 
     def of_kind(self, kind: Kind) -> list[AskedNode]:
         return [node for node in self.others if node.kind is kind]
@@ -55,7 +55,7 @@ async def wait_for_observer(
         if any(key.id == node_id and key in report.fetching for key in report.observers):
             break
         (node,) = await ask_nodes(session, {node_id: address})
-        if all(one.kind is not Kind.KAFKA for one in (node, *await ask_voters(session, report))):
+        if not any(one.involves_kafka for one in (node, *await ask_voters(session, report))):
             break
         former = report.voters.get(node_id)
         if former is not None and _is_running(node, former, report):
@@ -150,6 +150,12 @@ def _findings(survey: _Survey) -> Iterator[MixedFinding]:
         kafkas, quorates = survey.of_kind(Kind.KAFKA), [survey.joining]
     if not quorates:
         return
+    if not kafkas:  # the last voter of Kafka is leaving, or is down
+        if survey.joining.report is not None:
+            findings = survey.joining.report.findings or ()
+            yield from (finding for finding in findings if finding.severity is Severity.REFUSED)
+        yield from unasked(survey.others)
+        return
     settings = [ComparedSettings.of(node.node_id, node.texts) for node in kafkas if node.texts is not None]
     for node in quorates:
         if node.report is not None:
@@ -160,8 +166,9 @@ def _findings(survey: _Survey) -> Iterator[MixedFinding]:
             yield _earlier_release(node.node_id)
     yield from unasked((survey.joining, *survey.others))
     if survey.joining.report is not None:
-        own = survey.joining.report.settings
-        yield from place_findings(own, survey.joining.address, survey.report, voting=True)
+        yield from place_findings(
+            survey.joining.report.settings, survey.joining.address, survey.report, voting=True
+        )
 
 
 def _unknown_kinds() -> MixedFinding:

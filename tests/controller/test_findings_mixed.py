@@ -85,7 +85,9 @@ def test_a_finding_names_all_controllers_that_it_holds_for():
 
 
 def test_a_report_arrives_whole_except_for_its_secrets():
-    report = NodeReport(settings=settings(3, {"log.retention.hours": "1"}), findings=(static_voters(),))
+    report = NodeReport(
+        settings=settings(3, {"log.retention.hours": "1"}), findings=(static_voters(),), unmarked_voters=(1,)
+    )
 
     assert "hush" not in report.text()
     assert NodeReport.parse(report.text()) == attrs.evolve(report, settings=report.settings.without_secrets())
