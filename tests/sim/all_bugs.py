@@ -11,6 +11,7 @@ from tests.sim import (
     planted_in_membership,
     planted_in_migration,
     planted_in_minority,
+    planted_in_mixed_quorums,
     planted_in_overload,
     planted_in_replica,
     planted_in_services,
@@ -30,6 +31,7 @@ MODULES: Final = (
     planted_in_ensemble,
     planted_in_overload,
     planted_in_minority,
+    planted_in_mixed_quorums,
     planted_for_laws,
 )
 _IN_ORDER: Final = [module.__name__ for module in MODULES]

@@ -324,6 +324,16 @@ CLASSES: Final = (
             "late_lookup_is_dropped",
         ),
     ),
+    BugClass(
+        34,
+        "a node relies on what only its own kind of peer does",
+        "our own",
+        (
+            "mixed_quorum_works_in_slices",
+            "kafka_is_told_of_any_leader",
+            "missing_pre_vote_blocks_the_election",
+        ),
+    ),
 )
 
 _HEAD: Final = """# Bug classes

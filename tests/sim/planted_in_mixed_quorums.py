@@ -1,0 +1,76 @@
+"""Planted bugs that show only beside controllers of Apache Kafka."""
+
+from unittest.mock import patch
+
+import attrs
+
+from quorate.controller.state_machine import ControllerMachine
+from quorate.lab.sim import options
+from quorate.metadata.raft.core import elections
+from quorate.metadata.raft.core.events import PeerFailure
+from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.metadata.server.voter_kinds import Fetchers
+from tests.sim.planted_bugs import planted
+
+_MIXED = options.WorldOptions(is_mixed=True, propose_every_ms=None, brokers=2, clients=1, think_ms=200)
+
+
+def restarting_beside_kafka(seed):
+    return attrs.evolve(
+        _MIXED,
+        kafka_voters=1,
+        heartbeat_ms=300,
+        session_ms=2000,
+        crash_every_ms=1000,
+        down_ms=(100, 3000),
+        small_batches=True,
+        partitions_per_slice=1,
+    )
+
+
+@planted(
+    "A leader fences a broker before it moves the partitions, although Kafka's leader would not finish that.",
+    within=5,
+    worlds=restarting_beside_kafka,
+)
+def mixed_quorum_works_in_slices():
+    def all_are_ours(machine):
+        return Fetchers(in_any_form=frozenset(machine.node.voters.last.keys.values()))
+
+    with patch.object(ControllerMachine, "fetchers", all_are_ours):
+        yield
+
+
+def kafkas_leader_restarts(seed):
+    """It is back so soon that its followers still name it as their leader."""
+    return attrs.evolve(_MIXED, kafka_voters=2, think_ms=1000, crash_every_ms=500, down_ms=(1, 5))
+
+
+@planted(
+    "A node of Kafka is told that it is the leader itself, or of a leader without an endpoint.",
+    within=3,
+    worlds=kafkas_leader_restarts,
+)
+def kafka_is_told_of_any_leader():
+    with patch.object(LeaderAndEpoch, "for_kafka", lambda leader, receiver_id: leader):
+        yield
+
+
+def kafka_3_9_loses_its_leader(seed):
+    return attrs.evolve(_MIXED, kafka_voters=2, kafka_has_pre_vote=False, lasting_fault="leader_dies")
+
+
+@planted(
+    "A voter that has no pre-vote does not count as granting it, so the one with the last commit never stands.",
+    within=2,
+    worlds=kafka_3_9_loses_its_leader,
+)
+def missing_pre_vote_blocks_the_election():
+    real = elections.on_vote_failure
+
+    def on_failure(core, peer, request, failure, now_ms):
+        if failure is not PeerFailure.UNSUPPORTED:
+            real(core, peer, request, failure, now_ms)
+
+    with patch.object(elections, "on_vote_failure", on_failure):
+        yield
