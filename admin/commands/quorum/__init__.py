@@ -12,7 +12,7 @@ app = lazy_group(
         Entry("watch", "Prints the quorum status periodically.", "quorum.status:watch"),
         Entry(
             "check-controller",
-            "Checks a controller's file against a quorum of Kafka's controllers.",
+            "Checks a controller's file against Kafka's quorum.",
             "quorum.check:check_controller",
         ),
         Entry("add-controller", "Adds a controller as a voter.", "quorum.voters:add_controller"),
@@ -21,7 +21,7 @@ app = lazy_group(
         ),
         Entry(
             "replace-controller",
-            "Gives a voter's vote to the same node id on a new directory.",
+            "Moves a voter's vote to its new directory.",
             "quorum.voters:replace_controller",
         ),
         Entry(

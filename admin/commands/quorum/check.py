@@ -82,7 +82,7 @@ def check_controller(
     address: AddressOption = None,
     directory: DirectoryOption = None,
 ) -> None:
-    """Checks a controller's file against a quorum of Kafka's controllers.
+    """Checks a controller's file against Kafka's quorum.
 
     Says what Quorate could not carry in this cluster, and which settings differ. It changes nothing in the cluster, and
     the controller need not run. Without --bootstrap and --command-config it uses the servers and the login of CONFIG.

@@ -91,7 +91,7 @@ async def replace_controller(
     dry_run: DryRun = False,
     force: Force = False,
 ) -> None:
-    """Gives a voter's vote to the same node id on a new directory.
+    """Moves a voter's vote to its new directory.
 
     Use it after a lost disk, or to exchange a controller of Kafka for one of Quorate, or back. First format the new
     directory with --no-initial-controllers and start the controller. The command removes the old directory id, then
