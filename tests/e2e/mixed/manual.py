@@ -48,8 +48,6 @@ async def replace(cluster: MixedCluster, old: Node, new: Node | None = None) -> 
     new = new or cluster.new_node(Kind.QUORATE, old.place)
     await old.stop()
     await cluster.launch(new, _JOINING)
-    if not cluster.of_kind(Kind.KAFKA):  # the command waits only beside a running controller of Kafka
-        await cluster.until(lambda: _has_caught_up(cluster, new), f"{new} is an observer without lag")
     await cluster.quorate("quorum", "replace-controller", str(new.id), *reach(cluster))
     await _check_votes(cluster, new)
     return new
