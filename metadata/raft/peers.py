@@ -14,11 +14,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, Protocol
 
+import attrs
 import structlog
 import trio
 
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
-from quorate.metadata.ids import Endpoint, NodeId, ReplicaKey
+from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import (
     LONGEST_TRANSFER_MS,
@@ -120,6 +121,8 @@ class PeerLinks:
         self._submit: Submit | None = None
         self._awaited_fetch: Correlation | None = None
         """The core has one fetch at a time, and none while it asks for votes."""
+        self._named_by_kafka: LeaderAndEpoch | None = None
+        """The last leader that one of Kafka's controllers has named."""
 
     async def run(
         self, submit: Submit, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
@@ -130,12 +133,24 @@ class PeerLinks:
 
     def send(self, request: SendRequest) -> None:
         """Sends a request. Exactly one event reports the result, to the inbox of a node that may be in a turn."""
-        endpoint, replica = request.peer.endpoint, request.peer.replica
         if isinstance(request.request, FetchRequest | FetchSnapshotRequest):
             self._awaited_fetch = request.correlation
+            if self._has_kafka_named(request.peer, request.request.epoch):
+                any_directory = attrs.evolve(request.peer, replica=ReplicaKey(request.peer.id))
+                request = attrs.evolve(request, peer=any_directory)
         elif isinstance(request.request, VoteRequest):
             self._awaited_fetch = None
-        self._pool.send((endpoint.host, endpoint.port, replica), request)
+        endpoint = request.peer.endpoint
+        self._pool.send((endpoint.host, endpoint.port, request.peer.replica), request)
+
+    def _has_kafka_named(self, peer: Peer, epoch: Epoch) -> bool:
+        """Tells whether one of Kafka's controllers has named this node at this address as the leader of the epoch.
+
+        Kafka names no directory, so the core expects the one in its log. A log that is behind may still have the voter
+        that the leader has replaced, and could then never fetch the record which says so.
+        """
+        named = self._named_by_kafka
+        return named is not None and named == LeaderAndEpoch(epoch, peer.id, peer.endpoint)
 
     async def open(self, endpoint: Endpoint, check: Check) -> Connection:
         return await connect(
@@ -238,6 +253,8 @@ class PeerLinks:
         if is_bootstrap and isinstance(response, FetchResponse) and response.error is not ErrorCode.none:
             _pass_over(connection)  # it may be this node, or name a leader that is long gone
         self._outcomes[endpoint.host, endpoint.port] = response.leader
+        if connection.is_to_kafkas_controller and response.leader.endpoint is not None:
+            self._named_by_kafka = response.leader
         if self._warned:
             self._warned.pop((endpoint.host, endpoint.port), None)
         self._tell(ResponseReceived(request.correlation, response))
