@@ -72,13 +72,7 @@ def downgrade_storage(
         info = described(directory)
         is_empty = not info.log.end.offset
         wrapped = Wrapped() if is_empty else find_wrapped(directory, info.log)
-        if not is_empty and has_raised_counters(directory):
-            raise _recovered(directory)
-        found = (
-            [] if is_empty else obstacles(directory, FIRST_RELEASE if release is None else RELEASES[release])
-        )
-        if found and release is not None:
-            raise _refused(directory, release, found)
+        found = [] if is_empty else _tolerable_obstacles(directory, release)
         warnings = _mixed_warnings(directory, info.voters) if wrapped.log_batches else []
         converted = _convert(files, directory, info.log.snapshots, wrapped)
     finally:
@@ -100,6 +94,20 @@ def downgrade_storage(
         f"Converted {plural(len(converted), 'snapshot')}. All snapshots in {directory} have format 1.",
         *_log_lines(wrapped),
     )
+
+
+def _tolerable_obstacles(directory: pathlib.Path, release: str | None) -> list[Obstacle]:
+    """Returns the levels that only get a warning, because no release was named.
+
+    Raises:
+        Refused: the named release, or every earlier one, cannot run on the directory.
+    """
+    if has_raised_counters(directory):
+        raise _recovered(directory)
+    found = obstacles(directory, FIRST_RELEASE if release is None else RELEASES[release])
+    if found and release is not None:
+        raise _refused(directory, release, found)
+    return found
 
 
 def _convert(

@@ -127,7 +127,7 @@ def test_a_standby_needs_only_cluster_action_and_describe(tmp_path):
         standby = formatted_standby(kafka, GUEST)
         with running(standby):
             log = standby.with_suffix(".log")
-            wait_until(lambda: "authoriz" in log.read_text().lower(), within_s=WITHIN_S)
+            wait_until(lambda: "does not accept this node" in log.read_text(), within_s=WITHIN_S)
             added = kafka.jvm.run(
                 "kafka-acls", ["--bootstrap-controller", kafka.controllers, *kafka.login(), *rights]
             )
