@@ -40,6 +40,7 @@ _RELEASES: Final = re.compile(r"3\.9\.[1-9][0-9]?|4\.[0-4]\.[0-9]{1,2}")
 """Kafka 3.9.0 cannot format a node with --no-initial-controllers."""
 _STORAGE_TOOL: Final = "kafka.tools.StorageTool"
 _QUORUM_TOOL: Final = "org.apache.kafka.tools.MetadataQuorumCommand"
+_QUIET: Final = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
 _TIMEOUT_S: Final = 1800.0
 _STEP_WITHIN_S: Final = 120
 _POLL_INTERVAL_S: Final = 0.5
@@ -215,12 +216,11 @@ class _Demo:
         line = (
             f"format --config {self._relative(server.config)} --cluster-id {self._cluster_id} {voters_option}"
         )
-        await self._run("kafka-storage.sh", self._release.command(_STORAGE_TOOL), line)
+        await self._run("kafka-storage.sh", self._release.command(_QUIET, _STORAGE_TOOL), line)
 
     async def _quorum_tool(self, words: str) -> None:
         line = f"--bootstrap-controller {self._bootstrap} {words}"
-        command = self._release.command("-Dorg.slf4j.simpleLogger.defaultLogLevel=error", _QUORUM_TOOL)
-        await self._run("kafka-metadata-quorum.sh", command, line)
+        await self._run("kafka-metadata-quorum.sh", self._release.command(_QUIET, _QUORUM_TOOL), line)
 
     async def _quorate(self, line: str) -> None:
         await self._run("quorate", list(QUORATE), line)

@@ -119,7 +119,7 @@ def test_a_recovery_from_a_standby_that_is_behind_keeps_every_message(tmp_path, 
         assert sorted(everything(kafka.brokers, "missed", 2)) == sorted(missed + later)
 
 
-def test_a_standby_needs_only_cluster_action_and_describe(tmp_path):
+def test_a_standby_needs_only_two_rights_and_a_backup_a_third(tmp_path):
     needs("java")
     with kraft_cluster(tmp_path, RELEASE, brokers=0, static=True, logins=True) as kafka:
         rights = ["--add", "--allow-principal", "User:guest", "--cluster"]
@@ -142,6 +142,16 @@ def test_a_standby_needs_only_cluster_action_and_describe(tmp_path):
             wait_until(
                 lambda: "Observer" in kafka.jvm.run("kafka-metadata-quorum", describe).out, within_s=WITHIN_S
             )
+            # Kafka's controllers describe the cluster only to a principal that may alter it.
+            alter = [
+                "--bootstrap-controller",
+                kafka.controllers,
+                *kafka.login(),
+                *rights,
+                "--operation",
+                "Alter",
+            ]
+            assert kafka.jvm.run("kafka-acls", alter).exit == 0
             reach = ("--bootstrap", kafka.controllers, *kafka.login("guest"))
             saved = json.loads(quorate("snapshot", "save", tmp_path / "backup", *reach, "--output=json"))
 
