@@ -120,6 +120,9 @@ class _Run:
             leader = await self._cluster.leader()
             followers = [voter for voter in self._cluster.voters if voter is not leader]
             victim = leader if fault.hits_leader else followers[fault.follower_index]
+            if fault.kind == "stop" and victim.kind is Kind.KAFKA:
+                # Kafka closes its log before its controller has replayed it, and reports a fault if that is behind.
+                fault = attrs.evolve(fault, kind="kill")
             await trio.sleep(fault.delay_s)
             role = "leader" if fault.hits_leader else "follower"
             self._say(f"  {fault.kind}: the {role} {victim}, for {fault.duration_s:.0f} s")
