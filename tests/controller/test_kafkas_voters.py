@@ -6,9 +6,11 @@ import pytest
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId
 from quorate.metadata.raft.core import messages
-from quorate.metadata.raft.core.events import PeerFailure, RequestFailed, Started
+from quorate.metadata.raft.core.events import PeerFailure, RequestFailed, ResponseReceived, Started
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.metadata.raft.core.voters import voter_entry
 from quorate.metadata.raft.messages_codec import request_to_wire
+from quorate.metadata.records import VotersRecord
 from quorate.metadata.server.kafka_controllers.dialect import KafkaDialect
 from tests.controller.server_rig import CLUSTER, FakeBackend, Sent, serving
 from tests.paper.rig import KEYS, LOG, CoreRig, endpoint
@@ -133,3 +135,33 @@ def test_a_voter_with_a_wrong_listener_name_says_so():
     (warning,) = core.step(Started(), 2000).warnings
 
     assert "begins with MISTAKE, and in the log this voter has the listeners CONTROLLER" in warning
+
+
+def test_a_voter_asks_a_leader_only_once_to_reorder_its_listeners():
+    own = (endpoint(1), Endpoint("OTHER", "host-1", 9101))
+    rig = CoreRig(endpoints=own)
+    reordered = {**rig.core.voters.voters, 1: voter_entry(KEYS[1], own[::-1], (0, 1))}
+    rig.core.log.voters = rig.core.log.voters.with_record(2, VotersRecord(voters=tuple(reordered.values())))
+    leader = LeaderAndEpoch(Epoch(4), NodeId(2), endpoint(2))
+    rig.receive(BEGIN)
+    updates = 0
+    for _ in range(60):
+        ((fetch, _),) = rig.sent(messages.FetchRequest)
+        for update, _ in rig.sent(messages.UpdateVoterRequest):
+            updates += 1
+            rig.step(ResponseReceived(update.correlation, messages.UpdateVoterResponse(leader=leader)))
+        rig.step(ResponseReceived(fetch.correlation, messages.FetchResponse(leader=leader)), later_ms=500)
+
+    assert updates == 1
+
+
+@pytest.mark.parametrize("error", [ErrorCode.none, ErrorCode.unknown_server_error])
+def test_a_standby_with_the_leaders_id_says_so_and_does_not_flood_that_leader(error):
+    rig = CoreRig(me=4)
+    ((fetch, _),) = rig.sent(messages.FetchRequest)
+    response = messages.FetchResponse(leader=LeaderAndEpoch(rig.epoch, NodeId(4), endpoint(2)), error=error)
+    (warning,) = rig.step(ResponseReceived(fetch.correlation, response)).warnings
+
+    assert "has the same node.id 4" in warning
+    assert not rig.sent(messages.FetchRequest)
+    assert rig.core.next_deadline() == rig.now_ms + 1_000

@@ -38,6 +38,7 @@ from quorate.metadata.raft.core.state import CoreState
 from quorate.metadata.records.batch import RecordBatch
 
 _RETRY_WITHOUT_LEADER_MS: Final = 50
+_RETRY_WITH_LEADERS_ID_MS: Final = 1_000
 
 
 def poll(core: CoreState, now_ms: int) -> None:
@@ -137,6 +138,12 @@ def on_fetch_response(
     role = core.role
     if core.election.epoch != epoch_before:
         return  # the response belongs to an epoch that this replica had not joined when it sent the request
+    if _has_leaders_id(core, response):
+        core.warn_once(
+            f"cannot follow the leader, which has the same node.id {core.id}. Give this node an unused one"
+        )
+        core.fetch_at_ms = now_ms + _RETRY_WITH_LEADERS_ID_MS
+        return
     if response.leader.epoch < core.election.epoch or response.error is not ErrorCode.none:
         pause = core.config.retry_backoff_ms if isinstance(role, Follower) else _RETRY_WITHOUT_LEADER_MS
         core.fetch_at_ms = now_ms + pause
@@ -178,6 +185,12 @@ def on_fetch_response(
             core.request_size.on_complete(sum(len(batch.data) for batch in response.batches))
         replication.append(core, response.batches)
         _follow_high_watermark(core, response.high_watermark)
+
+
+def _has_leaders_id(core: CoreState, response: FetchResponse) -> bool:
+    """Tells whether a live leader with this replica's id has responded. Kafka's has an error for its own id."""
+    is_from_leader = response.error in (ErrorCode.none, ErrorCode.unknown_server_error)
+    return is_from_leader and response.leader.leader_id == core.id
 
 
 def _continue(core: CoreState, batches: Sequence[RecordBatch]) -> bool:

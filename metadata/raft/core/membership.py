@@ -393,7 +393,7 @@ def deadline(core: CoreState) -> int | None:
 
 def _ask_for_update(core: CoreState, role: Follower, now_ms: int) -> None:
     role.update_at_ms = now_ms + _UPDATE_EVERY * core.config.fetch_timeout_ms
-    if not role.has_fetched:
+    if not role.has_fetched or (role.has_updated_entry and _differs_only_in_order(core)):
         return
     request = UpdateVoterRequest(
         epoch=core.election.epoch,
@@ -403,3 +403,17 @@ def _ask_for_update(core: CoreState, role: Follower, now_ms: int) -> None:
         history_id=core.election.history_id,
     )
     core.send(addresses.leader_of(core, role), request, now_ms)
+
+
+def on_update_response(core: CoreState, response: Response) -> None:
+    is_accepted = isinstance(response, UpdateVoterResponse) and response.error is ErrorCode.none
+    if is_accepted and isinstance(core.role, Follower):
+        core.role.has_updated_entry = True
+
+
+def _differs_only_in_order(core: CoreState) -> bool:
+    """Kafka's leader writes the listeners in the order of their hashes, and appends a record for every request."""
+    logged = core.voters.voters[core.id]
+    own = core.own_entry()
+    has_same_listeners = set(logged.endpoints) == set(own.endpoints)
+    return has_same_listeners and logged.kraft_version_feature == own.kraft_version_feature

@@ -156,6 +156,8 @@ class Follower:
     leader_resigned: bool = False
     update_at_ms: int = 0
     """The earliest time of the next request to update its voter entry."""
+    has_updated_entry: bool = False
+    """This leader has accepted such a request."""
     join_backoff_ms: int = 0
     accepted_by: int | None = None
     """The `began_ms` of the leader that has compared this log with its own (`set_back`). It is `UNKNOWN_TIME` for a
