@@ -91,6 +91,16 @@ def rack_warnings(moves: Iterable[Move], racks: Mapping[int, str | None]) -> lis
     return [f"the replicas of {partition_names(narrowed)} will be in fewer racks than now"]
 
 
+def refill_warnings(moves: Iterable[Move], assignments: Assignments) -> list[str]:
+    """Warns of each empty broker that gets replicas. One that was drained before looks like the best receiver."""
+    holders = {broker for replicas in assignments.values() for broker in replicas}
+    empty = {broker for move in moves for broker in move.receivers} - holders
+    return [
+        f"broker {broker} is empty, and will get replicas. If it was drained on purpose, add it to --id"
+        for broker in sorted(empty)
+    ]
+
+
 def partition_names(places: Sequence[Place]) -> str:
     """Names the first partitions, and counts the others."""
     names = ", ".join(f"{topic}-{partition}" for topic, partition in places[:_MAX_NAMES])

@@ -7,6 +7,7 @@ An interruption or a lost connection undoes nothing. The cluster goes on copying
 to stay too. The state file then lets a later command finish or cancel that batch.
 """
 
+import contextlib
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Final, TypeAlias
 
@@ -15,7 +16,7 @@ import trio
 
 from quorate.admin.client.results import ItemError, check_items
 from quorate.admin.client.session import Session
-from quorate.admin.drain.plan import Move, partition_names, plan_moves, rack_warnings
+from quorate.admin.drain.plan import Move, partition_names, plan_moves, rack_warnings, refill_warnings
 from quorate.admin.drain.requests import read_partitions, read_reassignments, reassign
 from quorate.admin.drain.state import DrainState, StateFile
 from quorate.admin.drain.throttle import Throttle
@@ -24,6 +25,7 @@ from quorate.admin.text.partition_files import Place
 from quorate.admin.text.wording import plural
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.protocol.cluster import DescribeClusterBroker
 from quorate.metadata.protocol.topics import OngoingPartitionReassignment
 from quorate.metadata.records import NO_LEADER
@@ -82,6 +84,8 @@ class Drain:
             )
         await self.check_receivers({broker for move in moves for broker in move.receivers})
         self.session.reporter.warn(rack_warnings(moves, racks))
+        if state.receivers is None:
+            self.session.reporter.warn(refill_warnings(moves, assignments))
         return moves
 
     async def run(self, file: StateFile, moves: Sequence[Move] | None) -> list[Move]:
@@ -162,7 +166,7 @@ class Drain:
         """Waits for the batch, and returns its completed moves. Without `started`, it is unknown which have begun."""
         if started is None:
             started = await self._ongoing_moves(file.state)
-        await self._wait_while_ongoing(file.state)
+        await self._wait_while_ongoing(file.state, throttle)
         done = await self._wait_until_shown(started)
         await throttle.release_replicas()
         file.state.batch = []
@@ -175,7 +179,7 @@ class Drain:
         ongoing = await read_reassignments(self.session)
         return [move for move in state.batch if _is_ongoing(move, ongoing)]
 
-    async def _wait_while_ongoing(self, state: DrainState) -> None:
+    async def _wait_while_ongoing(self, state: DrainState, throttle: Throttle) -> None:
         pause_s = _FIRST_PAUSE_S
         report_at_s = trio.current_time() + _REPORT_EVERY_S
         while True:
@@ -184,7 +188,12 @@ class Drain:
                 return
             if trio.current_time() >= report_at_s:
                 report_at_s = trio.current_time() + _REPORT_EVERY_S
-                self.report(_waiting_text(moves, _running(await self.list_brokers())))
+                throttle.addresses = _running(await self.list_brokers())
+                self.report(_waiting_text(moves, throttle.addresses))
+                if state.throttle is not None:
+                    # A broker that has died is listed as running until it is fenced.
+                    with contextlib.suppress(NoResponse):
+                        await throttle.limit_rates(moves, state.throttle)
             await trio.sleep(pause_s)
             pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
 

@@ -92,6 +92,10 @@ def open_state(path: pathlib.Path, cluster_id: str | None, brokers: list[int]) -
     Raises:
         Refused: the file is in use, unreadable, or of another drain.
     """
+    if path.is_dir():
+        raise Refused(
+            "The state file is a directory.", where=str(path), remedy="name a file with --state-file"
+        )
     with _locked(path):
         state = read_state(path, cluster_id, brokers)
         try:

@@ -6,6 +6,8 @@ kafka-reassign-partitions, all present replicas of a partition are throttled as 
 - A drain adds only the entries that a list lacks, and later removes only those. A list `*` stays as it is.
 - A broker has one rate for all throttled replicas. A drain never raises the rate of somebody else. It lowers a higher
   one, and puts it back at the end, unless it has been changed meanwhile.
+- A rate that is deleted meanwhile is set again: the end of another drain does that, and so does
+  `kafka-reassign-partitions --verify`. A rate that is changed meanwhile stays.
 
 After each change the drain waits until it reads that change back. Otherwise it could take its own removed throttle,
 which a lagging broker still shows, for somebody else's.
@@ -61,11 +63,15 @@ class Throttle:
 
     async def limit(self, moves: Sequence[Move], bytes_per_s: int) -> None:
         """Throttles these moves. It may be repeated, also with another rate."""
+        await self.limit_rates(moves, bytes_per_s)
+        await self._list_replicas(moves)
+
+    async def limit_rates(self, moves: Sequence[Move], bytes_per_s: int) -> None:
+        """Sets the rates of the running brokers of these moves. Later calls only replace deleted rates."""
         involved = {broker for move in moves for broker in (*move.before, *move.after)}
-        for broker in sorted(involved.intersection(self.addresses) - self._limited):
+        for broker in sorted(involved.intersection(self.addresses)):
             await self._limit_broker(broker, bytes_per_s)
             self._limited.add(broker)
-        await self._list_replicas(moves)
 
     async def release_replicas(self) -> None:
         """Removes the drain's entries from the topics. A list that has no others is deleted."""
@@ -122,6 +128,10 @@ class Throttle:
         found = await self._read_rates(broker)
         values: dict[str, str | None] = {}
         for key in RATES:
+            if broker in self._limited:
+                if not _is_missing(found.get(key), bytes_per_s):
+                    continue
+                self._session.reporter.warn([f"the {key} of broker {broker} was deleted, and is set again"])
             rate = self._claim_rate(broker, key, found.get(key), bytes_per_s)
             if rate is not None:
                 others = [other for other in self._state.rates if (other.broker, other.key) != (broker, key)]
@@ -300,6 +310,14 @@ def _own_value(config: DescribeConfigsResourceResult | None) -> str | None:
     if config is None or config.config_source != ConfigSource.DYNAMIC_BROKER:
         return None
     return config.value
+
+
+def _is_missing(config: DescribeConfigsResourceResult | None, bytes_per_s: int) -> bool:
+    """Tells whether a broker has no rate of its own, and that of all brokers does not do instead."""
+    if config is None:
+        return True
+    is_shared = config.config_source == ConfigSource.DYNAMIC_DEFAULT_BROKER
+    return is_shared and config.value is not None and int(config.value) > bytes_per_s
 
 
 def _change(key: str, operation: AlterOperation, value: str | None = None) -> IncrementalAlterableConfig:

@@ -21,7 +21,6 @@ from tests.controller.cluster_state import ClusterState, directory
 
 _LAG = 2
 """Reads show the image of so many requests ago."""
-_POLLS_PER_COPY = 3
 
 
 class Killed(BaseException):
@@ -35,6 +34,7 @@ class LaggingCluster:
     state: ClusterState
     state_file: pathlib.Path
     timeout_ms: int = 5_000
+    polls_per_copy: int = 3
     before_request: Callable[[Any], None] = lambda _: None
     after_request: Callable[[Any], None] = lambda _: None
     requests: int = 0
@@ -62,7 +62,7 @@ class LaggingCluster:
                 return await drain.cancel(file)
             return await drain.run(file, None)
 
-    def set_config(self, kind: ResourceType, name: str, key: str, value: str) -> None:
+    def set_config(self, kind: ResourceType, name: str, key: str, value: str | None) -> None:
         self.state.replay([ConfigRecord(resource_type=int(kind), resource_name=name, name=key, value=value)])
 
     def configs(self) -> dict[tuple[int, str], dict[str, str]]:
@@ -124,7 +124,7 @@ class LaggingCluster:
 
     def _reassignments(self) -> Any:
         self._polls += 1
-        if self._polls % _POLLS_PER_COPY == 0 and self.moving():
+        if self._polls % self.polls_per_copy == 0 and self.moving():
             self._complete(*self.moving()[0])
         listed = []
         for name, index in self.moving():

@@ -12,6 +12,8 @@ from quorate.admin.errors import Refused
 from quorate.controller.handlers.reassignments import alter_partition_reassignments
 from quorate.metadata import system
 from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.network.cluster_client import NoResponse
+from quorate.metadata.protocol.configs import DescribeConfigsRequest
 from quorate.metadata.protocol.topics import (
     AlterPartitionReassignmentsRequest,
     ReassignablePartition,
@@ -226,7 +228,85 @@ async def test_a_state_file_serves_only_its_own_drain_and_one_command(
         await cluster.drain(2)
     with open_state(cluster.state_file, "cluster", [1]), pytest.raises(Refused, match="already running"):
         await cluster.drain(1)
+    with pytest.raises(Refused, match="is a directory"), open_state(pathlib.Path(), "cluster", [1]):
+        pass
     cluster.state_file.write_text("[]")
     with pytest.raises(Refused, match="not the state file of a drain"):
         await cluster.drain(1)
     assert cluster.state_file.read_text() == "[]"
+
+
+def delete_rates(cluster: LaggingCluster, broker: str) -> None:
+    """Does what the end of another drain does, and `kafka-reassign-partitions --verify`."""
+    for key in RATES:
+        cluster.set_config(ResourceType.BROKER, broker, key, None)
+
+
+async def test_rates_that_another_drain_takes_away_are_set_again_for_the_next_batch(
+    autojump_clock: MockClock, cluster: LaggingCluster
+) -> None:
+    before = cluster.configs()
+    for key in RATES:
+        cluster.set_config(ResourceType.BROKER, "1", key, str(RATE))
+    rates = []
+
+    def after(request: object) -> None:
+        if isinstance(request, AlterPartitionReassignmentsRequest):
+            rates.append(cluster.configs().get((ResourceType.BROKER, "1")))
+            if len(rates) == 1:
+                delete_rates(cluster, "1")
+
+    cluster.after_request = after
+    await cluster.drain(1, throttle=RATE)
+    assert rates == [dict.fromkeys(RATES, str(RATE))] * 2
+    assert cluster.configs() == before
+
+
+async def test_a_long_batch_gets_a_deleted_rate_back_but_keeps_a_raised_one(
+    autojump_clock: MockClock, cluster: LaggingCluster
+) -> None:
+    rates = []
+
+    def note_rates(_request: object) -> None:
+        if len(cluster.moving()) == 2:
+            rates.append(cluster.configs()[ResourceType.BROKER, "1"])
+
+    def interfere() -> None:
+        delete_rates(cluster, "1")
+        cluster.set_config(ResourceType.BROKER, "1", LEADER_RATE, "9000")
+        cluster.after_request = note_rates
+
+    cluster.polls_per_copy = 30
+    when_reassigned(cluster, interfere)
+    await cluster.drain(1, throttle=RATE)
+    assert rates[-1] == {LEADER_RATE: "9000", FOLLOWER_RATE: str(RATE)}
+    assert cluster.configs()[ResourceType.BROKER, "1"] == {LEADER_RATE: "9000"}
+    assert f"the {FOLLOWER_RATE} of broker 1 was deleted, and is set again" in cluster.warnings
+
+
+async def test_a_broker_that_dies_before_it_is_fenced_does_not_end_a_long_batch(
+    autojump_clock: MockClock, cluster: LaggingCluster
+) -> None:
+    def refuse(request: Any) -> None:
+        is_asked = isinstance(request, DescribeConfigsRequest) and request.resources[0].resource_name == "1"
+        if is_asked and len(cluster.moving()) == 2:
+            refused.append(request)
+            raise NoResponse("broker 1 did not respond", {})
+
+    refused: list[object] = []
+    cluster.polls_per_copy = 30
+    cluster.before_request = refuse
+    await cluster.drain(1, throttle=RATE)
+    assert refused
+    assert holders(cluster) == [2, 3]
+
+
+async def test_a_second_drain_warns_before_it_fills_the_broker_that_the_first_has_emptied(
+    autojump_clock: MockClock, cluster: LaggingCluster
+) -> None:
+    cluster.after_request = lambda _: None
+    await cluster.drain(1)
+    await cluster.drain(2)
+    assert cluster.warnings == [
+        "broker 1 is empty, and will get replicas. If it was drained on purpose, add it to --id"
+    ]
