@@ -1,7 +1,7 @@
 """Checks a running controller before it gets a vote beside controllers of the other kind.
 
 A replacement removes the old voter first, and a quorum of three then survives no failure. So the check waits until
-nothing is left for which the leader could reject the new voter.
+nothing is left for which the leader could reject the new voter. It does that in a quorum of Quorate alone too.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -36,6 +36,11 @@ class _Survey:
     @property
     def involves_kafka(self) -> bool:
         return any(node.involves_kafka for node in (self.joining, *self.others))
+
+    @property
+    def is_blind(self) -> bool:
+        """Tells whether this client reaches none of the other voters, as when only brokers admit it."""
+        return bool(self.others) and all(voter.versions is None for voter in self.others)
 
     def of_kind(self, kind: Kind) -> list[AskedNode]:
         return [node for node in self.others if node.kind is kind]
@@ -78,9 +83,9 @@ def _is_running(node: AskedNode, voter: ReplicaKey, report: VoterReport) -> bool
 
 
 async def check_new_voter(
-    session: Session, report: VoterReport, step: Step, waiting: Callable[[str], None]
+    session: Session, report: VoterReport, step: Step, waiting: Callable[[str], None], *, guards_removal: bool
 ) -> list[MixedFinding]:
-    """Returns the findings that allow the vote. It returns none, and does not wait, if no node of Kafka is involved.
+    """Returns the findings that allow the vote. If no node of Kafka is involved, it waits only with `guards_removal`.
 
     Raises:
         Refused: a finding rules out the vote.
@@ -94,13 +99,14 @@ async def check_new_voter(
         (joining,) = await ask_nodes(session, {step.key.id: address})
         others = [voter for voter in await ask_voters(session, report) if voter.node_id != step.key.id]
         survey = _Survey(key=step.key, report=report, joining=joining, others=others)
-        if not survey.involves_kafka:
-            is_blind = bool(others) and all(voter.versions is None for voter in others)
-            return [_unknown_kinds()] if is_blind else []
-        # A refusal comes first: it may be the reason why the controller never catches up.
-        findings = worst_first(_findings(survey)) if _wrong_process(survey) is None else []
-        _refuse(step.key.id, findings)
-        obstacle = _wrong_process(survey) or _not_caught_up(survey)
+        if survey.involves_kafka:
+            # A refusal comes first: it may be the reason why the controller never catches up.
+            findings = worst_first(_findings(survey)) if _wrong_process(survey) is None else []
+            _refuse(step.key.id, findings)
+            obstacle = _wrong_process(survey) or _not_caught_up(survey)
+        else:
+            findings = [_unknown_kinds()] if survey.is_blind else []
+            obstacle = _obstacle_to_removal(survey) if guards_removal else None
         if obstacle is None:
             return findings
         if trio.current_time() >= deadline:
@@ -113,6 +119,13 @@ async def check_new_voter(
         waiting(obstacle)
         await trio.sleep(_RETRY_INTERVAL_S)
         report = await describe_voters(session)
+
+
+def _obstacle_to_removal(survey: _Survey) -> str | None:
+    """A client that reaches no controller has only the leader's report to go by."""
+    if survey.is_blind and survey.joining.versions is None:
+        return _not_caught_up(survey)
+    return _wrong_process(survey) or _not_caught_up(survey)
 
 
 def _wrong_process(survey: _Survey) -> str | None:

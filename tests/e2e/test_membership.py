@@ -15,6 +15,7 @@ from tests.e2e.commands import directory_id, put_new_disk
 from tests.e2e.conftest import WITHIN_S, MakeCluster
 from tests.e2e.progress import caught_up, progress
 from tests.e2e.voters import quorum, registered, voters
+from tests.ports import free_port
 
 pytestmark = pytest.mark.e2e
 
@@ -91,6 +92,13 @@ async def test_a_controller_with_a_new_disk_is_replaced_by_one_command(make_clus
             put_new_disk(cluster, lost, random.Random())
             await lost.start()
             await caught_up(cluster)
+            # The leader could not add these, so the former voter has to stay.
+            for mistake in (("--directory-id", before), ("--address", f"127.0.0.1:{free_port()}")):
+                code, refused = await commands.quorum(
+                    cluster, "replace-controller", "2", *mistake, timeout_s=5
+                )
+                assert code == 3
+                assert "nothing was changed" in refused["error"]["what"]
             document = await quorum(cluster, "replace-controller", "2")
             assert [(one["change"], one["id"]) for one in document["changes"]] == [("remove", 2), ("add", 2)]
             new = next(one["directory_id"] for one in document["voters"] if one["id"] == 2)

@@ -60,7 +60,7 @@ async def add_controller(
     disk, where = _directory_id(directory_id), _address(address)
     report = await wait_for_observer(session, report, node_id, where)
     steps = await voters.plan_to_add(session, report, node_id, disk, where)
-    await _check_new_voter(session, report, steps[-1])
+    await _check_new_voter(session, report, steps[-1], guards_removal=False)
     await _change(session, steps, f"Controller {node_id} is already a voter.", dry_run=dry_run, force=True)
 
 
@@ -101,7 +101,8 @@ async def replace_controller(
     disk, where = _directory_id(directory_id), _address(address)
     report = await wait_for_observer(session, report, node_id, where)
     steps = await voters.plan_to_replace(session, report, node_id, disk, where)
-    await _check_new_voter(session, report, steps[-1])
+    removes = any(not step.adds for step in steps)
+    await _check_new_voter(session, report, steps[-1], guards_removal=removes and not force)
     await _change(
         session,
         steps,
@@ -148,9 +149,13 @@ async def unregister_controller(
     check_response(failed, code, message)
 
 
-async def _check_new_voter(session: CommandSession, report: voters.VoterReport, step: voters.Step) -> None:
+async def _check_new_voter(
+    session: CommandSession, report: voters.VoterReport, step: voters.Step, *, guards_removal: bool
+) -> None:
     with session.printer.progress("Waiting for the controller") as progress:
-        findings = await check_new_voter(session, report, step, lambda _why: progress(0))
+        findings = await check_new_voter(
+            session, report, step, lambda _why: progress(0), guards_removal=guards_removal
+        )
     session.printer.warn(map(str, findings))
 
 
