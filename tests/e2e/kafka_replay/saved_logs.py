@@ -25,11 +25,14 @@ def save_history(seed: int, into: pathlib.Path) -> None:
 
 
 def save_directory(directory: pathlib.Path, into: pathlib.Path) -> None:
-    """Saves the log and the snapshots of a stopped controller, unless it never got a record."""
+    """Saves the log and the snapshots of a stopped controller, unless it never got any metadata.
+
+    Kafka's loader would publish no image of such a log, and its authorizer would log that as an error.
+    """
     files = LogFiles.at(directory)
     batches = [*files.batches()]
     stored = [snapshot_id for snapshot_id in files.snapshots if snapshot_id.offset > 0]
-    if not batches and not stored:
+    if not stored and all(batch.is_control for batch in batches):
         return
     folder = into / directory.name
     save(batches, folder)
@@ -57,12 +60,11 @@ def save_snapshot(snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch], f
 def _snapshots(batches: Sequence[RecordBatch]) -> Iterator[tuple[OffsetAndEpoch, list[RecordBatch]]]:
     due = {len(batches) * part // len(_WRITERS): write for part, write in enumerate(_WRITERS, 1)}
     builder = ImageBuilder()
+    has_metadata = False
     for count, batch in enumerate(batches, 1):
         builder.add(batch)
-        if count not in due or builder.transaction_open:
-            continue
-        image = builder.image()
-        if image.features.metadata_version:
+        has_metadata |= not batch.is_control
+        if count in due and has_metadata and not builder.transaction_open:
             composer = SnapshotComposer(batch.end, wall_ms=batch.append_time_ms)
             header = composer.header(last_contained_log_timestamp=batch.append_time_ms)
-            yield batch.end, [header, *composer.data(due[count](image)), composer.footer()]
+            yield batch.end, [header, *composer.data(due[count](builder.image())), composer.footer()]
