@@ -27,4 +27,5 @@ def _is_elsewhere(item: pytest.Function) -> bool:
 
 def _chapter_and_cell(item: pytest.Item) -> tuple[str | None, tuple[str, ...]]:
     params = item.callspec.params if hasattr(item, "callspec") else {}
-    return getattr(params.get("chapter"), "name", None), params.get("cell", ())
+    chapter = getattr(params.get("chapter"), "name", None)
+    return chapter, () if chapter is None else params.get("cell", ())
