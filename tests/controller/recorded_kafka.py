@@ -24,6 +24,7 @@ from quorate.metadata.server.kafka_brokers.fetch import snapshot_to_kafka
 from tests.metadata.records.kafka_logs import ARTEFACTS
 from tests.metadata.server.listener_ports import config
 from tests.ports import free_port
+from tests.waiting import until
 
 CLUSTER_ID = "abcdefghijklmnopqrstuA"
 LEADER_ID = 70
@@ -161,3 +162,13 @@ async def standby_of(kafka, directory, **settings):
         await nursery.start(partial(run_controller, node, stop=stop))
         yield Address("127.0.0.1", port)
         stop.set()
+
+
+def fetches(kafka):
+    """Returns the replica id and the offset of each Fetch."""
+    received = kafka.received(raft.FetchRequest)
+    return [(one.replica_state.replica_id, one.topics[0].partitions[0].fetch_offset) for one in received]
+
+
+async def caught_up(kafka, replica_id=1):
+    await until(lambda: (replica_id, kafka.end.offset) in fetches(kafka), within_s=120)

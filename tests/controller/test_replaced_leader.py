@@ -12,8 +12,7 @@ from quorate.metadata.raft.messages_codec import fetched_to_wire
 from quorate.metadata.records import KRaftVersionRecord, NoOpRecord, VotersRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch, read_batch
-from tests.controller.recorded_kafka import CLUSTER_ID, LEADER_ID, RecordedKafka, standby_of
-from tests.controller.test_standby import caught_up
+from tests.controller.recorded_kafka import CLUSTER_ID, LEADER_ID, RecordedKafka, caught_up, standby_of
 
 OLD_DIRECTORY = uuid.UUID(int=776)
 NEW_DIRECTORY = uuid.UUID(int=777)

@@ -6,59 +6,23 @@ import structlog.testing
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.image.writer import digest
 from quorate.metadata.network.cluster_client import open_client
-from quorate.metadata.protocol import brokers, raft
+from quorate.metadata.protocol import brokers
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.control import KRAFT_VERSION
-from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch, read_batch, seal_entries
-from quorate.metadata.records.kafka_records import encode_entries
 from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
-from tests.controller.recorded_kafka import RecordedKafka, standby_of
+from tests.admin.standby_directories import append, append_unknown, make_static
+from tests.controller.recorded_kafka import RecordedKafka, caught_up, fetches, standby_of
 from tests.metadata.records.kafka_logs import ARTEFACTS, load
 from tests.waiting import until
 
 WITHIN_S = 60
 
 
-def fetches(kafka):
-    """Returns the replica id and the offset of each Fetch."""
-    received = kafka.received(raft.FetchRequest)
-    return [(one.replica_state.replica_id, one.topics[0].partitions[0].fetch_offset) for one in received]
-
-
-async def caught_up(kafka, replica_id=1):
-    await until(lambda: (replica_id, kafka.end.offset) in fetches(kafka), within_s=WITHIN_S)
-
-
-def after(kafka, records=()):
-    return KafkaBatch(
-        base_offset=kafka.end.offset,
-        epoch=kafka.end.epoch,
-        append_time_ms=5,
-        is_control=False,
-        records=records,
-    )
-
-
 async def ask(address, request):
     async with open_client([address], client_id="test") as client:
         return await client.call_at(address, request, WITHIN_S * 1000)
-
-
-def as_static(kafka):
-    """Replaces the control batches, and with them the voters, by NoOps."""
-    for index, batch in enumerate(kafka.batches):
-        if batch.is_control:
-            no_ops = KafkaBatch(
-                base_offset=batch.base_offset,
-                epoch=batch.epoch,
-                append_time_ms=batch.append_time_ms,
-                is_control=False,
-                records=(NoOpRecord(),) * batch.record_count,
-            )
-            kafka.batches[index] = read_batch(encode_batch(no_ops))
-    return kafka
 
 
 @pytest.mark.parametrize("offers_snapshot", [False, True])
@@ -79,21 +43,23 @@ async def test_a_standby_stores_kafkas_bytes_and_writes_nothing(tmp_path, releas
 
 
 async def test_a_standby_with_the_id_of_a_static_voter_never_acknowledges_for_it(tmp_path):
-    kafka = as_static(RecordedKafka())
+    kafka = RecordedKafka()
+    make_static(kafka)
     kafka.voter_ids.append(1)
     with structlog.testing.capture_logs() as lines:
         async with kafka.serving(), standby_of(kafka, tmp_path / "standby"):
             await until(
                 lambda: any("follows anonymously" in line["event"] for line in lines), within_s=WITHIN_S
             )
-            kafka.batches.append(read_batch(encode_batch(after(kafka, (NoOpRecord(),)))))
+            append(kafka, NoOpRecord())
             await caught_up(kafka, replica_id=-1)
 
     assert {replica_id for replica_id, _ in fetches(kafka)} == {-1}
 
 
 async def test_a_standby_of_a_static_quorum_names_itself_once_its_id_is_known_to_be_unused(tmp_path):
-    kafka = as_static(RecordedKafka())
+    kafka = RecordedKafka()
+    make_static(kafka)
     async with kafka.serving(), standby_of(kafka, tmp_path / "standby"):
         await caught_up(kafka)
 
@@ -103,10 +69,10 @@ async def test_a_standby_of_a_static_quorum_names_itself_once_its_id_is_known_to
 async def test_a_standby_copies_past_an_unknown_record_reports_it_and_cannot_be_added(tmp_path):
     kafka = RecordedKafka()
     unknown_at = kafka.end.offset
-    kafka.batches.append(read_batch(seal_entries(after(kafka), 1, encode_entries(0, [b"\x01\x7f\x00\x00"]))))
+    append_unknown(kafka)
     async with kafka.serving(), standby_of(kafka, tmp_path / "standby") as address:
         await caught_up(kafka)
-        kafka.batches.append(read_batch(encode_batch(after(kafka, (NoOpRecord(),) * 12_000))))
+        append(kafka, *[NoOpRecord()] * 12_000)
         await caught_up(kafka)
         remarks = (await ask(address, DESCRIBE_QUORUM)).remarks
         versions = await ask(address, ApiVersionsRequest())

@@ -1,7 +1,7 @@
 """`quorate storage downgrade`: prepares a stopped node's directory for an earlier release."""
 
 import pathlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Annotated
 
 import typer
@@ -82,6 +82,16 @@ def downgrade_storage(
         f"{one.release.title} cannot run on this directory: {one.why}. To go back to it: {one.remedy}"
         for one in found
     )
+    _show(printer, directory, converted, wrapped, found)
+
+
+def _show(
+    printer: Printer,
+    directory: pathlib.Path,
+    converted: Sequence[OffsetAndEpoch],
+    wrapped: Wrapped,
+    found: Sequence[Obstacle],
+) -> None:
     printer.show(
         {
             "directory": str(directory),
