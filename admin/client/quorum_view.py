@@ -16,6 +16,7 @@ from typing import Any, Final
 import attrs
 import trio
 
+from quorate.admin.client.listener_order import with_used_listener_first
 from quorate.admin.client.node_client import (
     ACCEPTED_CONNECTION,
     API_VERSIONS,
@@ -95,7 +96,7 @@ async def describe_quorum(
             partition = response.topics[0].partitions[0]
             code, message = partition.error_code, partition.error_message
         if partition is not None and code is ErrorCode.none and partition.leader_id >= 0:
-            return response, partition
+            return await with_used_listener_first(session, response, partition.leader_id), partition
         if code not in (ErrorCode.none, ErrorCode.not_leader_or_follower, ErrorCode.not_controller):
             raise RequestRejected(code, message or "DescribeQuorum was rejected")
         if trio.current_time() >= deadline:

@@ -1,0 +1,50 @@
+"""Puts the listener that the voters use first in a description of the quorum, because the commands take the first one.
+
+Quorate's leader has its listeners in the order of controller.listener.names. Kafka's writes those of every voter in the
+order of their hashes, and does not say which one it uses. The listener at which this client reaches it is taken then.
+"""
+
+import attrs
+
+from quorate.admin.client.node_client import API_VERSIONS, call_node
+from quorate.admin.client.session import Session
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.connection import Failure
+from quorate.metadata.protocol.raft import DescribeQuorumNode, DescribeQuorumResponse, Listener
+
+
+async def with_used_listener_first(
+    session: Session, response: DescribeQuorumResponse, leader_id: int
+) -> DescribeQuorumResponse:
+    """Returns the leader's response, in which each node's listeners begin with the same one."""
+    leader = next((node for node in response.nodes if node.node_id == leader_id), None)
+    if leader is None or not leader.listeners:
+        return response
+    used = leader.listeners[0]
+    given = _given_listener(session, response, leader)
+    if given is not None and given != used and await _is_kafkas(session, given):
+        used = given
+    return attrs.evolve(response, nodes=tuple(_beginning_with(node, used.name) for node in response.nodes))
+
+
+def _given_listener(
+    session: Session, response: DescribeQuorumResponse, leader: DescribeQuorumNode
+) -> Listener | None:
+    """Returns the leader's listener with the name of one that is among the client's servers."""
+    names = {
+        listener.name
+        for node in response.nodes
+        for listener in node.listeners
+        if Address(listener.host, listener.port) in session.servers
+    }
+    return next((listener for listener in leader.listeners if listener.name in names), None)
+
+
+async def _is_kafkas(session: Session, listener: Listener) -> bool:
+    versions = await call_node(Address(listener.host, listener.port), API_VERSIONS, session.request_options)
+    return not isinstance(versions, Failure) and versions.is_from_kafkas_controller
+
+
+def _beginning_with(node: DescribeQuorumNode, name: str) -> DescribeQuorumNode:
+    listeners = sorted(node.listeners, key=lambda listener: listener.name != name)
+    return attrs.evolve(node, listeners=tuple(listeners))
