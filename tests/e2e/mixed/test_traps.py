@@ -101,4 +101,4 @@ async def test_log_diff_finds_no_divergence_at_our_leader_change(tmp_path: pathl
         quorum.cluster.quorate_launcher = planted.launcher("diff-in-own-form")
         ran = await quorum.cluster.try_quorate(*diff)
         assert ran.exit == DIVERGED
-        assert "LeaderChange" in ran.output
+        assert "LEADER_CHANGE_RECORD v1" in ran.output
