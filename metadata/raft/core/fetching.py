@@ -145,17 +145,7 @@ def on_fetch_response(
         core.fetch_at_ms = now_ms + _RETRY_WITH_LEADERS_ID_MS
         return
     if response.leader.epoch < core.election.epoch or response.error is not ErrorCode.none:
-        pause = core.config.retry_backoff_ms if isinstance(role, Follower) else _RETRY_WITHOUT_LEADER_MS
-        core.fetch_at_ms = now_ms + pause
-        denied = response.error is ErrorCode.not_leader_or_follower and response.leader.leader_id is None
-        if isinstance(role, Follower) and peer.id == role.leader_id and denied:
-            _on_leader_denies(core, role, now_ms)
-            role.reconnecting = (
-                role.reconnecting or not core.is_voter
-            )  # an observer tries another server next
-        elif isinstance(role, Follower) and response.leader.leader_id == role.leader_id:
-            role.reconnecting = False  # another replica reports it as leader: it may respond again
-            addresses.on_advertised(core, core.leader_key(role), response.leader.endpoint)
+        _on_fetch_error(core, peer, response, now_ms)
         return
     if not isinstance(role, Follower) or request.offset != core.log.end.offset:
         return
@@ -185,6 +175,20 @@ def on_fetch_response(
             core.request_size.on_complete(sum(len(batch.data) for batch in response.batches))
         replication.append(core, response.batches)
         _follow_high_watermark(core, response.high_watermark)
+
+
+def _on_fetch_error(core: CoreState, peer: Peer, response: FetchResponse, now_ms: int) -> None:
+    """Backs off after an error or a stale response, and notes what it says about the leader."""
+    role = core.role
+    pause = core.config.retry_backoff_ms if isinstance(role, Follower) else _RETRY_WITHOUT_LEADER_MS
+    core.fetch_at_ms = now_ms + pause
+    denied = response.error is ErrorCode.not_leader_or_follower and response.leader.leader_id is None
+    if isinstance(role, Follower) and peer.id == role.leader_id and denied:
+        _on_leader_denies(core, role, now_ms)
+        role.reconnecting = role.reconnecting or not core.is_voter  # an observer tries another server next
+    elif isinstance(role, Follower) and response.leader.leader_id == role.leader_id:
+        role.reconnecting = False  # another replica reports it as leader: it may respond again
+        addresses.on_advertised(core, core.leader_key(role), response.leader.endpoint)
 
 
 def _has_leaders_id(core: CoreState, response: FetchResponse) -> bool:
