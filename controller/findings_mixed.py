@@ -91,6 +91,16 @@ def recovered_quorum() -> MixedFinding:
     )
 
 
+def denied_voters(node_id: int, who: str) -> MixedFinding:
+    return MixedFinding(
+        "denies-voters",
+        Severity.NO_VOTE,
+        f"Controller {node_id} denies the requests of {who}.",
+        why="it can neither vote nor lead, so the quorum survives one failure less than it seems to",
+        remedy="give it the super.users of Kafka's controllers, and restart it",
+    )
+
+
 def unreadable_log(problem: str) -> MixedFinding:
     return MixedFinding(
         "unreadable-record",

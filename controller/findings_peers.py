@@ -21,6 +21,7 @@ from quorate.controller.compared_settings import (
     settings_request,
 )
 from quorate.controller.config import ControllerConfig
+from quorate.controller.denied_voters import DeniedVoters
 from quorate.controller.findings import Finding
 from quorate.controller.findings_mixed import (
     MixedFinding,
@@ -77,6 +78,7 @@ class MixedQuorumWatch:
         self._config = config
         self._machine = machine
         self._is_recovered = is_recovered
+        self.denied = DeniedVoters(config, machine)
         self._answers: dict[_Peer, _Answer] = {}
         self._retry_at: dict[_Peer, float] = {}
         self._findings: list[MixedFinding] | None = None
@@ -146,13 +148,14 @@ class MixedQuorumWatch:
 
     def _judge(self) -> list[MixedFinding] | None:
         kafkas = [answer for answer in self._answers.values() if answer.is_kafka]
-        if not kafkas and not self._is_static() and self._machine.node.replay_problem is None:
+        denials = list(self.denied.findings())
+        if not (kafkas or denials or self._is_static()) and self._machine.node.replay_problem is None:
             return None
         compared = settings_findings(
             self._settings, [one.settings for one in kafkas if one.settings is not None]
         )
         visible = [finding for finding in compared if finding.severity is not Severity.UNKNOWN]
-        return worst_first([*(self._replayed_findings() or ()), *visible])
+        return worst_first([*(self._replayed_findings() or ()), *denials, *visible])
 
     def _replayed_findings(self) -> list[MixedFinding] | None:
         """Returns what the log says against a mixed quorum; None until it has been replayed."""

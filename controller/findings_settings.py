@@ -138,9 +138,18 @@ def _difference(node_id: int, pair: _Pair) -> MixedFinding:
     why = _WHY.get(
         pair.key, "the leader decides by its own value, so the result would change with an election"
     )
+    if pair.key == SUPER_USERS and _lacks_super_user(pair):
+        return MixedFinding("super-users", Severity.NO_VOTE, what, why=why, remedy=_MAKE_EQUAL)
     if pair.key == TOKEN_SECRET:
         return MixedFinding("token-secret", Severity.NO_VOTE, what, why=why, remedy=_MAKE_EQUAL)
     return MixedFinding("setting-differs", Severity.WARNING, what, why=why, remedy=_MAKE_EQUAL)
+
+
+def _lacks_super_user(pair: _Pair) -> bool:
+    """Tells whether Kafka's list names a principal that Quorate's does not. It may be that of a node."""
+    if pair.quorate is None or pair.kafka is None:
+        return pair.quorate == ""
+    return bool(set(pair.kafka.split(";")) - {"", *pair.quorate.split(";")})
 
 
 def _shown(key: str, value: str | None) -> str:

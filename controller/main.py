@@ -165,6 +165,7 @@ async def _run(
         findings=lambda: [*watch.findings(), *mixed.status_findings()],
         observed=mixed.observed,
         audit=audit.trail,
+        denied=mixed.denied,
     )
     listeners = _listeners(config, certificates, server, machine)
     async with trio.open_nursery() as nursery:

@@ -16,6 +16,7 @@ import attrs
 
 from quorate.controller.audit.trail import AuditTrail
 from quorate.controller.config import ControllerConfig
+from quorate.controller.denied_voters import DeniedVoters
 from quorate.controller.engine.requests import PendingRequest, timeout_ms
 from quorate.controller.findings import Finding
 from quorate.controller.handlers.table import HANDLERS
@@ -100,12 +101,14 @@ class ControllerServer:
         findings: Callable[[], Sequence[Finding]] = tuple,
         observed: Callable[[], dict[str, str]] = dict,
         audit: AuditTrail | None = None,
+        denied: DeniedVoters | None = None,
     ) -> None:
         """`migration_requests`: handles requests for the migration from ZooKeeper; None: it is disabled here."""
         self._machine = machine
         self._findings = findings
         self._observed_elsewhere = observed
         self._audit = audit
+        self._denied = denied or DeniedVoters(config, machine)
         self._node = node
         self._kafka = kafka
         self._older_readers = older_readers
@@ -117,6 +120,7 @@ class ControllerServer:
             at_controller=True,
             former_grants=config.former_spelling_grants,
             hook=load_hook(config),
+            on_denied=self._denied.on_denied,
         )
         self._migration_requests = migration_requests
         self._quorum = QuorumService(node, lambda: self._shared_ids().values())
@@ -163,6 +167,8 @@ class ControllerServer:
             # A leader of either kind adds no voter that lacks this feature. As a voter this node would exit.
             supported = tuple(one for one in response.supported_features if one.name != KRAFT_VERSION)
             response = attrs.evolve(response, supported_features=supported)
+        if any(self._denied.findings()):
+            response = attrs.evolve(response, denies_voters=True)
         return self._raft.with_identity(response)
 
     def handle(self, call: Call) -> None:

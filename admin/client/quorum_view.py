@@ -251,6 +251,10 @@ def with_identity(
         )
     if versions.replica_id != voter.id:
         return attrs.evolve(voter, no_vote=f"{process} is node {versions.replica_id}")
+    if directory == voter.directory_id and versions.denies_voters:
+        return attrs.evolve(
+            voter, no_vote="it denies the requests of Kafka's voters; correct its super.users"
+        )
     if directory in (voter.directory_id, ZERO_UUID):
         return voter
     # If its own log lets it vote, that log is a newer one or another quorum's, and may still elect a leader.

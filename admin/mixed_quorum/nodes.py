@@ -39,6 +39,8 @@ class AskedNode:
     """The report of Quorate's controller; earlier releases have none."""
     error: str | None = None
     """Why it has not described its settings."""
+    is_denied: bool = False
+    """That reason is a denial of this client."""
 
     @property
     def kind(self) -> Kind | None:
@@ -92,7 +94,10 @@ def _asked(
         return attrs.evolve(node, error="it described nothing")
     result = configs.results[0]
     if result.error_code is not ErrorCode.none:
-        return attrs.evolve(node, error=f"DescribeConfigs returned {result.error_code.name.upper()}")
+        error = f"DescribeConfigs returned {result.error_code.name.upper()}"
+        return attrs.evolve(
+            node, error=error, is_denied=result.error_code is ErrorCode.cluster_authorization_failed
+        )
     if node.kind is Kind.KAFKA:
         return attrs.evolve(node, texts=described_texts(result))
     reports = [config.value for config in result.configs if config.name == OBSERVED_REPORT and config.value]

@@ -16,7 +16,7 @@ from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused, TimedOut
 from quorate.admin.mixed_quorum.nodes import AskedNode, ask_nodes, ask_voters, place_findings, unasked
 from quorate.controller.compared_settings import ComparedSettings
-from quorate.controller.findings_mixed import MixedFinding, Severity, worst_first
+from quorate.controller.findings_mixed import MixedFinding, Severity, denied_voters, worst_first
 from quorate.controller.findings_settings import settings_findings
 from quorate.metadata.ids import ReplicaKey, uuid_to_text
 from quorate.metadata.network.addresses import Address
@@ -156,7 +156,19 @@ def _not_caught_up(survey: _Survey) -> str | None:
     return None
 
 
+def _denials(survey: _Survey) -> Iterator[MixedFinding]:
+    """Yields the signs that the new controller admits other principals than Kafka's controllers do."""
+    joining = survey.joining
+    if joining.kind is not Kind.QUORATE or joining.versions is None:
+        return
+    if joining.versions.denies_voters:
+        yield denied_voters(joining.node_id, "Kafka's voters")
+    elif joining.is_denied and any(kafka.texts is not None for kafka in survey.of_kind(Kind.KAFKA)):
+        yield denied_voters(joining.node_id, "this client, which Kafka's controllers admit")
+
+
 def _findings(survey: _Survey) -> Iterator[MixedFinding]:
+    yield from _denials(survey)
     if survey.joining.kind is Kind.KAFKA:
         kafkas, quorates = [survey.joining], survey.of_kind(Kind.QUORATE)
     else:

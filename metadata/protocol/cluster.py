@@ -75,6 +75,8 @@ class ApiVersionsResponse:
     """Random, for each start of its process."""
     log_began_ms: int = own_tag(10_004, "int64", default=-1)
     """The age of its log (`ElectionState.log_began_ms`)."""
+    denies_voters: bool = own_tag(10_005, "bool", default=False)
+    """It denies the requests of Kafka's voters. It says so here, because it may deny its operator's requests too."""
 
     @property
     def is_from_kafkas_controller(self) -> bool:

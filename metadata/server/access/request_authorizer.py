@@ -60,12 +60,15 @@ class RequestAuthorizer:
         at_controller: bool,
         former_grants: bool = False,
         hook: AuthorizerHook | None = None,
+        on_denied: Callable[[Call], None] = lambda _: None,
     ) -> None:
         """`image`: returns the image with the current ACLs; None before the metadata is loaded.
 
         `former_grants`: whether a principal has the rights of its former spelling too.
+        `on_denied` gets each call that lacks its operation on the cluster.
         """
         self._hook = hook
+        self._on_denied = on_denied
         self._former_grants = former_grants
         self._authorizer = authorizer
         self._image = image
@@ -110,6 +113,7 @@ class RequestAuthorizer:
                 return False
         if operation is None or self.permits(call)(operation, Resource.CLUSTER, CLUSTER_NAME):
             return True
+        self._on_denied(call)
         call.reject(
             ErrorCode.cluster_authorization_failed,
             f"{APIS[call.api_key].name} needs {operation.name} on the cluster, which {call.principal} does not have.",

@@ -15,6 +15,7 @@ from quorate.metadata.raft.core.voters import voter_entry
 from quorate.metadata.records.control import KRaftVersionRecord, VotersRecord
 from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch, read_batch
 from tests.controller.recorded_kafka import CLUSTER_ID, LEADER_ID, RecordedKafka
+from tests.ports import free_port
 
 NOW_MS = 1_000_000
 LEADERS_DIRECTORY = uuid.UUID(int=1070)
@@ -54,11 +55,18 @@ class DescribedKafka(RecordedKafka):
         self.denies_configs = False
         self.batches.append(self._voters_batch())
 
-    def _voters_batch(self):
-        """The recorded log has static voters. This batch upgrades it, and makes the leader its only voter."""
+    def log_voter(self, node_id, directory_id):
+        """Adds a stopped voter to the log."""
+        endpoints = (Endpoint("C0", "127.0.0.1", free_port()),)
+        self.batches.append(
+            self._voters_batch(voter_entry(ReplicaKey(NodeId(node_id), directory_id), endpoints, (0, 1)))
+        )
+
+    def _voters_batch(self, *others):
+        """The recorded log has static voters. This batch upgrades it, and makes the leader a voter."""
         key = ReplicaKey(NodeId(LEADER_ID), LEADERS_DIRECTORY)
         voter = voter_entry(key, (Endpoint("C0", "127.0.0.1", self.port),), (0, 1))
-        records = (KRaftVersionRecord(k_raft_version=1), VotersRecord(voters=(voter,)))
+        records = (KRaftVersionRecord(k_raft_version=1), VotersRecord(voters=(voter, *others)))
         batch = KafkaBatch(
             base_offset=self.end.offset,
             epoch=self.end.epoch,

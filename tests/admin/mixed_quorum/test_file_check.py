@@ -69,7 +69,7 @@ async def test_hidden_settings_are_asked_for_and_compared_by_the_file_without_be
 
     assert (blind_code, codes(blind)) == (0, [("hidden-settings", "unknown")])
     assert blind["findings"][0]["what"].endswith("delegation.token.secret.key, super.users.")
-    assert (code, codes(document)) == (10, [("token-secret", "no-vote"), ("setting-differs", "warning")])
+    assert (code, codes(document)) == (10, [("token-secret", "no-vote"), ("super-users", "no-vote")])
     assert SECRET not in str(document)
 
 

@@ -8,10 +8,17 @@ import uuid
 import trio
 
 from quorate.admin.client.node_client import API_VERSIONS, RequestOptions, call_node
+from quorate.admin.client.quorum_health import Replica
+from quorate.admin.client.quorum_view import with_identity
+from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.protocol import raft
+from quorate.metadata.protocol.table import encode_request
+from quorate.metadata.raft.core.messages import BeginQuorumEpochRequest
+from quorate.metadata.raft.messages_codec import request_to_wire
+from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.admin.mixed_quorum.described_kafka import DescribedKafka, json_beside, replica, run_beside
 from tests.admin.standby_directories import until_fetched
-from tests.controller.recorded_kafka import standby_of
+from tests.controller.recorded_kafka import CLUSTER_ID, standby_of
 from tests.ports import free_port
 
 FORMER_DIRECTORY = uuid.UUID(int=1001)
@@ -134,3 +141,43 @@ async def test_a_refusal_fails_the_readiness_and_the_status_of_a_running_control
     assert ran.code == 10
     assert "KIND" in ran.out
     assert "The listener C0 uses PLAINTEXT" in ran.err
+
+
+async def announce_leader(address, directory_id):
+    """Sends BeginQuorumEpoch for the voter with this directory, as Kafka's leader does: without Quorate's handshake."""
+    voter = ReplicaKey(NodeId(5), directory_id)
+    request = request_to_wire(
+        BeginQuorumEpochRequest(epoch=1, leader_id=70, voter=voter, endpoints=()), CLUSTER_ID
+    )
+    async with await trio.open_tcp_stream(address.host, address.port) as stream:
+        await stream.send_all(encode_request(request, 1, 1, "raft-client-70"))
+        await stream.receive_some()
+    return await call_node(address, API_VERSIONS, RequestOptions(timeout_ms=WITHIN_S * 1000))
+
+
+async def test_a_controller_that_denies_kafkas_voters_says_so_and_gets_no_vote(run, tmp_path):
+    kafka = DescribedKafka(authorizer_class_name=STANDARD_AUTHORIZER, super_users="User:ANONYMOUS")
+    kafka.log_voter(5, FORMER_DIRECTORY)
+    port = free_port()
+    settings = {
+        "authorizer_class_name": STANDARD_AUTHORIZER,
+        "super_users": "User:anonymous",
+        "quorate_metrics_listener": f"127.0.0.1:{port}",
+    }
+    async with replacement(kafka, tmp_path, **settings) as (address, _):
+        await page_with(port, "/readyz", "[+]metadata ok")
+        before = await run_beside(run, *REPLACE, kafka.address)
+        after_a_stranger = await announce_leader(address, uuid.UUID(int=7))
+        after_the_leader = await announce_leader(address, FORMER_DIRECTORY)
+        after = await run_beside(run, *REPLACE, kafka.address)
+        await page_with(port, "/readyz", "kafka ok")
+        await page_with(port, "/metrics", 'mixed_quorum_findings{effect="no-vote"} 1')
+
+    assert (before.code, after.code, kafka.changes) == (1, 1, [])
+    assert "Controller 5 denies the requests of this client, which Kafka's controllers admit" in before.err
+    assert "Controller 5 denies the requests of Kafka's voters" in after.err
+    assert not after_a_stranger.denies_voters
+    voter = Replica(
+        id=5, role="voter", address=str(address), directory_id=after_the_leader.replica_directory_id
+    )
+    assert "correct its super.users" in with_identity(voter, after_the_leader, None).no_vote
