@@ -61,7 +61,8 @@ async def wait_for_observer(
             break
         (node,) = await ask_nodes(session, {node_id: address})
         if not any(one.involves_kafka for one in (node, *await ask_voters(session, report))):
-            break
+            # The successor of Kafka's last voter may have fetched and registered since the report was made.
+            return await describe_voters(session)
         former = report.voters.get(node_id)
         if former is not None and _is_running(node, former, report):
             break
