@@ -140,6 +140,8 @@ def _difference(node_id: int, pair: _Pair) -> MixedFinding:
     )
     if pair.key == SUPER_USERS and _lacks_super_user(pair):
         return MixedFinding("super-users", Severity.NO_VOTE, what, why=why, remedy=_MAKE_EQUAL)
+    if pair.key == ALLOW_EVERYONE and pair.quorate == "true":
+        return MixedFinding("authorizer", Severity.NO_VOTE, what, why=why, remedy=_MAKE_EQUAL)
     if pair.key == TOKEN_SECRET:
         return MixedFinding("token-secret", Severity.NO_VOTE, what, why=why, remedy=_MAKE_EQUAL)
     return MixedFinding("setting-differs", Severity.WARNING, what, why=why, remedy=_MAKE_EQUAL)

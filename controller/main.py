@@ -141,12 +141,10 @@ async def _run(
     report_started: Callable[[Running], None],
 ) -> None:
     rng = random.Random()
-    active = _active(config, directory.meta.cluster_id, rng, policies)
-    machine = ControllerMachine(active, wall_ms=wall_ms, audit=audit.trail)
+    machine = ControllerMachine(_active(config, directory, rng, policies), wall_ms=wall_ms, audit=audit.trail)
     identity = StandbyIdentity(config, machine)
     parts = _node_parts(config, certificates, directory, bound, machine, identity, rng)
     migration = _migration(config, certificates, zookeeper, directory, machine, rng)
-    active.step(BootstrapRead(cast(tuple[AnyDataRecord, ...], directory.bootstrap)), now_ms())
     scheduler = ReadScheduler()
     guard = RecoveryGuard(directory.meta.recovery_id)
     kafka = _kafka_broker_service(config, parts, machine, guard)
@@ -268,9 +266,14 @@ def _node_parts(
 
 
 def _active(
-    config: ControllerConfig, cluster_id: str, rng: random.Random, policies: Policies
+    config: ControllerConfig, directory: OpenDirectory, rng: random.Random, policies: Policies
 ) -> ActiveController:
-    return ActiveController(config=config, cluster_id=cluster_id, rng=rng, policies=policies, has_worker=True)
+    cluster_id = directory.meta.cluster_id
+    active = ActiveController(
+        config=config, cluster_id=cluster_id, rng=rng, policies=policies, has_worker=True
+    )
+    active.step(BootstrapRead(cast(tuple[AnyDataRecord, ...], directory.bootstrap)), now_ms())
+    return active
 
 
 def _listeners(

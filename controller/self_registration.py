@@ -43,6 +43,8 @@ async def keep_registered(
         if _is_registered(machine.image, registration):
             pause = _FIRST_PAUSE_S
             await trio.sleep(_POLL_INTERVAL_S)
+        elif not machine.node.is_voter and machine.caught_up_image is None:
+            await trio.sleep(_FIRST_PAUSE_S)  # only the replayed log shows whether a voter is Kafka's
         elif not machine.node.is_voter and _has_voter_of_kafka(machine):
             await trio.sleep(_POLL_INTERVAL_S)
         elif await _register(

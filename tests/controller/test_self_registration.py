@@ -66,7 +66,18 @@ async def test_a_standby_does_not_register_beside_a_voter_of_kafka(
     node = SimpleNamespace(leader=LeaderAndEpoch(1), is_voter=is_voter, voters=voters)
     with trio.move_on_after(10):
         await self_registration.keep_registered(
-            SimpleNamespace(node=node, image=image), None, random.Random(0)
+            SimpleNamespace(node=node, image=image, caught_up_image=image), None, random.Random(0)
         )
 
     assert register.called is registers
+
+
+async def test_a_standby_does_not_register_before_it_knows_the_voters(autojump_clock, monkeypatch) -> None:
+    monkeypatch.setattr(self_registration, "_register", register := mock.AsyncMock(return_value=True))
+    voters = SimpleNamespace(last=SimpleNamespace(ids=()))
+    node = SimpleNamespace(leader=LeaderAndEpoch(1), is_voter=False, voters=voters)
+    machine = SimpleNamespace(node=node, image=MetadataImage.EMPTY, caught_up_image=None)
+    with trio.move_on_after(10):
+        await self_registration.keep_registered(machine, None, random.Random(0))
+
+    assert not register.called

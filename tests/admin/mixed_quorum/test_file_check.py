@@ -131,3 +131,13 @@ def test_a_java_authorizer_stays_in_the_written_file_which_is_then_refused(run, 
     assert ran.code == 10
     assert "Refused: The controller would not start: authorizer.class.name" in ran.out
     assert "authorizer.class.name=org.example.Authorizer" in path.read_text()
+
+
+async def test_a_controller_that_alone_allows_everyone_gets_no_vote(run, tmp_path):
+    kafka = DescribedKafka(authorizer_class_name=STANDARD_AUTHORIZER, super_users="User:a")
+    path = own_file(tmp_path, kafka, allow_everyone_if_no_acl_found="true")
+    source = kafka.saved(tmp_path / "kafka.properties")
+    async with kafka.serving():
+        code, document = await json_beside(run, *CHECK, path, "--kafka-config", source)
+
+    assert (code, codes(document)) == (10, [("authorizer", "no-vote")])
