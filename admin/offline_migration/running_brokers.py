@@ -49,6 +49,8 @@ class BrokerFindings:
 async def with_broker_findings(session: Session, view: QuorumView) -> QuorumView:
     """Asks only brokers that fetch from this quorum: the copy of a cluster has the original's registrations."""
     observers = {one.id for one in view.replicas if one.role == "observer" and one.id is not None}
+    # An observer with a voter's id is that controller's former or next directory.
+    observers -= {one.id for one in view.voters}
     if view.is_ensemble or not observers:
         return view
     found = await check_brokers(session, observers)
@@ -117,7 +119,9 @@ async def _ask(session: Session, ids: Collection[int]) -> _Answers:
     except _NO_ANSWER:
         cluster = None
     if cluster is None or cluster.error_code is not ErrorCode.none:
-        return dict.fromkeys(sorted(ids), "its address is unknown; name a broker with --bootstrap")
+        return dict.fromkeys(
+            sorted(ids), "its address is unknown, or it is a standby; name a broker with --bootstrap"
+        )
     brokers = [one for one in cluster.brokers if one.broker_id in ids]
     answers: _Answers = {one.broker_id: "it is fenced" for one in brokers if one.is_fenced}
     running = [one for one in brokers if not one.is_fenced]

@@ -39,7 +39,7 @@ app = lazy_group(
         ),
         Entry(
             "downgrade",
-            "Rewrites snapshots for an earlier release.",
+            "Rewrites a directory for an earlier release.",
             "storage.downgrade:downgrade_storage",
         ),
         Entry("random-uuid", "Generates a random UUID.", "storage.ids:random_id"),

@@ -161,6 +161,6 @@ async def test_a_controllers_second_registration_goes_to_another_address(names, 
     )
     leader = LeaderAndEpoch(Epoch(1), NodeId(2), ENDPOINT)
 
-    results = [await self_registration._register(leader, REGISTRATION, None) for _ in range(2)]
+    results = [await self_registration._register(leader, REGISTRATION, None, is_voter=True) for _ in range(2)]
 
     assert results == [False, True]
