@@ -34,6 +34,7 @@ class FakeBackend(ReplicaQueries):
         self.active_epoch: Epoch | None = None
         self.is_stalled = False
         self.replay_problem = None
+        self.node = self
         self.flush_overdue_ms: int | None = None
         self.image = MetadataImage.EMPTY
         self.caught_up_image: MetadataImage | None = self.image
