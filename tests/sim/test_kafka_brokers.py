@@ -83,5 +83,5 @@ def test_the_strict_broker_detects_two_leaders_in_one_epoch(monkeypatch: pytest.
             return leader
         return attrs.evolve(leader, leader_id=NodeId(leader.leader_id % 3 + 1 + leader.epoch % 2))
 
-    monkeypatch.setattr("quorate.metadata.server.kafka_brokers.fetch._reachable", wrong)
+    monkeypatch.setattr(LeaderAndEpoch, "for_kafka", wrong)
     assert is_noticed("is told of leader")

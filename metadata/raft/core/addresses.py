@@ -230,8 +230,9 @@ def look_for_itself(core: CoreState, now_ms: int) -> None:
     """Tests whether this replica is reached at its logged or its new address, before it may become leader."""
     if len(core.voters) < 2 or not core.is_voter:
         return
-    if _logged(core) is None:
-        names = ", ".join(one.name for one in core.voters.voters[core.id].endpoints)
+    entry = core.voters.voters.get(core.id)
+    if entry is not None and _logged(core) is None:
+        names = ", ".join(one.name for one in entry.endpoints)
         core.warn_once(
             f"may not find the other voters: controller.listener.names begins with {core.config.listener}, and in the "
             f"log this voter has the listeners {names}. All voters must use the same name"
