@@ -31,7 +31,7 @@ MOST_PODS: Final = 5
 WITHIN_S: Final = 180
 
 
-def wait_for_site(condition: Callable[[], object]) -> None:
+def wait_for_site(condition: Callable[[], object], within_s: float = WITHIN_S) -> None:
     """Waits for a condition that asks servers. One that cannot be reached may still be starting."""
     last_error = None
 
@@ -43,7 +43,7 @@ def wait_for_site(condition: Callable[[], object]) -> None:
             last_error = error
             return False
 
-    wait_until(holds, lambda: f"the last error was {last_error!r}", within_s=WITHIN_S, every_s=0.1)
+    wait_until(holds, lambda: f"the last error was {last_error!r}", within_s=within_s, every_s=0.1)
 
 
 class Site:

@@ -71,7 +71,8 @@ class Terminal:
         return self._screen.read_bytes()[self._start :].decode(errors="replace")
 
     def _wait(self, condition: Callable[[], object]) -> None:
-        wait_for_site(lambda: condition() or self._shell.poll() is not None)
+        # One command may be a whole demo, which starts a dozen processes on a busy machine.
+        wait_for_site(lambda: condition() or self._shell.poll() is not None, within_s=3 * WITHIN_S)
         assert condition(), self.output
 
     def _close(self) -> None:
