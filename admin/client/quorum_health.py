@@ -157,10 +157,10 @@ class QuorumView:
         for one in self.replicas:
             role = "controller" if one.role == "asked" else one.role
             name = f"{role} {one.id}" if one.id is not None else f"{one.address}"
-            if one.error is not None:
-                found.append(f"{name} does not respond: {one.error}")
-            elif one.no_vote is not None:
+            if one.no_vote is not None:  # this comes first, because it may be why the node does not respond
                 found.append(f"{name} has no vote: {one.no_vote}")
+            elif one.error is not None:
+                found.append(f"{name} does not respond: {one.error}")
             elif one.role == "voter" and one.caught_up_ms_ago is None and not one.leaderless:
                 found.append(f"{name} has not caught up since this leader was elected")
             elif one.role == "voter" and (one.caught_up_ms_ago or 0) > LAGGING_MS:

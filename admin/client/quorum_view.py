@@ -68,6 +68,7 @@ from quorate.metadata.server.reported_quorums import (
 NO_REPLICA: Final = ReplicaKey(NodeId(-1))
 """The key of readers that are not replicas."""
 _PER_NODE_MS: Final = 3_000
+_DENIES_VOTERS: Final = "it denies the requests of Kafka's voters; correct its super.users"
 IDENTITY_REQUEST: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
 """A request that every node responds to in any state, except Kafka's controllers."""
 
@@ -252,9 +253,7 @@ def with_identity(
     if versions.replica_id != voter.id:
         return attrs.evolve(voter, no_vote=f"{process} is node {versions.replica_id}")
     if directory == voter.directory_id and versions.denies_voters:
-        return attrs.evolve(
-            voter, no_vote="it denies the requests of Kafka's voters; correct its super.users"
-        )
+        return attrs.evolve(voter, no_vote=_DENIES_VOTERS)
     if directory in (voter.directory_id, ZERO_UUID):
         return voter
     # If its own log lets it vote, that log is a newer one or another quorum's, and may still elect a leader.
@@ -377,7 +376,12 @@ async def _leaderless(session: Session) -> QuorumView:
     responses |= of_kafka
     received = [responses[address] for address in requests if failure_text(responses[address]) is None]
     of_voters = {one.address for one, _ in voters}
-    kinds = {str(address): kind_of(responses[address, API_VERSIONS]) for address in session.servers}
+    versions = {str(address): responses[address, API_VERSIONS] for address in session.servers}
+    denying = {
+        address
+        for address, response in versions.items()
+        if isinstance(response, ApiVersionsResponse) and response.denies_voters
+    }
     return QuorumView(
         cluster_id=received[0].cluster_id if received else None,
         leader_id=None,
@@ -396,7 +400,8 @@ async def _leaderless(session: Session) -> QuorumView:
                     id=controllers.get(address),
                     role="asked",
                     address=address,
-                    kind=kinds.get(address),
+                    kind=kind_of(versions.get(address)),
+                    no_vote=_DENIES_VOTERS if address in denying else None,
                     leaderless=True,
                     error=failure_text(responses[address]),
                 )

@@ -7,7 +7,7 @@ import trio
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
-from tests.e2e.mixed import planted, stand_ins
+from tests.e2e.mixed import manual, planted, stand_ins
 from tests.e2e.mixed.cluster import Cell
 from tests.e2e.mixed.one_voter import OneVoter, one_voter
 from tests.e2e.mixed.stand_ins import StandIns
@@ -47,6 +47,11 @@ async def hold_election_with_wrong_super_users(quorum: OneVoter) -> None:
         await quorum.cluster.until(lambda: denies(quorum), "our voter has loaded the ACLs, and denies")
         await leader.crash()
         await quorum.until_logged("UNKNOWN_SERVER_ERROR")
+        # Without a leader the command waits for half of its timeout, and the last option counts.
+        options = (*manual.reach(quorum.cluster), "--timeout", "20")
+        status = await quorum.cluster.try_quorate("quorum", "status", *options)
+        assert status.exit != 0
+        assert "it denies the requests of Kafka's voters" in status.output
 
 
 async def denies(quorum: OneVoter) -> bool:
