@@ -19,6 +19,7 @@ from quorate.metadata.server.config.files import read_as_kafka
 from quorate.metadata.server.config.settings import InvalidSettings, RawSettings, Reader, settings_of
 from quorate.metadata.server.config.unused_keys import check_unused
 
+_PEM_END: Final = "-----END"
 _NAMES: Final = "controller.listener.names"
 _PROTOCOLS: Final = "listener.security.protocol.map"
 _VOTERS: Final = "controller.quorum.voters"
@@ -95,9 +96,17 @@ def read_kafka_file(path: pathlib.Path) -> KafkaFile:
 
     Raises:
         InvalidSettings: it cannot be read.
-        Refused: it is not the file of a controller.
+        Refused: it is not the file of a controller, or has a broken PEM block.
     """
     raw = RawSettings(file=str(path), texts=read_as_kafka(path))
+    if _PEM_END in raw.texts:
+        # Each line of that block has become the name of a key, and the names of dropped keys are printed.
+        raise Refused(
+            "A PEM block in this file is not one value.",
+            where=str(path),
+            why="its lines do not end with a backslash, so Kafka too reads only the first one as the value",
+            remedy="end each line of the block, except the last, with a space and a backslash",
+        )
     file = KafkaFile(
         path=path,
         node_id=-1,

@@ -102,3 +102,12 @@ def test_a_provided_secret_is_compared_by_its_value_and_written_as_its_placehold
 def test_a_file_that_is_not_a_controllers_is_refused(tmp_path, more):
     with pytest.raises(Refused, match="not the file of one of Kafka's controllers"):
         kafka_file(tmp_path, more)
+
+
+def test_a_private_key_that_was_pasted_without_backslashes_is_refused_and_not_shown(tmp_path):
+    lines = ["ssl.keystore.key=-----BEGIN PRIVATE KEY-----", "MIIEvSECRET", "-----END PRIVATE KEY-----\n"]
+    with pytest.raises(Refused, match="PEM block") as refused:
+        kafka_file(tmp_path, "\n".join(lines))
+
+    assert "SECRET" not in repr(vars(refused.value))
+    assert "MIIEvSECRET" in kafka_file(tmp_path, " \\\n".join(lines)).written["ssl.keystore.key"]
