@@ -156,7 +156,11 @@ def _to_kafka(call: Call, response: Response) -> Response:
 
 
 def _from_kafka(call: Call, response: Response) -> Response:
-    """Returns the batches of a response in Kafka's form. Kafka's leader sends observers uncommitted ones too."""
+    """Returns the batches of a response in Kafka's form. Kafka's leader sends observers uncommitted ones too.
+
+    Here only controllers get those. A simulated broker has the Raft code of a lightweight one, which takes all that it
+    has fetched for committed, and which a real mixed quorum therefore refuses.
+    """
     request = call.request
     if not isinstance(request, messages.FetchRequest) or not isinstance(response, messages.FetchResponse):
         return response
@@ -169,7 +173,8 @@ def _from_kafka(call: Call, response: Response) -> Response:
         core.leads and request.epoch == core.election.epoch and not core.voters.contains(request.replica)
     )
     log = call.target.disk.log
-    if continues_log and is_observed and log.start <= request.offset < log.end_offset:
+    has_more = log.start <= request.offset < log.end_offset
+    if continues_log and is_observed and has_more and not call.source.is_broker:
         batches = tuple(log.read(request.offset, log.end_offset, request.max_bytes))
         call.target.marks["observer gets uncommitted records"] += batches[-1].end_offset > (
             core.high_watermark or 0
