@@ -26,6 +26,16 @@ def add_times(parser: argparse.ArgumentParser, *, default: int, what: str) -> No
     parser.add_argument("--times", type=count, default=default, metavar="N", help=f"{what} (%(default)s)")
 
 
+def add_kafkas_controllers(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--kafka", default="4.4.0", metavar="RELEASE", help="Kafka's release (%(default)s)")
+    parser.add_argument(
+        "--kafka-heap",
+        default="4g",
+        metavar="SIZE",
+        help="the heap of each of Kafka's controllers (%(default)s)",
+    )
+
+
 def add_sides(parser: argparse._ActionsContainer, *, peer: str) -> None:
     parser.add_argument(
         "--sides",

@@ -43,6 +43,7 @@ from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.configs import DescribeConfigsRequest
 from quorate.metadata.protocol.own_tags import SOFTWARE_NAME
 from quorate.metadata.server.metrics.families import Sample, gauge
+from quorate.metadata.server.voter_kinds import unmarked_voters
 
 MIXED_FINDINGS: Final = gauge(
     "controller_mixed_quorum_findings",
@@ -92,14 +93,11 @@ class MixedQuorumWatch:
     def observed(self) -> dict[str, str]:
         """Returns the report for the commands that add a voter. A quorum that is not mixed yet needs it too."""
         findings = self._replayed_findings()
-        registered = self._machine.image.cluster.registered_controllers
-        voter_ids = self._machine.node.voters.last.ids
+        unmarked = unmarked_voters(self._machine.image.cluster, self._machine.node.voters.last)
         report = NodeReport(
             settings=self._settings,
             findings=None if findings is None else tuple(findings),
-            unmarked_voters=tuple(
-                id for id in voter_ids if id in registered and not registered[id].is_quorate
-            ),
+            unmarked_voters=tuple(unmarked),
         )
         return {OBSERVED_REPORT: report.text()}
 

@@ -22,6 +22,7 @@ from quorate.metadata.network.connection import CallFailed, ClientSecurity, Conn
 from quorate.metadata.protocol.brokers import ControllerRegistrationRequest
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records import features
+from quorate.metadata.server.voter_kinds import unmarked_voters
 
 _TIMEOUT_MS: Final = 2_000
 _FIRST_PAUSE_S: Final = 0.05
@@ -45,7 +46,7 @@ async def keep_registered(
             await trio.sleep(_POLL_INTERVAL_S)
         elif not machine.node.is_voter and machine.caught_up_image is None:
             await trio.sleep(_FIRST_PAUSE_S)  # only the replayed log shows whether a voter is Kafka's
-        elif not machine.node.is_voter and _has_voter_of_kafka(machine):
+        elif not machine.node.is_voter and unmarked_voters(machine.image.cluster, machine.node.voters.last):
             await trio.sleep(_POLL_INTERVAL_S)
         elif await _register(
             leader := machine.node.leader, registration, security, is_voter=machine.node.is_voter
@@ -59,11 +60,6 @@ async def keep_registered(
                 while machine.node.leader == leader:  # noqa: ASYNC110  only while it is not registered
                     await trio.sleep(_FIRST_PAUSE_S)
             pause = min(_LONGEST_PAUSE_S, pause * 2) if machine.node.leader == leader else _FIRST_PAUSE_S
-
-
-def _has_voter_of_kafka(machine: ControllerMachine) -> bool:
-    registered = machine.image.cluster.controllers
-    return any(one in registered and not registered[one].is_quorate for one in machine.node.voters.last.ids)
 
 
 def _is_registered(image: MetadataImage, registration: ControllerRegistrationRequest) -> bool:

@@ -61,6 +61,7 @@ from quorate.metadata.raft.log.layout import BOOTSTRAP
 from quorate.metadata.records import Voter
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.records.features import LIGHTWEIGHT
+from quorate.metadata.server.voter_kinds import unmarked_voters
 from quorate.metadata.zookeeper.state import ServerState
 
 _PROBE_TIMEOUT_MS: Final = 2_000
@@ -439,15 +440,7 @@ def _compare(
         other=other,
         divergence=divergence,
         topics=topic_changes(image, replaced),
-        is_kafkas_quorum=other.is_kafka and bool(kafkas_voters(replaced, found.info.voters)),
-    )
-
-
-def kafkas_voters(image: MetadataImage, voters: VoterSet) -> list[NodeId]:
-    """Returns the voters that have registered without Quorate's mark. A static quorum's log names no voters."""
-    registered = image.cluster.registered_controllers.values()
-    return sorted(
-        one.id for one in registered if not one.is_quorate and (one.id in voters.ids or len(voters) == 0)
+        is_kafkas_quorum=other.is_kafka and bool(unmarked_voters(replaced.cluster, found.info.voters)),
     )
 
 

@@ -8,7 +8,14 @@ from benchmarks.controllers.clusters import MIXED, PARTITIONS_PER_TOPIC, UNIFORM
 from benchmarks.controllers.phases import MIN_BROKERS, PHASES
 from benchmarks.controllers.quorums import Kafka, Quorate, Side
 from benchmarks.controllers.rounds import Plan
-from benchmarks.options import InvalidOptions, add_sides, add_times, count, side_commands
+from benchmarks.options import (
+    InvalidOptions,
+    add_kafkas_controllers,
+    add_sides,
+    add_times,
+    count,
+    side_commands,
+)
 from quorate.admin.clusters.kafka_distribution import from_maven
 
 _WARM_UP_PARTITIONS: Final = 10_000
@@ -40,13 +47,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--set", nargs="+", default=[], metavar="KEY=VALUE", help="settings of the controllers of all sides"
     )
-    parser.add_argument("--kafka", default="4.4.0", metavar="RELEASE", help="Kafka's release (%(default)s)")
-    parser.add_argument(
-        "--kafka-heap",
-        default="4g",
-        metavar="SIZE",
-        help="the heap of each of Kafka's controllers (%(default)s)",
-    )
+    add_kafkas_controllers(parser)
 
 
 def plan(arguments: argparse.Namespace) -> Plan:

@@ -10,7 +10,7 @@ from benchmarks import machine
 from benchmarks.controllers.clusters import PARTITIONS_PER_TOPIC
 from benchmarks.controllers.quorums import Kafka
 from benchmarks.mixed import catching_up, commits
-from benchmarks.options import InvalidOptions, add_times, count
+from benchmarks.options import InvalidOptions, add_kafkas_controllers, add_times, count
 from quorate.admin.clusters.kafka_distribution import from_maven
 
 CATCH_UP: Final = "catch-up"
@@ -31,13 +31,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--set", nargs="+", default=[], metavar="KEY=VALUE", help="settings of the controllers of both kinds"
     )
-    parser.add_argument("--kafka", default="4.4.0", metavar="RELEASE", help="Kafka's release (%(default)s)")
-    parser.add_argument(
-        "--kafka-heap",
-        default="4g",
-        metavar="SIZE",
-        help="the heap of each of Kafka's controllers (%(default)s)",
-    )
+    add_kafkas_controllers(parser)
 
 
 async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[str, Any]:

@@ -62,6 +62,17 @@ def voter_kinds(
     return kinds | dict.fromkeys(fetchers.joining, VoterKind.KAFKA)
 
 
+def unmarked_voters(cluster: ClusterImage, voters: VoterSet) -> list[NodeId]:
+    """Returns the voters that have registered without Quorate's mark. That is all that a follower or a log can tell.
+
+    A static quorum's log names no voters, so there every such controller counts.
+    """
+    unmarked = [node.id for node in cluster.registered_controllers.values() if not node.is_quorate]
+    if len(voters) == 0:
+        return sorted(unmarked)
+    return sorted(node_id for node_id in unmarked if node_id in voters.ids)
+
+
 def is_mixed(kinds: Mapping[NodeId, VoterKind]) -> bool:
     """Tells whether the next leader may be Kafka's. An unknown voter counts, because caution only costs speed."""
     return any(kind is not VoterKind.QUORATE for kind in kinds.values())

@@ -14,7 +14,9 @@ from quorate.metadata.ids import Endpoint
 from quorate.metadata.image.cluster import ClusterImage, ControllerRegistration
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.metadata.raft.core.voters import NO_VOTERS
 from quorate.metadata.records.features import SNAPSHOT_FORMAT
+from tests.paper.rig import CoreRig
 
 
 async def test_a_new_leader_ends_the_backoff_and_starts_it_again(autojump_clock, monkeypatch) -> None:
@@ -62,7 +64,7 @@ async def test_a_standby_does_not_register_beside_a_voter_of_kafka(
         id=2, incarnation_id=None, zk_migration_ready=False, listeners=(), features=Map(voters_features)
     )
     image = attrs.evolve(MetadataImage.EMPTY, cluster=ClusterImage(Map(), Map({2: voter})))
-    voters = SimpleNamespace(last=SimpleNamespace(ids=(2,)))
+    voters = CoreRig().core.log.voters
     node = SimpleNamespace(leader=LeaderAndEpoch(1), is_voter=is_voter, voters=voters)
     with trio.move_on_after(10):
         await self_registration.keep_registered(
@@ -74,7 +76,7 @@ async def test_a_standby_does_not_register_beside_a_voter_of_kafka(
 
 async def test_a_standby_does_not_register_before_it_knows_the_voters(autojump_clock, monkeypatch) -> None:
     monkeypatch.setattr(self_registration, "_register", register := mock.AsyncMock(return_value=True))
-    voters = SimpleNamespace(last=SimpleNamespace(ids=()))
+    voters = NO_VOTERS
     node = SimpleNamespace(leader=LeaderAndEpoch(1), is_voter=False, voters=voters)
     machine = SimpleNamespace(node=node, image=MetadataImage.EMPTY, caught_up_image=None)
     with trio.move_on_after(10):

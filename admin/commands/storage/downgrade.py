@@ -25,7 +25,6 @@ from quorate.admin.directories.offline_log import (
 )
 from quorate.admin.directories.unwrapping import Wrapped, find_wrapped, unwrap_log, unwrapped_snapshot
 from quorate.admin.errors import Refused, WrongUsage
-from quorate.admin.recovery.recover import kafkas_voters
 from quorate.admin.text.wording import plural
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.packed import RECORDS_FORMAT
@@ -35,6 +34,7 @@ from quorate.metadata.raft.log.identity import DirectoryLock
 from quorate.metadata.raft.log.snapshot_files import FileSnapshotWriter, SnapshotReader
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.server.snapshot_formats import in_format_1, stored_format
+from quorate.metadata.server.voter_kinds import unmarked_voters
 
 
 @offline_command
@@ -150,7 +150,7 @@ def _log_lines(wrapped: Wrapped) -> list[str]:
 
 
 def _mixed_warnings(directory: pathlib.Path, voters: VoterSet) -> list[str]:
-    kafkas = kafkas_voters(LogFiles.at(directory).image(), voters)
+    kafkas = unmarked_voters(LogFiles.at(directory).image().cluster, voters)
     if not kafkas:
         return []
     warning = (
