@@ -14,6 +14,7 @@ import signal
 import struct
 import sys
 import threading
+import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
@@ -50,6 +51,14 @@ def _is_linux() -> bool:
 def has_display() -> bool:
     """Whether a graphical program can open a window."""
     return not _is_linux() or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY")))
+
+
+def elapsed_s() -> float:
+    """A clock that never goes back, and goes on while the machine is suspended, which `time.monotonic` does not.
+
+    All processes of a machine share it. On macOS it is CLOCK_MONOTONIC, which Python's own clock does not use.
+    """
+    return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
 # --- files

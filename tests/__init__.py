@@ -13,6 +13,7 @@ PACKAGES: Final = (
     "ensemble",
     "zookeeper_mode",
     "lab",
+    "library",
     "admin",
     "testing",
 )

@@ -45,10 +45,11 @@ from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes.clients import Kept
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
-from quorate.metadata.zookeeper.leader_election import Candidacy, Leading
 from quorate.metadata.zookeeper.live_tree import read_tree
+from quorate.metadata.zookeeper.lock_queue import Place
 from quorate.metadata.zookeeper.znodes import ErrorCode as ZooKeeperCode
 from quorate.metadata.zookeeper.znodes import MultiFailed, Op, SessionState, ZooKeeperError
+from quorate.zookeeper_mode.candidacy import Candidacy
 from quorate.zookeeper_mode.claim import Taken, claim_controller, resign
 from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
 from quorate.zookeeper_mode.controller_server import ZooKeeperControllerServer
@@ -60,8 +61,6 @@ from quorate.zookeeper_mode.writes import KnownZnodes, Unwritable, check_new_top
 _Plan = list[list[Op]]
 """The multis of a turn."""
 
-CANDIDATES: Final = "/quorate/candidates"
-"""Brokers queue here for controller election; Kafka's have no queue and race for `/controller`."""
 POLL_S: Final = 5.0
 """Interval for checking `/controller` again, should a watch be missed."""
 FIRST_PAUSE_S: Final = 0.1
@@ -138,7 +137,7 @@ class ZooKeeperController:
         """Times the metadata was loaded: once per claim, and after writes by other clients."""
         self._active: _Active | None = None
         self._candidacy_scope = trio.CancelScope()
-        self._leading: Leading | None = None
+        self._leading: Place | None = None
         self._leading_changed = trio.Event()
         self._taken_why = ""
         self._leading_scope = trio.CancelScope()
@@ -191,10 +190,8 @@ class ZooKeeperController:
                 task_status.started()
                 with self._candidacy_scope:
                     async with trio.open_nursery() as inner:
-                        name = str(self._config.node_id).encode()
-                        candidacy = Candidacy(
-                            self._zookeeper, CANDIDATES, self._leadership_changed, data=name
-                        )
+                        name = str(self._config.node_id)
+                        candidacy = Candidacy(self._zookeeper, self._leadership_changed, name)
                         inner.start_soon(keep_running, "standing for election", candidacy.run)
                         inner.start_soon(self._lead_when_first)
                 nursery.cancel_scope.cancel()
@@ -233,7 +230,7 @@ class ZooKeeperController:
 
     # ---- election ----------------------------------------------------------------------------------------
 
-    def _leadership_changed(self, leading: Leading | None) -> None:
+    def _leadership_changed(self, leading: Place | None) -> None:
         self._leading = leading
         self._leading_changed.set()
         if leading is None:

@@ -1,6 +1,6 @@
 """ZooKeeper's recipe for leader election, and a store that fences old leaders (pure).
 
-`metadata.zookeeper.leader_election` follows the same recipe with trio tasks, which cannot run in simulated time.
+`metadata.zookeeper.lock_queue` follows the same recipe with trio tasks, which cannot run in simulated time.
 """
 
 from collections import deque

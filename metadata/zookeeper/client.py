@@ -6,6 +6,7 @@ once, and the caller decides. kazoo reconnects, and opens a new session after an
 """
 
 import contextlib
+import enum
 import logging
 import math
 import socket
@@ -87,14 +88,23 @@ _logger = logging.getLogger("kazoo.client")
 _logger.addHandler(logging.NullHandler())  # silent unless logging is configured
 
 
+class Cause(enum.Enum):
+    """Why no session was established."""
+
+    SILENCE = enum.auto()
+    LOGIN = enum.auto()
+    SETTINGS = enum.auto()
+
+
 class CannotConnect(Exception):
     """No session was established: what, why, what to do."""
 
-    def __init__(self, what: str, *, why: str, remedy: str) -> None:
+    def __init__(self, what: str, *, why: str, remedy: str, cause: Cause) -> None:
         super().__init__(f"{what}\n  why: {why}\n  what to do: {remedy}")
         self.what: Final = what
         self.why: Final = why
         self.remedy: Final = remedy
+        self.cause: Final = cause
 
 
 @contextlib.asynccontextmanager
@@ -235,6 +245,19 @@ class _Client(KazooClient):  # type: ignore[misc]
         return pending
 
 
+@attrs.frozen
+class _Watch:
+    """Those of one watcher are equal, so kazoo keeps one for a path, however often it is set."""
+
+    watcher: Watcher
+    run_in_loop: Callable[[Callable[[], None]], None]
+
+    def __call__(self, event: Any) -> None:
+        kind = _EVENTS.get(event.type)
+        if kind is not None:  # NONE: the connection is lost, and with it the watch
+            self.run_in_loop(partial(self.watcher, WatchEvent(kind, event.path)))
+
+
 def _flags(ephemeral: bool, sequential: bool) -> int:
     return int(ephemeral) + 2 * int(sequential)
 
@@ -277,6 +300,7 @@ class KazooZooKeeper:
                 f"No ZooKeeper session at {self._settings.hosts}.",
                 why="SASL is configured, and the package pure-sasl is not installed",
                 remedy="install it: pip install pure-sasl",
+                cause=Cause.SETTINGS,
             )
         if self._settings.tls:
             await self._check_stores()
@@ -291,6 +315,7 @@ class KazooZooKeeper:
                 [f"no response within {self._settings.connect_timeout_ms} ms", *self._client.servers.problems]
             ),
             remedy="check the addresses, that the servers run, and whether they require TLS or authentication",
+            cause=Cause.SILENCE,
         )
 
     async def _check_stores(self) -> None:
@@ -301,6 +326,7 @@ class KazooZooKeeper:
                 f"No ZooKeeper session at {self._settings.hosts}. {error.what}.",
                 why=error.why,
                 remedy=error.remedy,
+                cause=Cause.SETTINGS,
             ) from None
 
     async def _authenticated(self, *, confirm: bool = False) -> None:
@@ -315,6 +341,7 @@ class KazooZooKeeper:
                     f"No ZooKeeper session at {self._settings.hosts}.",
                     why="authentication failed",
                     remedy="check user, password and mechanism",
+                    cause=Cause.LOGIN,
                 )
             if self._state is SessionState.CONNECTED:
                 if self._settings.sasl is None and not confirm:
@@ -389,6 +416,11 @@ class KazooZooKeeper:
     def granted_timeout_ms(self) -> int:
         """The server may grant less than was requested. It is known after the first response."""
         return self._client.granted_timeout_ms
+
+    @property
+    def has_failed_login(self) -> bool:
+        """Whether a server has refused the login. The client then connects no more."""
+        return self._auth_failed
 
     @property
     def state(self) -> SessionState:
@@ -564,16 +596,8 @@ class KazooZooKeeper:
                 found.append(None)
         return found
 
-    def _watcher(self, watch: Watcher | None) -> Callable[[Any], None] | None:
-        if watch is None:
-            return None
-
-        def fired(event: Any) -> None:
-            kind = _EVENTS.get(event.type)
-            if kind is not None:  # NONE: the connection is lost, and with it the watch
-                self._run_in_loop(partial(watch, WatchEvent(kind, event.path)))
-
-        return fired
+    def _watcher(self, watch: Watcher | None) -> "_Watch | None":
+        return None if watch is None else _Watch(watch, self._run_in_loop)
 
     def _on_kazoo_state(self, state: Any) -> None:
         """Runs in kazoo's connection thread; uses the same queue as responses."""

@@ -9,9 +9,10 @@ from typing import Final
 
 import trio
 
-from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.addresses import Address, parse_server
 from quorate.metadata.network.lookups import addresses_of_all, is_ip_address
 
+_DEFAULT_PORT: Final = 2181
 _PATIENCE_MS: Final = 500
 """A name that takes longer is left to kazoo's next round through the servers."""
 
@@ -43,3 +44,18 @@ class ServerAddresses:
             f"{name.host}: {answer.problem}" for name, answer in answers.items() if not answer.found
         ]
         return [(name.host, one.host, one.port) for name, answer in answers.items() for one in answer.found]
+
+
+def why_invalid_hosts(hosts: str) -> str | None:
+    """Returns None if the text has the form HOST:PORT,…/CHROOT."""
+    servers, slash, chroot = hosts.partition("/")
+    for text in servers.split(","):
+        try:
+            server = parse_server(text if ":" in text else f"{text}:{_DEFAULT_PORT}")
+        except ValueError as error:
+            return str(error)
+        if "[" in text and ":" not in server.host:
+            return f"{text} has {server.host} in brackets, which is not an IPv6 address"
+    if slash and (not chroot or chroot.endswith("/") or "//" in chroot):
+        return "the chroot must be a path such as /kafka"
+    return None

@@ -15,6 +15,7 @@ _PACKAGES: Final = {
     "controller",
     "ensemble",
     "lab",
+    "library",
     "metadata",
     "testing",
     "zookeeper_mode",

@@ -26,7 +26,7 @@ from typing import Final, NoReturn
 from quorate.metadata import system
 
 DEADLINES: Final = struct.Struct("dd")
-"""For SIGTERM and for SIGKILL, in the seconds of `time.monotonic`."""
+"""For SIGTERM and for SIGKILL, in the seconds of `system.elapsed_s`."""
 STARTED: Final = b"started"
 EXITED: Final = b"exited"
 """The command has ended by itself."""
@@ -48,6 +48,8 @@ NOT_FOUND: Final = 127
 SHELL: Final = "/bin/sh"
 _SIGNALLED: Final = 128
 """A shell adds it to the number of the signal that has ended a process."""
+_LOOK_EVERY_S: Final = 0.1
+"""Timers stand still while the machine is suspended, so the deadline's clock is read this often."""
 _POLL_S: Final = 0.02
 _FINISH_S: Final = 1.0
 """For what outlives a command that has exited: the reader of `exec > >(gzip > log)` still has input then."""
@@ -110,14 +112,14 @@ class Descendants:
     def end(self, sigkill_at: float, is_held: Callable[[], bool]) -> None:
         self.send(signal.SIGTERM, signal.SIGCONT)
         while self.reap() or self.find():
-            if time.monotonic() + _POLL_S >= sigkill_at:
+            if system.elapsed_s() + _POLL_S >= sigkill_at:
                 self.kill(is_held)
                 return
             time.sleep(_POLL_S)
 
     def kill(self, is_held: Callable[[], bool]) -> None:
         """Until none is left. One that survives, as another user's does, is waited for while the lock `is_held`."""
-        began, has_warned = time.monotonic(), False
+        began, has_warned = system.elapsed_s(), False
         self.send(signal.SIGKILL)
         while True:
             has_children, left = self.reap(), []
@@ -126,7 +128,7 @@ class Descendants:
                 left.append(one.pid)
             if not left and not has_children:
                 return
-            spent_s = time.monotonic() - began
+            spent_s = system.elapsed_s() - began
             if spent_s >= _KILL_PATIENCE_S:
                 if not has_warned:
                     has_warned = True
@@ -169,7 +171,8 @@ class _Holder:
 
     def wait(self) -> bool:
         """Until something happens. Returns whether the command may still run."""
-        return self.has_lock(within_s=max(0.0, self.sigterm_at - time.monotonic()))
+        remaining_s = max(0.0, self.sigterm_at - system.elapsed_s())
+        return self.has_lock(within_s=min(remaining_s, _LOOK_EVERY_S))
 
     def has_lock(self, within_s: float = 0.0) -> bool:
         for key, _ in self._selector.select(within_s):
@@ -177,7 +180,7 @@ class _Holder:
                 os.read(key.fd, 4096)
             else:
                 self.read()
-        return not self._is_gone and time.monotonic() < self.sigterm_at
+        return not self._is_gone and system.elapsed_s() < self.sigterm_at
 
 
 def guard(connection: socket.socket) -> int:
@@ -207,7 +210,7 @@ def guard(connection: socket.socket) -> int:
     grace_s = holder.sigkill_at - holder.sigterm_at
     has_exited = descendants.code is not None and descendants.code < _SIGNALLED
     cuts_short = has_exited and not _all_finish(descendants, holder, min(grace_s, _FINISH_S))
-    descendants.end(min(holder.sigkill_at, time.monotonic() + grace_s), holder.has_lock)
+    descendants.end(min(holder.sigkill_at, system.elapsed_s() + grace_s), holder.has_lock)
     if cuts_short:
         _say(
             "warning: the command has left processes behind, and they were ended; `wait` for them in the command"
@@ -218,9 +221,9 @@ def guard(connection: socket.socket) -> int:
 
 def _all_finish(descendants: Descendants, holder: _Holder, within_s: float) -> bool:
     """Whether they end by themselves in that time, and while the lock is held."""
-    until = time.monotonic() + within_s
+    until = system.elapsed_s() + within_s
     while descendants.reap() or descendants.find():
-        if time.monotonic() >= until or not holder.has_lock(_POLL_S):
+        if system.elapsed_s() >= until or not holder.has_lock(_POLL_S):
             return False
     return True
 

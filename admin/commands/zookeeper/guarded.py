@@ -7,7 +7,6 @@ import contextlib
 import os
 import signal
 import sys
-import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from functools import partial
 
@@ -80,7 +79,7 @@ class Guarded:
         if guard.DONE in self._told:
             self._descendants.command = None
             return code
-        await run_blocking(partial(self._descendants.kill, lambda: time.monotonic() < self._allowed_until))
+        await run_blocking(partial(self._descendants.kill, lambda: system.elapsed_s() < self._allowed_until))
         how = f"got signal {-code}" if code < 0 else f"exited with {code}"
         raise Refused("The command was killed.", why=f"the process that guards it {how}")
 

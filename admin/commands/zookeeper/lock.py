@@ -1,19 +1,17 @@
 """`quorate zookeeper lock`: runs a command while it holds a lock.
 
-The holder checks its znode again and again (`lock_check`). If a check that was sent at time S succeeds, the session
-lives until S + 2T/3, where T is its timeout (`ensemble.leases`). The command must be gone by then:
+The holder proves again and again that it has the lock (`library.coordination.claim`). If a check that was sent at time
+S succeeds, the session lives until S + 2T/3, where T is its timeout (`ensemble.leases`). The command must be gone by
+then:
 
     S ──────── T/2 ────────▶ SIGTERM ── T/6 ──▶ SIGKILL
 
-`guard` sends these signals, from a process of its own. A check is sent every T/12. If it waits T/8 longer than the one
-before, the holder moves to another member, which leaves more than T/4 for the move.
+`guard` sends these signals, from a process of its own.
 """
 
 import math
 import os
 import signal
-import socket
-import time
 from collections.abc import AsyncIterator, Sequence
 from typing import Annotated, Final
 
@@ -27,21 +25,23 @@ from quorate.admin.cli.zookeeper_option import ZooKeeperOption
 from quorate.admin.commands.zookeeper import guard
 from quorate.admin.commands.zookeeper.group_signals import GroupSignals, group_signals
 from quorate.admin.commands.zookeeper.guarded import Guarded, guarded
-from quorate.admin.commands.zookeeper.lock_check import LockCheck, SessionReplaced
-from quorate.admin.commands.zookeeper.lock_queue import Contender, Held
 from quorate.admin.commands.zookeeper.tree import ConnectTimeoutOption, ensemble_settings
 from quorate.admin.errors import Refused, TimedOut, WrongUsage
+from quorate.library.coordination.claim import Claim
+from quorate.library.coordination.coordinator import default_name
+from quorate.library.coordination.lock_check import PlaceGone
+from quorate.library.coordination.session import Session
 from quorate.metadata.network.background import background_tasks
-from quorate.metadata.zookeeper.client import KazooZooKeeper, connected
+from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
+from quorate.metadata.zookeeper.lock_queue import Place
 from quorate.metadata.zookeeper.paths import why_invalid
-from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState, ZooKeeperError
 
 TOKEN: Final = "QUORATE_FENCING_TOKEN"
 ZNODE: Final = "QUORATE_LOCK_ZNODE"
-_CHECK_SHARE, _SILENCE_SHARE, _SIGTERM_SHARE, _SIGKILL_SHARE = 1 / 12, 1 / 8, 1 / 2, 2 / 3
-"""Of the session's timeout."""
-_RETRY_S: Final = 0.02
+_SIGTERM_SHARE: Final = 1 / 2
+_SIGKILL_SHARE: Final = 2 / 3
+"""Both are shares of the session timeout."""
 _NO_CHECK: Final = (
     "no check of the lock succeeded for half of the session timeout: "
     "the ensemble was silent, or this job was stopped"
@@ -99,7 +99,7 @@ def lock(
     settings = ensemble_settings(zookeeper, command_config, timeout)
     if session_timeout is not None:
         settings = attrs.evolve(settings, session_timeout_ms=round(session_timeout * 1000))
-    identifier = f"{socket.gethostname()}:{os.getpid()}" if identifier is None else identifier
+    identifier = default_name() if identifier is None else identifier
     wait_s = math.inf if wait is None else wait
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # as flock does: if it is ignored, exit codes are lost
     run = _LockedRun(settings, path, command, identifier, wait_s, conflict_exit_code)
@@ -145,16 +145,18 @@ class _LockedRun:
     async def _run_in_session(self, group: GroupSignals) -> int:
         with self._waiting:
             async with connected(self.settings) as zookeeper:
+                session = Session(zookeeper, self.settings.connect_timeout_ms / 1000)
+                claim = Claim(session, self.path, self.identifier)
                 try:
-                    held = await self._acquire(zookeeper)
+                    place = await self._acquire(claim)
                 except _HeldByAnother:
                     if self.conflict_code is None:
                         raise
                     return self.conflict_code
                 try:
-                    return await self._hold(zookeeper, held, group)
+                    return await self._hold(session, claim, place, group)
                 finally:
-                    await self._release(zookeeper)
+                    await session.prepare_closing()
         return 128 + self._signal
 
     async def _forward(self, signals: AsyncIterator[int], group: GroupSignals) -> None:
@@ -165,26 +167,20 @@ class _LockedRun:
             else:
                 await self._running.forward(number, group_has_it=await group.claim(number))
 
-    async def _acquire(self, zookeeper: KazooZooKeeper) -> Held:
-        contender = Contender(zookeeper, self.path, self.identifier)
-        patience_s = self.settings.connect_timeout_ms / 1000
-        held = await contender.acquire(
-            deadline=trio.current_time() + self.wait_s,
-            patience_s=patience_s,
-            silence_s=min(_SILENCE_SHARE * zookeeper.granted_timeout_ms / 1000, patience_s / 3),
-        )
-        if held is not None:
-            return held
+    async def _acquire(self, claim: Claim) -> Place:
+        place = await claim.become_first(trio.current_time() + self.wait_s)
+        if place is not None:
+            return place
         what = f"The lock {self.path} was not free within {self.wait_s:g} s."
-        if contender.behind is None:
+        if claim.behind is None:
             raise TimedOut(what, why="the ensemble did not respond")
-        raise _HeldByAnother(what, why=f"{contender.behind} holds it")
+        raise _HeldByAnother(what, why=f"{claim.behind} holds it")
 
-    async def _hold(self, zookeeper: KazooZooKeeper, held: Held, group: GroupSignals) -> int:
-        variables = {TOKEN: str(held.token), ZNODE: held.znode}
-        mark = held.znode.rpartition("/")[2]
+    async def _hold(self, session: Session, claim: Claim, place: Place, group: GroupSignals) -> int:
+        variables = {TOKEN: str(place.token), ZNODE: place.znode}
+        mark = place.znode.rpartition("/")[2]
         async with guarded(self.command, variables, mark) as command, background_tasks() as tasks:
-            tasks.start_soon(self._keep_checking, zookeeper, held, command)
+            tasks.start_soon(self._keep_checking, session, claim, place, command)
             await command.until_over()
             self._handled_sigints = await group.count(signal.SIGINT)
             code = await command.until_all_are_gone()
@@ -196,57 +192,23 @@ class _LockedRun:
             )
         return code
 
-    async def _keep_checking(self, zookeeper: KazooZooKeeper, held: Held, command: Guarded) -> None:
-        """The first check that succeeds starts the command."""
-        check = LockCheck(zookeeper, held.znode)
-        began, took_s = time.monotonic(), 0.0
-        while self._why_lost is None:
-            sent, timeout_s = time.monotonic(), zookeeper.granted_timeout_ms / 1000
-            is_confirmed = await self._check(check, held, _SILENCE_SHARE * timeout_s + took_s)
-            if is_confirmed:
-                took_s, timeout_s = time.monotonic() - sent, zookeeper.granted_timeout_ms / 1000
+    async def _keep_checking(self, session: Session, claim: Claim, place: Place, command: Guarded) -> None:
+        """The first proof starts the command. It must come within a session timeout."""
+        try:
+            with trio.move_on_after(session.timeout_s) as starting:
+                proof = await claim.first_proof(place)
+                starting.deadline = math.inf
                 await trio.lowlevel.checkpoint_if_cancelled()  # a signal may have ended the wait
                 self._running = command
-                await command.allow(sent + _SIGTERM_SHARE * timeout_s, sent + _SIGKILL_SHARE * timeout_s)
-                await trio.sleep(max(0, sent + _CHECK_SHARE * timeout_s - time.monotonic()))
-            elif self._running is None and time.monotonic() > began + timeout_s:
-                break
-            else:
-                took_s = max(
-                    took_s, min(time.monotonic() - sent, _SILENCE_SHARE * timeout_s)
-                )  # all may be slow
-                await trio.sleep(_RETRY_S)
+                while True:
+                    timeout_s = session.timeout_s
+                    await command.allow(
+                        proof + _SIGTERM_SHARE * timeout_s, proof + _SIGKILL_SHARE * timeout_s
+                    )
+                    proof = await claim.next_proof(place)
+        except PlaceGone as gone:
+            self._why_lost = str(gone)
         await command.end()
-
-    async def _check(self, check: LockCheck, held: Held, silence_s: float) -> bool:
-        try:
-            await check.run(silence_s)
-        except SessionReplaced:
-            held.session_lost.set()
-        except ZooKeeperError as error:
-            if error.code is ErrorCode.NO_NODE:
-                self._why_lost = f"{held.znode} is gone: it was deleted, or the session has expired"
-            elif not error.outcome_unknown:
-                self._why_lost = f"the check of its znode failed: {error}"
-            return False
-        if held.session_lost.is_set():
-            self._why_lost = f"the session that created {held.znode} has expired"
-            return False
-        return True
-
-    async def _release(self, zookeeper: KazooZooKeeper) -> None:
-        """Closing the session releases the lock, but only at a server that responds. Else the next one waits."""
-        timeout_s = zookeeper.granted_timeout_ms / 1000
-        with trio.move_on_after(_SIGTERM_SHARE * timeout_s):
-            while True:
-                try:
-                    with zookeeper.leaving_silent_server(_SILENCE_SHARE * timeout_s):
-                        await zookeeper.exists(self.path)
-                except ZooKeeperError as error:
-                    if error.outcome_unknown and zookeeper.state is not SessionState.LOST:
-                        await trio.sleep(_RETRY_S)
-                        continue
-                return
 
 
 def _has_terminal() -> bool:

@@ -20,7 +20,7 @@ from quorate.metadata.zookeeper import messages, multi_read
 from quorate.metadata.zookeeper.acls import Acl
 from quorate.metadata.zookeeper.client import CannotConnect, _Handler, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.leader_election import Candidacy, Leading
+from quorate.metadata.zookeeper.lock_queue import Place
 from quorate.metadata.zookeeper.tree_loading import Ephemerals, load_tree, read_dump, read_tree
 from quorate.metadata.zookeeper.znodes import (
     Create,
@@ -31,6 +31,7 @@ from quorate.metadata.zookeeper.znodes import (
     WatchEvent,
     ZooKeeperError,
 )
+from quorate.zookeeper_mode.candidacy import CANDIDATES, Candidacy
 from tests import pkcs12_stores, pki
 
 PATIENCE_S: Final = 30.0
@@ -275,10 +276,10 @@ async def test_watch_events_arrive_before_later_responses(tmp_path: pathlib.Path
 
 async def test_second_candidate_leads_when_the_first_session_closes(tmp_path: pathlib.Path) -> None:
     """As on the embedded tree: the second one takes over when the first session ends."""
-    told: dict[str, list[Leading | None]] = {"a": [], "b": []}
+    told: dict[str, list[Place | None]] = {"a": [], "b": []}
     leads = {name: trio.Event() for name in told}
 
-    def tell(name: str, leading: Leading | None) -> None:
+    def tell(name: str, leading: Place | None) -> None:
         told[name].append(leading)
         if leading is not None:
             leads[name].set()
@@ -288,10 +289,10 @@ async def test_second_candidate_leads_when_the_first_session_closes(tmp_path: pa
         with trio.fail_after(PATIENCE_S):
             async with connected(port) as second:
                 async with connected(port) as first:
-                    nursery.start_soon(Candidacy(first, "/queue", lambda leading: tell("a", leading)).run)
+                    nursery.start_soon(Candidacy(first, lambda leading: tell("a", leading), "a").run)
                     await leads["a"].wait()
-                    nursery.start_soon(Candidacy(second, "/queue", lambda leading: tell("b", leading)).run)
-                    while len(await second.children("/queue")) < 2:
+                    nursery.start_soon(Candidacy(second, lambda leading: tell("b", leading), "b").run)
+                    while len(await second.children(CANDIDATES)) < 2:
                         await trio.lowlevel.checkpoint()
                     assert told["b"] == []
                 await leads["b"].wait()

@@ -6,7 +6,6 @@ import select
 import signal
 import socket
 import sys
-import time
 import uuid
 
 import pytest
@@ -63,7 +62,7 @@ def guarding(script, folder, variables=(), program=(guard.__file__,)):
 
 
 def allow(connection, *, for_s, grace_s):
-    now = time.monotonic()
+    now = system.elapsed_s()
     connection.sendall(guard.DEADLINES.pack(now + for_s, now + for_s + grace_s))
 
 

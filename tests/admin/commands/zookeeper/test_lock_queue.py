@@ -8,15 +8,11 @@ import signal
 import socket
 import threading
 import types
-from functools import partial
 
 import pytest
-import trio
 
-from quorate.admin.commands.zookeeper.lock_queue import Contender
 from tests.admin.command import quorate
 from tests.admin.commands.zookeeper.locking import DEFAULT_SIGNALS, locking, words
-from tests.metadata.zookeeper.faulty import FaultyServer
 from tests.testing.kazoo_client import WITHIN_S
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
@@ -142,19 +138,3 @@ def test_no_server_does_not_give_the_conflict_exit_code(path):
 
     assert ran.code == 3
     assert "No ZooKeeper session" in ran.err
-
-
-async def test_a_contender_names_no_holder_if_the_server_fell_silent_during_the_wait(autojump_clock):
-    zookeeper = FaultyServer().connect()
-    zookeeper.leaving_silent_server = lambda _: contextlib.nullcontext()
-    zookeeper.ensure_chroot = trio.lowlevel.checkpoint
-    holder, waiter = (Contender(zookeeper, "/lock", name) for name in "ab")
-    assert await holder.acquire(deadline=0, patience_s=1, silence_s=1)
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(partial(waiter.acquire, deadline=10, patience_s=1, silence_s=1))
-        await trio.sleep(5)
-        assert waiter.behind is not None
-        zookeeper.sync = trio.sleep_forever
-
-    assert waiter.behind is None

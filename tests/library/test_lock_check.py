@@ -3,14 +3,13 @@
 import pytest
 from kazoo.protocol.serialization import Exists
 
-from quorate.admin.commands.zookeeper.lock_check import LockCheck
 from quorate.ensemble.leases import grace_ms
+from quorate.library.coordination.lock_check import LockCheck, PlaceGone
 from quorate.metadata.zookeeper import lease_probe
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
+from quorate.metadata.zookeeper.lock_queue import Place
 from tests.ensemble.memory_rig import TIMEOUT_MS, MemoryRig
-from tests.testing.kazoo_client import WITHIN_S
 
 
 def test_a_probe_waits_for_the_leader_although_the_lease_allows_reads():
@@ -32,7 +31,7 @@ def session_at(hosts):
 async def writes_of_a_check(zookeeper) -> int:
     znode = await zookeeper.create("/held-", ephemeral=True, sequential=True)
     before = await zookeeper.set(znode, b"")
-    await LockCheck(zookeeper, znode).run(WITHIN_S)
+    await LockCheck(zookeeper).run(Place(znode, before.czxid, zookeeper.session_id))
     after = await zookeeper.set(znode, b"")
     return after.mzxid - before.mzxid - 1
 
@@ -54,10 +53,14 @@ async def test_a_check_is_a_write_where_the_probe_is_an_ordinary_read(server, mo
 
 
 @pytest.mark.slow
-async def test_a_check_fails_for_a_missing_znode_and_for_that_of_another_session(server, client):
-    client.create("/foreign", ephemeral=True)
+@pytest.mark.parametrize("is_urgent", [False, True])
+async def test_a_check_fails_for_a_missing_znode_and_for_that_of_another_session(
+    server, client, path, is_urgent
+):
+    client.create(path, ephemeral=True, makepath=True)
     async with session_at(server.hosts) as zookeeper:
-        for znode in ("/missing", "/foreign"):
-            with pytest.raises(ZooKeeperError) as raised:
-                await LockCheck(zookeeper, znode).run(WITHIN_S)
-            assert raised.value.code is ErrorCode.NO_NODE
+        check = LockCheck(zookeeper)
+        with pytest.raises(PlaceGone, match="is gone"):
+            await check.run(Place("/missing", 1, zookeeper.session_id), is_urgent=is_urgent)
+        with pytest.raises(PlaceGone, match="has expired"):
+            await check.run(Place(path, 1, client.client_id[0]), is_urgent=is_urgent)

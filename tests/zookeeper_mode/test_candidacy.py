@@ -9,8 +9,9 @@ import trio
 import trio.testing
 
 from quorate.metadata.zookeeper.acls import Acl
-from quorate.metadata.zookeeper.leader_election import Candidacy, Leading
+from quorate.metadata.zookeeper.lock_queue import Place
 from quorate.metadata.zookeeper.znodes import Check, Create, ErrorCode, MultiFailed, SetData, ZooKeeperError
+from quorate.zookeeper_mode.candidacy import Candidacy
 from tests.metadata.zookeeper.faulty import Call, Fault, FaultyServer, FaultyZooKeeper
 
 QUEUE: Final = "/quorate/candidates"
@@ -22,10 +23,9 @@ class Member:
     def __init__(self, name: str, server: FaultyServer) -> None:
         self.name = name
         self.zk: FaultyZooKeeper = server.connect()
-        self.changes: list[Leading | None] = []
+        self.changes: list[Place | None] = []
         self.scope = trio.CancelScope()
-        count = iter(range(100))
-        self.candidacy = Candidacy(self.zk, QUEUE, self.changes.append, nonce=lambda: f"{name}{next(count)}")
+        self.candidacy = Candidacy(self.zk, self.changes.append, name, nonce=name)
 
     async def run(self) -> None:
         with self.scope:
@@ -118,7 +118,7 @@ async def test_candidates_lead_in_turn_after_the_counter_overflows(
 async def test_lowest_candidate_leads_and_the_next_takes_over(rig: ElectionRig) -> None:
     members = a, b, _ = await rig.queue("a", "b", "c")
     assert leaders(members) == ["a"]
-    assert rig.names() == ["a0", "b0", "c0"]
+    assert rig.names() == ["a", "b", "c"]
     first = a.changes[0]
 
     a.scope.cancel()
@@ -128,7 +128,7 @@ async def test_lowest_candidate_leads_and_the_next_takes_over(rig: ElectionRig) 
     b.scope.cancel()
     await quiet()
     assert leaders(members) == ["c"]
-    assert rig.names() == ["c0"]
+    assert rig.names() == ["c"]
 
 
 async def test_tokens_grow_from_leader_to_leader(rig: ElectionRig) -> None:
@@ -175,7 +175,7 @@ async def test_candidate_with_an_expired_session_queues_again_at_the_end(rig: El
 
     assert leaders(members) == ["b"]
     assert a.changes[-1] is None
-    assert rig.names() == ["b0", "c0", "a1"]
+    assert rig.names() == ["b", "c", "a"]
 
 
 async def test_suspended_leader_stops_leading_until_it_reconnects(rig: ElectionRig) -> None:
@@ -225,7 +225,7 @@ async def test_disconnected_leader_is_replaced_after_its_session_expires(rig: El
     a.zk.reconnect()
     await quiet()
     assert leaders(members) == ["b"]
-    assert rig.names() == ["b0", "a1"]
+    assert rig.names() == ["b", "a"]
 
 
 async def test_a_leader_whose_znode_is_removed_leads_no_longer(rig: ElectionRig) -> None:
@@ -236,7 +236,7 @@ async def test_a_leader_whose_znode_is_removed_leads_no_longer(rig: ElectionRig)
     await quiet()
 
     assert leaders(members) == ["b"]
-    assert rig.names() == ["b0", "a0"]
+    assert rig.names() == ["b", "a"]
 
 
 @pytest.mark.parametrize("fault", [Fault.LOSS_BEFORE, Fault.LOSS_AFTER])
@@ -248,7 +248,7 @@ async def test_lost_create_response_leaves_one_candidate_znode(
     (b,) = await rig.queue("b")
     await trio.sleep(1)
 
-    assert rig.names() == ["a0", "b0"]
+    assert rig.names() == ["a", "b"]
     a.scope.cancel()
     await quiet()
     assert b.leads
@@ -261,7 +261,7 @@ async def test_expiry_during_the_create_leaves_no_stale_candidate(
     (a,) = await rig.queue("a")
     await trio.sleep(1)
 
-    assert rig.names() == ["a1"]
+    assert rig.names() == ["a"]
     assert a.leads
 
 
@@ -293,7 +293,7 @@ async def test_candidacy_raises_no_auth_without_permission(rig: ElectionRig) -> 
     zk = rig.server.connect()
 
     with pytest.raises(ZooKeeperError) as rejected:
-        await Candidacy(zk, QUEUE, lambda leading: None).run()
+        await Candidacy(zk, lambda leading: None, "a").run()
     assert rejected.value.code is ErrorCode.NO_AUTH
 
 

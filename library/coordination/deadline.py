@@ -1,0 +1,66 @@
+"""The time until which a holder may use its lock. Any thread may ask (shell)."""
+
+import os
+import threading
+from collections.abc import Callable
+from typing import Final
+
+SHARE: Final = 2 / 5
+"""How long a proof lasts, as a share of the session timeout T.
+
+Quorate's ensemble keeps the session for 2T/3 after a proof (`ensemble.leases`). Apache's leader may not have heard of
+the request: a follower reports its clients every half tick, which is up to T/4. Before that, the client may have been
+idle for T/3. So there the session lasts for 5T/12.
+"""
+_NO_PROOF: Final = (
+    "no check of the lock succeeded in time: the ensemble was silent, or this process was paused"
+)
+
+
+class Deadline:
+    """It moves on with each proof. Once it has passed, or `end` was called, it stays ended."""
+
+    def __init__(self, clock: Callable[[], float], at: float) -> None:
+        self._clock: Final = clock
+        self._at = at
+        self._pid: Final = os.getpid()
+        self._mutex: Final = threading.RLock()  # a signal handler may ask too
+        self._why_ended: str | None = None
+        self._callbacks: list[Callable[[], None]] = []
+
+    def why_ended(self) -> str | None:
+        """Reads the clock. None: the lock may be used now."""
+        if os.getpid() != self._pid:
+            return "it belongs to the parent process, which can release it at any time"
+        if self._clock() >= self._at:
+            self.end(_NO_PROOF)
+        return self._why_ended
+
+    def remaining_s(self) -> float:
+        """Reads the clock. 0: it has ended."""
+        remaining_s = self._at - self._clock()
+        return remaining_s if self.why_ended() is None else 0.0
+
+    def move_to(self, at: float) -> None:
+        """A proof that arrives after the deadline comes too late: the holder may have been told already."""
+        if self.why_ended() is None:
+            self._at = at
+
+    def end(self, why: str) -> None:
+        """Keeps the first reason."""
+        if os.getpid() != self._pid:
+            return  # the mutex may be held by a thread that this process does not have
+        with self._mutex:
+            if self._why_ended is not None:
+                return
+            self._why_ended = why
+        for callback in self._callbacks:
+            callback()
+
+    def on_end(self, callback: Callable[[], None]) -> None:
+        """`callback` is called once, in the thread that notices the end; now, if it has ended."""
+        with self._mutex:
+            if self._why_ended is None:
+                self._callbacks.append(callback)
+                return
+        callback()

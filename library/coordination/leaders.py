@@ -1,0 +1,101 @@
+"""`Leaders`: who leads an election, for those who do not stand in it (shell)."""
+
+from functools import partial
+from typing import Self
+
+import attrs
+import trio
+
+from quorate.library.coordination.holding import Holder, rejections
+from quorate.library.coordination.session import Session
+from quorate.library.errors import Closed, Unreachable, explained
+from quorate.library.loop_thread import Job, LoopThread
+from quorate.metadata.zookeeper.lock_queue import KAZOO, Alarm, queue_at, unless_missing
+
+
+@attrs.frozen
+class Leader:
+    """The first of a queue. It may not know that yet, or may have died less than a session timeout ago."""
+
+    name: str
+    token: int
+
+
+class Leaders:
+    """An iterator, blocking and async. It gives the present `Leader` at once, and then waits for each change.
+
+    None means that there is no candidate. A slow reader skips leaders. It ends when the `Coordinator` is closed.
+    """
+
+    def __init__(self, thread: LoopThread[Holder], path: str) -> None:
+        """Use `Coordinator.leaders`."""
+        thread.require_open()
+        self._thread = thread
+        self._path = path
+        self._has_begun = False
+        self._latest: Leader | None = None
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __aiter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Leader | None:
+        try:
+            return self._given(self._ask().result())
+        except Closed:
+            raise StopIteration from None
+
+    async def __anext__(self) -> Leader | None:
+        try:
+            return self._given(await self._ask().awaited())
+        except Closed:
+            raise StopAsyncIteration from None
+
+    def _ask(self) -> Job[Leader | None]:
+        if self._has_begun:
+            return self._thread.submit(partial(_next_leader, path=self._path, former=self._latest))
+        return self._thread.submit(partial(_present_leader, path=self._path))
+
+    def _given(self, leader: Leader | None) -> Leader | None:
+        self._has_begun = True
+        self._latest = leader
+        return leader
+
+
+async def _present_leader(holder: Holder, path: str) -> Leader | None:
+    session = holder.session
+    with trio.move_on_after(session.patience_s), rejections(path):
+        return await session.retrying(partial(_look, session, path, session.alarms.new()))
+    raise Unreachable(explained(f"The leader of {path} is unknown.", why="the ensemble did not respond"))
+
+
+async def _next_leader(holder: Holder, path: str, former: Leader | None) -> Leader | None:
+    session = holder.session
+    with rejections(path):
+        while True:
+            alarm = session.alarms.new()
+            leader = await session.retrying(partial(_look, session, path, alarm))
+            if leader != former:
+                return leader
+            await alarm.rung.wait()
+
+
+async def _look(session: Session, path: str, alarm: Alarm) -> Leader | None:
+    """Sets a watch that rings `alarm` when the result changes. Candidates that only join or leave wake nobody."""
+    zookeeper = session.zookeeper
+    await zookeeper.sync()  # this server may lag
+    while True:
+        queue = await queue_at(zookeeper, path, KAZOO)
+        with unless_missing():
+            if queue:
+                alarm.paths.add(queue[0])
+                first = await zookeeper.get(queue[0], session.alarms.watcher)
+                return Leader((first.data or b"").decode(errors="replace"), first.stat.czxid)
+            alarm.paths.add(path)
+            if await zookeeper.exists(path, session.alarms.watcher) is None:
+                return None
+            names = await zookeeper.children(path, session.alarms.watcher)
+            if not any(KAZOO.contenders.search(name) for name in names):
+                return None

@@ -1,0 +1,102 @@
+"""`Tenure`: a lock as its holder sees it (shell)."""
+
+import contextlib
+import threading
+from types import TracebackType
+from typing import Final, Self
+
+from quorate.library.coordination.deadline import Deadline
+from quorate.library.coordination.holding import Held
+from quorate.library.coordination.ticket import Ticket
+from quorate.library.errors import explained
+
+_NOT_ENTERED: Final = explained(
+    "A tenure of `async for` is used outside of `async with tenure:`.",
+    why="nothing would cancel the work when the leadership is lost",
+    remedy="begin the body of the loop with `async with tenure:`",
+)
+
+
+class _EndEvent(threading.Event):
+    """Reads the clock itself. After a pause of the process, the holder may run before the thread that sets it."""
+
+    def __init__(self, deadline: Deadline) -> None:
+        super().__init__()
+        self._deadline = deadline
+        deadline.on_end(self.set)
+
+    def is_set(self) -> bool:
+        return self._deadline.why_ended() is not None
+
+    def wait(self, timeout: float | None = None) -> bool:
+        return self.is_set() or super().wait(timeout) or self.is_set()
+
+
+class Tenure:
+    """The time for which a lock is held, or an election is won. It ends once, and never begins again.
+
+    In an election, `with tenure:` and `async with tenure:` end their block when the leadership is lost, without an
+    error, so that the loop queues again. They release the lock at the end of the block.
+    """
+
+    def __init__(self, ticket: Ticket, held: Held, *, needs_block: bool = False) -> None:
+        """Only `Lock` and `Election` make tenures."""
+        self._ticket = ticket
+        self._held = held
+        self._lost = _EndEvent(held.deadline)
+        self._lacks_block = needs_block
+        self._exits = contextlib.ExitStack()
+        self._async_exits = contextlib.AsyncExitStack()
+
+    @property
+    def token(self) -> int:
+        """The fencing token: each later holder of this path has a higher one. It needs 64 bits."""
+        self._require_block()
+        return self._held.place.token
+
+    @property
+    def znode(self) -> str:
+        """The path of the holder's znode."""
+        return self._held.place.znode
+
+    @property
+    def lost(self) -> threading.Event:
+        """It is set when the tenure has ended, for whatever reason. Blocking code waits on it in place of sleeping."""
+        return self._lost
+
+    def check(self) -> None:
+        """Reads the clock and sends nothing, so it is cheap.
+
+        Raises:
+            LockLost: the tenure has ended.
+        """
+        self._require_block()
+        self._ticket.check(self._held)
+
+    def __enter__(self) -> Self:
+        self._exits.enter_context(self._ticket.ignoring_loss())
+        self._exits.enter_context(self._ticket.block(self._held))
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> bool:
+        return bool(self._exits.__exit__(kind, error, traceback))
+
+    async def __aenter__(self) -> Self:
+        self._lacks_block = False
+        self._async_exits.enter_context(self._ticket.ignoring_loss())
+        await self._async_exits.enter_async_context(self._ticket.async_block(self._held))
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> bool:
+        return bool(await self._async_exits.__aexit__(kind, error, traceback))
+
+    def __repr__(self) -> str:
+        return f"<Tenure of {self._ticket.path}, token {self._held.place.token}>"
+
+    def _require_block(self) -> None:
+        if self._lacks_block:
+            raise RuntimeError(_NOT_ENTERED)

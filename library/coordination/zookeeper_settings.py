@@ -1,0 +1,62 @@
+"""The keys of a client of a ZooKeeper ensemble, in `config` and in `--command-config FILE`: Kafka's `zookeeper.` keys.
+
+The file may be a broker's own: all other keys are ignored. An unknown `zookeeper.` key gets a warning,
+unless it asks for security.
+"""
+
+import os
+from collections.abc import Callable, Iterable
+
+import attrs
+
+from quorate.metadata.server.config import providers as config_providers
+from quorate.metadata.server.config.settings import InvalidSettings, Problem, RawSettings, Reader
+from quorate.metadata.server.config.unused_keys import check_unknown
+from quorate.metadata.zookeeper.connect_settings import IGNORED, KEYS, SECRET, SET_ACL, connect_settings
+from quorate.metadata.zookeeper.interface import ConnectSettings
+
+_CONNECTION_TIMEOUT = "zookeeper.connection.timeout.ms"
+_NOT_USED = frozenset({"zookeeper.connect", "zookeeper.metadata.migration.enable"})
+"""Keys that the command line replaces, or that apply only to brokers."""
+_KNOWN = KEYS | IGNORED | _NOT_USED
+_UNSUPPORTED = frozenset(
+    f"zookeeper.ssl.{name}" for name in ("cipher.suites", "crl.enable", "enabled.protocols", "ocsp.enable")
+)
+_PROTECTIVE = frozenset({SET_ACL, *_UNSUPPORTED, *(key for key in KEYS if key.startswith("zookeeper.ssl."))})
+
+
+def zookeeper_settings(
+    hosts: str, given: RawSettings, default_timeout_ms: int, *, warn: Callable[[Iterable[str]], None]
+) -> ConnectSettings:
+    """`default_timeout_ms` applies unless a key says how long to wait for a connection.
+
+    Raises:
+        InvalidSettings: lists all errors.
+    """
+    raw = config_providers.resolved(given, os.environ).cleaned(lambda key: key in KEYS - SECRET)
+    warn(str(one) for one in config_providers.unresolved(raw) if one.key in KEYS)
+    texts = {key: text.value.strip() for key, text in raw.texts.items()}
+    reader = Reader(raw)
+    problems: list[Problem] = []
+
+    def reject(key: str, why: str) -> None:
+        if key == SET_ACL:
+            return  # most commands create nothing, and a broker's own file may have its login elsewhere
+        if any(one.key == key for one in problems):
+            return
+        value = "[hidden]" if key in SECRET and key in texts else texts.get(key)
+        problems.append(Problem(origin=raw.file, key=key, value=value, why=why))
+
+    for key in texts:
+        if key in _UNSUPPORTED and key not in _KNOWN:
+            if texts[key].lower() not in ("", "false"):
+                reject(key, "Quorate does not support this setting of TLS; remove it")
+        elif key.startswith(("zookeeper.", "quorate.zookeeper.")) and key not in _KNOWN:
+            check_unknown(reader, key, _KNOWN | _UNSUPPORTED, _PROTECTIVE, "client of ZooKeeper")
+    found = connect_settings(hosts, texts, reject, reader.warn)
+    if problems or reader.problems:
+        raise InvalidSettings([*reader.problems, *problems])
+    warn(str(one) for one in reader.warnings if one not in raw.warnings)
+    if _CONNECTION_TIMEOUT in texts:
+        return found
+    return attrs.evolve(found, connect_timeout_ms=default_timeout_ms)

@@ -1,0 +1,177 @@
+"""A connection that lives in a thread of its own, on trio (shell).
+
+This is how one implementation serves blocking code, asyncio and trio: each of them submits jobs, and waits in its own
+way. A caller that blocks its event loop therefore delays no heartbeat.
+"""
+
+import contextlib
+import os
+import threading
+from collections.abc import Awaitable, Callable
+from concurrent.futures import Future
+from typing import Any, Final, Generic, TypeVar
+
+import trio
+
+from quorate.library.callers import until_done
+from quorate.library.errors import Closed, explained
+
+T = TypeVar("T")
+Connection = TypeVar("Connection")
+
+
+class Job(Generic[T]):
+    """Work in a `LoopThread`. A caller that is interrupted or cancelled while it waits cancels the job."""
+
+    def __init__(self, future: Future[T], cancel: Callable[[], None]) -> None:
+        self.future: Final = future
+        self.cancel: Final = cancel
+        """Returns at once, and may be called anywhere, even by the garbage collector."""
+
+    def result(self) -> T:
+        """Waits, and blocks the calling thread meanwhile."""
+        try:
+            return self.future.result()
+        except BaseException:
+            self.cancel()
+            raise
+
+    async def awaited(self) -> T:
+        """Waits under asyncio or trio."""
+        try:
+            await until_done(self.future)
+        except BaseException:
+            self.cancel()
+            raise
+        return self.future.result()
+
+
+class LoopThread(Generic[Connection]):
+    """It is opened once. Any thread of the process that opened it may use it."""
+
+    def __init__(
+        self, name: str, connect: Callable[[], contextlib.AbstractAsyncContextManager[Connection]]
+    ) -> None:
+        """`name` is the public class, for errors and for the thread."""
+        self._name = name
+        self._connect = connect
+        self._pid = os.getpid()
+        self._token: trio.lowlevel.TrioToken | None = None
+        self._whole = trio.CancelScope()
+        self._serving: tuple[Connection, trio.Nursery] | None = None
+        """Only the loop's thread uses it."""
+        self._is_stopping = False
+        self._opened: Future[None] = Future()
+        self._closed: Future[None] = Future()
+
+    @property
+    def is_forked(self) -> bool:
+        """Whether this is a child process, which has the memory of its parent but not its threads."""
+        return os.getpid() != self._pid
+
+    def require_open(self) -> None:
+        """Raises: Closed: a job would not run."""
+        is_connected = self._opened.done() and self._opened.exception() is None
+        if not is_connected or self._is_stopping or self.is_forked:
+            raise self._not_open()
+
+    def open(self) -> Job[None]:
+        """Starts the thread. The job ends when the connection is made, or with the error that prevented it."""
+        if self._token is not None:
+            raise RuntimeError(f"A {self._name} can be entered only once. Make a new one.")
+        self._pid = os.getpid()
+        token: Future[trio.lowlevel.TrioToken] = Future()
+        threading.Thread(target=self._run, args=(token,), name=f"quorate {self._name}", daemon=True).start()
+        self._token = token.result()
+        return Job(self._opened, self._stop)
+
+    def submit(self, work: Callable[[Connection], Awaitable[T]]) -> Job[T]:
+        """Runs `work` in a task. If the connection is not open, or is closed meanwhile, the job ends with `Closed`."""
+        future: Future[T] = Future()
+        scope = trio.CancelScope()
+        if not self._call_soon(self._start, work, future, scope):
+            future.set_exception(self._not_open())
+        return Job(future, lambda: self.cancel_soon(scope))
+
+    def close(self) -> Job[None]:
+        """Cancels all jobs. This job ends when the connection is closed."""
+        self._stop()
+        if self.is_forked:
+            nothing: Future[None] = Future()
+            nothing.set_result(None)
+            return Job(nothing, self._stop)
+        return Job(self._closed, self._stop)
+
+    def _stop(self) -> None:
+        self._is_stopping = True
+        self.cancel_soon(self._whole)
+
+    def cancel_soon(self, scope: trio.CancelScope) -> None:
+        """Cancels a scope of the loop's thread. It may be called anywhere, even by the garbage collector."""
+        self._call_soon(scope.cancel)
+
+    def _call_soon(self, function: Callable[..., object], *arguments: object) -> bool:
+        """Returns False if there is no loop that would call it."""
+        if self._token is None or self.is_forked:
+            return False
+        try:
+            self._token.run_sync_soon(function, *arguments)
+        except trio.RunFinishedError:
+            return False
+        return True
+
+    def _not_open(self) -> Closed:
+        if self.is_forked:
+            what = f"This {self._name} belongs to the parent process."
+            return Closed(explained(what, remedy="make a new one after the fork"))
+        what = f"This {self._name} is not open."
+        return Closed(explained(what, remedy="use it inside its `with` or `async with` block"))
+
+    # -- in the loop's thread
+
+    def _run(self, token: Future[trio.lowlevel.TrioToken]) -> None:
+        try:
+            trio.run(self._serve, token)
+        except BaseException as error:  # noqa: BLE001  the first caller that waits gets it
+            _fail_first_pending(error, token, self._opened, self._closed)
+        else:
+            _fail_first_pending(self._not_open(), self._opened)
+        if not self._closed.done():
+            self._closed.set_result(None)
+
+    async def _serve(self, token: Future[trio.lowlevel.TrioToken]) -> None:
+        token.set_result(trio.lowlevel.current_trio_token())
+        with self._whole:
+            async with self._connect() as connection, trio.open_nursery() as nursery:
+                self._serving = (connection, nursery)
+                self._opened.set_result(None)
+                try:
+                    await trio.sleep_forever()
+                finally:
+                    self._serving = None
+
+    def _start(
+        self, work: Callable[[Connection], Awaitable[T]], future: Future[T], scope: trio.CancelScope
+    ) -> None:
+        if self._serving is None:
+            future.set_exception(self._not_open())
+            return
+        connection, nursery = self._serving
+
+        async def run() -> None:
+            try:
+                with scope:
+                    future.set_result(await work(connection))
+            except Exception as error:  # noqa: BLE001  the caller gets it
+                future.set_exception(error)
+            finally:
+                _fail_first_pending(self._not_open(), future)
+
+        nursery.start_soon(run)
+
+
+def _fail_first_pending(error: BaseException, *futures: Future[Any]) -> None:
+    for future in futures:
+        if not future.done():
+            future.set_exception(error)
+            return

@@ -1,0 +1,52 @@
+"""The arguments that all connections of the library take: times, and `config`, which may name a file (shell)."""
+
+import logging
+import os
+import pathlib
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from quorate.library.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from quorate.metadata.server.config.settings import RawSettings
+
+Config: TypeAlias = Mapping[str, str | int | bool | os.PathLike[str]] | str | os.PathLike[str]
+"""The keys of `--command-config`, or the path of such a file."""
+
+log: Final = logging.getLogger("quorate")
+
+
+def raw_settings(config: Config) -> "RawSettings":
+    """Raises: InvalidSettings: the file cannot be read."""
+    # Kafka's definitions of configs take long to import, and most programs pass no config.
+    from quorate.metadata.server.config.files import read
+    from quorate.metadata.server.config.settings import RawSettings
+
+    if isinstance(config, Mapping):
+        return RawSettings.of({key: _text(key, value) for key, value in config.items()}, file="config")
+    return read(pathlib.Path(config))
+
+
+def _text(key: str, value: object) -> str:
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    if isinstance(value, str | int):
+        return str(value)
+    if isinstance(value, os.PathLike):
+        return os.fsdecode(value)
+    raise InvalidArgument(f"config: the value of {key} must be a text, not {type(value).__name__}.")
+
+
+def log_warnings(warnings: Iterable[str]) -> None:
+    """Reports probable mistakes in the settings."""
+    for warning in warnings:
+        log.warning("%s", warning)
+
+
+def check_seconds(name: str, value: object, *, least: float, most: float) -> None:
+    """Raises: InvalidArgument: the argument `name` is not a number in this range."""
+    if not isinstance(value, int | float) or not least <= value <= most:
+        raise InvalidArgument(
+            f"{name} must be a number of seconds from {least:g} to {most:g}, not {value!r}."
+        )

@@ -1,0 +1,208 @@
+"""The queue of a lock or an election, by ZooKeeper's recipe (shell, over `interface.ZooKeeper`).
+
+    PATH/<nonce>__lock__0000000007     is the first
+    PATH/<nonce>__lock__0000000009     watches ...07 and nothing else
+    PATH/<nonce>__lock__0000000012     watches ...09
+
+Each contender has an ephemeral sequential znode. A deleted one wakes only its successor, which looks again: the
+deleted one may have been in the middle of the queue.
+
+Being the first fences nothing, because a paused process may still believe it. `Place.token` rises with each holder,
+so that a resource can reject an outdated one.
+"""
+
+import contextlib
+import re
+import uuid
+import weakref
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+import trio
+
+from quorate.metadata.zookeeper.interface import ZooKeeper
+from quorate.metadata.zookeeper.paths import child_of
+from quorate.metadata.zookeeper.sequence import NUMBER, oldest_first
+from quorate.metadata.zookeeper.tree_loading import ensure_path
+from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState, WatchEvent, ZooKeeperError
+
+
+class Naming(NamedTuple):
+    """How the znodes of one kind of queue are named."""
+
+    mark: str
+    """Stands between a contender's nonce and its number."""
+    contenders: re.Pattern[str]
+    """Finds the children that count. Its only group is `NUMBER`."""
+
+
+KAZOO: Final = Naming("__lock__", re.compile(f"__r?lock__{NUMBER}"))
+"""The names of kazoo's Lock, Election, WriteLock and ReadLock."""
+
+
+class Place(NamedTuple):
+    """A contender's znode."""
+
+    znode: str
+    token: int
+    """Its czxid."""
+    session: int
+    """After a recovery, a restore or an import, the znode outlasts its session, so it alone proves nothing."""
+
+
+class Alarm:
+    """Rings when the session's state changes, and when one of the `paths` does."""
+
+    def __init__(self) -> None:
+        self.paths: set[str] = set()
+        self.rung: Final = trio.Event()
+
+
+class Alarms:
+    """Those of one client. They share one watcher and one listener, because a client cannot remove either: a program
+    that gives up waiting once a second would otherwise leave one behind each time."""
+
+    def __init__(self, zookeeper: ZooKeeper) -> None:
+        self.zookeeper: Final = zookeeper
+        self._alarms: Final[weakref.WeakSet[Alarm]] = weakref.WeakSet()
+        zookeeper.on_state(self._on_state)
+
+    def new(self) -> Alarm:
+        """Call it before the reads whose changes it should tell of."""
+        alarm = Alarm()
+        self._alarms.add(alarm)
+        return alarm
+
+    def watcher(self, event: WatchEvent) -> None:
+        """The watcher for reads of a path that an alarm has."""
+        for alarm in self._alarms:
+            if event.path in alarm.paths:
+                alarm.rung.set()
+
+    def _on_state(self, _state: SessionState) -> None:
+        for alarm in self._alarms:
+            alarm.rung.set()
+
+
+async def queue_at(zookeeper: ZooKeeper, path: str, naming: Naming) -> list[str]:
+    """Returns the paths of the contenders' znodes, the oldest first."""
+    names: list[str] = []
+    with unless_missing():
+        names = await zookeeper.children(path)
+    return [child_of(path, name) for name in await oldest_first(zookeeper, path, names, naming.contenders)]
+
+
+class Contender:
+    """One task uses it. Its methods raise `ZooKeeperError` and retry nothing; after any error or cancellation, calling
+    `look` or `leave` is safe, and removes what the failed call has left behind."""
+
+    def __init__(
+        self, alarms: Alarms, path: str, data: bytes | None, naming: Naming = KAZOO, nonce: str | None = None
+    ) -> None:
+        """`nonce` is unique. It finds the own znode if the response to its creation was lost."""
+        self._alarms: Final = alarms
+        self._zookeeper: Final = alarms.zookeeper
+        self._path: Final = path
+        self._data: Final = data
+        self._naming: Final = naming
+        self._prefix: Final = child_of(path, (nonce or uuid.uuid4().hex) + naming.mark)
+        self._may_have_stray = False
+        """Whether it may have a znode that is not its `place`."""
+        self.place: Place | None = None
+        self.alarm = Alarm()
+        """Rings when the result of the latest `look` may be outdated."""
+        self.behind: str | None = None
+        """The first znode of the queue, if the latest `look` has found another contender there."""
+
+    async def look(self) -> Place | None:
+        """Joins the queue unless it is in it. Returns its place if it is the first; otherwise wait for `alarm`."""
+        self.behind = None
+        while True:
+            self.alarm = self._alarms.new()
+            place = await self._place_in_this_session()
+            queue = await queue_at(self._zookeeper, self._path, self._naming)
+            own = [znode for znode in queue if znode.startswith(self._prefix)]
+            if own != [place.znode]:  # its znode was deleted, or a create that it gave up has arrived late
+                self._forget_place()
+            elif queue[0] == place.znode:
+                return place
+            elif await self._watch(queue[queue.index(place.znode) - 1]):
+                self.behind = queue[0]
+                return None
+
+    async def watch_place(self) -> bool:
+        """Lets `alarm` ring at the deletion of its own znode too. Returns False if that is gone already."""
+        return self.place is not None and await self._watch(self.place.znode)
+
+    async def leave(self) -> None:
+        """Deletes its znode."""
+        if self.place is not None:
+            with unless_missing():
+                await self._zookeeper.delete(self.place.znode)
+            self.place = None
+        await self._delete_strays()
+
+    async def _watch(self, znode: str) -> bool:
+        """Returns False if it is missing. `exists` would then leave a watch that never fires."""
+        self.alarm.paths.add(znode)
+        with unless_missing():
+            await self._zookeeper.get(znode, self._alarms.watcher)
+            return True
+        return False
+
+    async def _place_in_this_session(self) -> Place:
+        while self.place is None or self.place.session != current_session(self._zookeeper):
+            self._forget_place()
+            await self._delete_strays()
+            self.place = await self._join()
+        return self.place
+
+    def _forget_place(self) -> None:
+        if self.place is not None:
+            self.place = None
+            self._may_have_stray = True
+
+    async def _join(self) -> Place | None:
+        """Returns None if it should try again."""
+        current_session(self._zookeeper)  # without a connection nothing is sent, so no stray can result
+        self._may_have_stray = True
+        try:
+            znode = await self._zookeeper.create(self._prefix, self._data, ephemeral=True, sequential=True)
+        except ZooKeeperError as error:
+            self._may_have_stray = error.outcome_unknown
+            if error.code is not ErrorCode.NO_NODE:
+                raise
+            with unless_missing():  # a container is deleted when it is empty
+                await ensure_path(self._zookeeper, self._path)
+            return None
+        stat = await self._zookeeper.exists(znode)
+        self._may_have_stray = False
+        return None if stat is None else Place(znode, stat.czxid, stat.ephemeral_owner)
+
+    async def _delete_strays(self) -> None:
+        if not self._may_have_stray:
+            return
+        await self._zookeeper.sync()  # a create whose response was lost must show
+        for znode in await queue_at(self._zookeeper, self._path, self._naming):
+            if znode.startswith(self._prefix):
+                with unless_missing():
+                    await self._zookeeper.delete(znode)
+        self._may_have_stray = False
+
+
+def current_session(zookeeper: ZooKeeper) -> int:
+    """Returns the id of the session. Raises: ZooKeeperError: CONNECTION_LOSS: it is not known at present."""
+    session = zookeeper.session_id
+    if not session or zookeeper.state is not SessionState.CONNECTED:
+        raise ZooKeeperError(ErrorCode.CONNECTION_LOSS)
+    return session
+
+
+@contextlib.contextmanager
+def unless_missing() -> Iterator[None]:
+    """NO_NODE ends only the block."""
+    try:
+        yield
+    except ZooKeeperError as error:
+        if error.code is not ErrorCode.NO_NODE:
+            raise

@@ -1,0 +1,84 @@
+"""A broker's place in the queue of candidates for the controller (shell).
+
+The first one leads for as long as it is connected. It needs no deadline, unlike the holder of a lock: each of its
+writes checks `/controller_epoch` in the same multi.
+"""
+
+import contextlib
+import re
+from collections.abc import Callable
+from typing import Final
+
+import trio
+
+from quorate.metadata.zookeeper.interface import ZooKeeper
+from quorate.metadata.zookeeper.lock_queue import Alarms, Contender, Naming, Place
+from quorate.metadata.zookeeper.sequence import NUMBER
+from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState, ZooKeeperError
+
+CANDIDATES: Final = "/quorate/candidates"
+"""Brokers queue here for controller election; Kafka's have no queue and race for `/controller`."""
+_NAMING: Final = Naming("-n-", re.compile(f"-n-{NUMBER}"))
+"""Brokers of earlier releases share the queue, and know only these names."""
+_LASTING: Final = (ErrorCode.NO_AUTH, ErrorCode.INVALID_ACL, ErrorCode.AUTH_FAILED)
+_PAUSE_S: Final = 0.1
+_LEAVE_S: Final = 1.0
+
+
+class Candidacy:
+    """`run` keeps it in the queue."""
+
+    def __init__(
+        self,
+        zookeeper: ZooKeeper,
+        on_change: Callable[[Place | None], None],
+        name: str,
+        nonce: str | None = None,
+    ) -> None:
+        """`on_change` gets the place when this broker becomes the first, and None when that is lost or uncertain."""
+        self.leading: Place | None = None
+        self._on_change: Final = on_change
+        self._contender: Final = Contender(Alarms(zookeeper), CANDIDATES, name.encode(), _NAMING, nonce)
+        zookeeper.on_state(self._on_state)
+
+    async def run(self) -> None:
+        """Runs until it is cancelled, and then leaves the queue.
+
+        Raises:
+            ZooKeeperError: NO_AUTH, INVALID_ACL, AUTH_FAILED: retries would not help.
+        """
+        try:
+            while True:
+                try:
+                    await self._stand()
+                except ZooKeeperError as error:
+                    if error.code in _LASTING:
+                        raise
+                    with trio.move_on_after(_PAUSE_S):  # no change of the session's state need follow
+                        await self._contender.alarm.rung.wait()
+        finally:
+            self._become(None)
+            with trio.move_on_after(_LEAVE_S, shield=True), contextlib.suppress(ZooKeeperError):
+                await self._contender.leave()  # otherwise its znode ends with the session
+
+    async def _stand(self) -> None:
+        """Leads if it is the first, and returns when that may have changed."""
+        place = await self._contender.look()
+        if place is not None:
+            if (
+                not await self._contender.watch_place()
+            ):  # an operator may depose a leader by deleting its znode
+                return
+            if not self._contender.alarm.rung.is_set():
+                self._become(place)
+        await self._contender.alarm.rung.wait()
+        self._become(None)
+
+    def _on_state(self, state: SessionState) -> None:
+        if state is not SessionState.CONNECTED:
+            self._become(None)
+
+    def _become(self, leading: Place | None) -> None:
+        if leading != self.leading:
+            self.leading = leading
+            self._on_change(leading)
