@@ -135,6 +135,22 @@ def _no_response(error: Any) -> CommandError:
     )
 
 
+def _leader_silent(error: Any) -> CommandError:
+    timed_out = _no_response(error)
+    return TimedOut(
+        f"{timed_out.what}\nUse that listener's client settings (--command-config), or read a node's files "
+        "(--directory).",
+        where=timed_out.where,
+        why=timed_out.why,
+        remedy=timed_out.remedy,
+    )
+
+
+def _log_refused(remedy: str) -> Callable[[Any], CommandError]:
+    """The library says what has happened. What to do depends on the command line, which it does not know."""
+    return lambda error: Refused(error.what, where=error.where, why=error.why, remedy=remedy)
+
+
 def _failure(error: Any) -> CommandError:
     """The error of one node; its text already says what to do."""
     return (Refused if error.failure.kind.node_responded else TimedOut)(error.failure.text)
@@ -206,6 +222,18 @@ TRANSLATIONS: Final[Mapping[str, Callable[[Any], CommandError]]] = {
     _name(MemoryError): lambda _: Refused("The process is out of memory.", remedy=_MORE_MEMORY),
     "quorate.broker.main.CannotJoin": _with_own_text,
     "quorate.zookeeper_mode.registration.CannotRegister": _with_own_text,
+    "quorate.library.cluster.live_log.LeaderSilent": _leader_silent,
+    "quorate.library.cluster.refusals.LeaderUnlisted": _log_refused(
+        "Kafka reports it since release 3.9; with older releases, read a node's files with --directory"
+    ),
+    "quorate.library.cluster.refusals.LogDiverges": _log_refused("read it again from the beginning"),
+    "quorate.library.cluster.refusals.NoQuorum": _log_refused(
+        "see `quorate brokers list`. For the quorum of a migration, name one of its controllers with --bootstrap"
+    ),
+    "quorate.library.cluster.refusals.NotAuthorized": _log_refused(
+        "read a node's files with --directory, or have an administrator run\n"
+        "quorate acls add --allow-principal User:NAME --cluster --operation Describe --operation ClusterAction"
+    ),
     "quorate.metadata.server.startup.CannotListen": _with_own_text,
     "quorate.metadata.errors.InvariantViolated": _with_own_text,
     "quorate.metadata.errors.RemoteProtocolError": _protocol,

@@ -19,9 +19,10 @@ import trio
 from quorate.admin.cli import options
 from quorate.admin.cli.make_command import OUTPUT, Common, make_command
 from quorate.admin.cli.output import Printer, warn
-from quorate.admin.client.session import ClientSettings, Session, open_session
+from quorate.admin.client.session import Session, open_session
 from quorate.admin.errors import WrongUsage, option_value
 from quorate.admin.timeouts import timeout_ms
+from quorate.library.cluster.access import ClientSettings
 from quorate.metadata.network.addresses import Address, parse_server, parse_servers
 from quorate.metadata.network.connection import ClientSecurity
 
@@ -89,7 +90,7 @@ def _client_settings(command_config: pathlib.Path | None) -> ClientSettings:
     if command_config is None:
         return ClientSettings()
     # The reader imports all of Kafka's keys, which would slow the start of every command.
-    from quorate.admin.client.client_settings import load_client_settings
+    from quorate.library.cluster.client_settings import load_client_settings
 
     return load_client_settings(command_config, warn)
 

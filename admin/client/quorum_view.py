@@ -16,20 +16,20 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.client.listener_order import with_used_listener_first
-from quorate.admin.client.node_client import (
+from quorate.admin.client.quorum_health import LAGGING_MS, Kind, QuorumView, Replica
+from quorate.admin.client.session import Session
+from quorate.admin.error_translation import as_command_error
+from quorate.library.cluster.leader_search import NO_REPLICA, ask_leader
+from quorate.library.cluster.node_client import (
     ACCEPTED_CONNECTION,
     API_VERSIONS,
     RequestOptions,
     call_node,
     failure_text,
 )
-from quorate.admin.client.quorum_health import LAGGING_MS, Kind, QuorumView, Replica
-from quorate.admin.client.session import Session
-from quorate.admin.errors import Refused
+from quorate.library.cluster.refusals import NoQuorum
 from quorate.metadata.configs.codes import ResourceType
-from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.ids import QUORATE_TOPIC_ID, ZERO_UUID, NodeId, ReplicaKey, uuid_to_text
+from quorate.metadata.ids import QUORATE_TOPIC_ID, ZERO_UUID, uuid_to_text
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import CONTROLLERS, NoResponse
 from quorate.metadata.network.connection import Failure, FailureKind
@@ -65,8 +65,6 @@ from quorate.metadata.server.reported_quorums import (
     group_by_quorum,
 )
 
-NO_REPLICA: Final = ReplicaKey(NodeId(-1))
-"""The key of readers that are not replicas."""
 _PER_NODE_MS: Final = 3_000
 _DENIES_VOTERS: Final = "it denies the requests of Kafka's voters; correct its super.users"
 IDENTITY_REQUEST: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
@@ -76,48 +74,11 @@ IDENTITY_REQUEST: Final = MetadataRequest(topics=(), allow_auto_topic_creation=F
 async def describe_quorum(
     session: Session, timeout_ms: int
 ) -> tuple[DescribeQuorumResponse, DescribeQuorumResponsePartitionData]:
-    """The leader's response. If the controller has just lost its leadership, looks for the next one.
-
-    Raises:
-        NoResponse: no leader in time.
-        RequestRejected: the leader rejected the request.
-        Refused: the cluster has no quorum.
-    """
-    deadline = trio.current_time() + timeout_ms / 1000
-    while True:
-        left_ms = max(1, int((deadline - trio.current_time()) * 1000))
-        try:
-            response = await session.client.call_controller(DESCRIBE_QUORUM, left_ms)
-        except RequestRejected as error:
-            if error.code is ErrorCode.unsupported_version:
-                raise await _without_quorum(session) from None
-            raise
-        code, message, partition = response.error_code, response.error_message, None
-        if code is ErrorCode.none:
-            partition = response.topics[0].partitions[0]
-            code, message = partition.error_code, partition.error_message
-        if partition is not None and code is ErrorCode.none and partition.leader_id >= 0:
-            return await with_used_listener_first(session, response, partition.leader_id), partition
-        if code not in (ErrorCode.none, ErrorCode.not_leader_or_follower, ErrorCode.not_controller):
-            raise RequestRejected(code, message or "DescribeQuorum was rejected")
-        if trio.current_time() >= deadline:
-            raise NoResponse(f"DescribeQuorum: no leader within {timeout_ms} ms", {})
-        await trio.sleep(0.1)
-
-
-async def _without_quorum(session: Session) -> Refused:
-    """Only brokers in ZooKeeper mode do not support this request."""
-    seen = await session.client.describe(session.timeout_ms)
-    controller = (
-        "there is none at the moment" if seen.controller is None else f"it is broker {seen.controller.id}"
-    )
-    return Refused(
-        "This cluster has no quorum: its metadata is in ZooKeeper.",
-        where=", ".join(map(str, session.servers)),
-        why=f"in ZooKeeper mode one of the brokers is the controller; {controller}",
-        remedy="see `quorate brokers list`. For the quorum of a migration, name one of its controllers with "
-        "--bootstrap",
-    )
+    """Returns the leader's response. Raises as `ask_leader`, but `Refused` if the cluster has no quorum."""
+    try:
+        return await ask_leader(session, timeout_ms)
+    except NoQuorum as error:
+        raise as_command_error(error) from None
 
 
 async def quorum_view(session: Session) -> QuorumView:

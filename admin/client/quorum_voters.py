@@ -12,7 +12,6 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.client.node_client import API_VERSIONS, call_node
 from quorate.admin.client.quorum_health import EMPTY_MEMBER, LAGGING_MS, QuorumView
 from quorate.admin.client.quorum_view import (
     call_nodes,
@@ -23,6 +22,7 @@ from quorate.admin.client.quorum_view import (
 )
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused, TimedOut
+from quorate.library.cluster.node_client import API_VERSIONS, call_node
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, ReplicaKey, uuid_to_text
 from quorate.metadata.network import cluster_client

@@ -6,25 +6,21 @@ async with open_session(parse_servers(["localhost:9092"]), reporter=CollectedWar
 
 import contextlib
 from collections.abc import AsyncIterator, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import attrs
 
-from quorate.admin.client.node_client import API_VERSIONS, CLIENT_ID, RequestOptions, is_member
 from quorate.admin.errors import belongs_to_ensemble
-from quorate.admin.reporting import Reporter, Warn, ignore
 from quorate.admin.timeouts import DEFAULT_TIMEOUT_S
-from quorate.metadata.clock import wall_ms
+from quorate.library.cluster.access import Access
+from quorate.library.cluster.node_client import API_VERSIONS, CLIENT_ID, is_member
+from quorate.library.reporting import Reporter
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import ClusterClient, NeedsBroker, NoResponse, open_client
+from quorate.metadata.network.cluster_client import NeedsBroker, NoResponse, open_client
 from quorate.metadata.network.connection import ClientSecurity, Plaintext
 from quorate.metadata.network.failures import CallFailed
 from quorate.metadata.protocol.cluster import DescribeClusterRequest
-
-if TYPE_CHECKING:
-    from quorate.metadata.network.security.settings import ClientSettings as SecuritySettings
-
 
 _LEADERLESS: Final = (
     "knows no active controller, so this result may lack committed changes: after a restart, a controller shows only "
@@ -33,54 +29,8 @@ _LEADERLESS: Final = (
 
 
 @attrs.frozen(kw_only=True)
-class ClientSettings:
-    """The settings of a client, as `client_settings` reads them from a file. None: the file does not set it."""
-
-    servers: tuple[Address, ...] | None = None
-    timeout_ms: int | None = None
-    client_id: str = CLIENT_ID
-    security: "SecuritySettings | None" = None
-
-    def login(self, warn: Warn = ignore) -> ClientSecurity:
-        """Returns the credentials for connections. Warns of a client certificate that is not valid now.
-
-        Raises:
-            TlsConfigError: its certificates are unusable.
-        """
-        if self.security is None:
-            return Plaintext()
-        # Imports TLS and SCRAM only where they are used.
-        from quorate.metadata.network.security.client_login import ClientLogin
-
-        login = ClientLogin(self.security)
-        if login.tls is not None and self.security.tls is not None and self.security.tls.identity is not None:
-            warn(fault.why for fault in login.tls.faults(wall_ms() / 1000))
-        return login
-
-
-@attrs.frozen(kw_only=True)
-class Session:
-    """The cluster's client, the timeout, and where warnings go."""
-
-    servers: tuple[Address, ...]
-    timeout_ms: int
-    client_id: str
-    security: ClientSecurity
-    client: ClusterClient
-    reporter: Reporter
-
-    @property
-    def request_options(self) -> RequestOptions:
-        """The settings of requests to single nodes."""
-        return RequestOptions(
-            timeout_ms=self.timeout_ms,
-            lookup_ms=self.timeout_ms,
-            client_id=self.client_id,
-            security=self.security,
-        )
-
-    async def cluster_id(self) -> str | None:
-        return (await self.client.describe(self.timeout_ms)).cluster_id or None
+class Session(Access):
+    """The access to a cluster, with the requests that many commands need."""
 
     async def brokers(self) -> tuple[Any, bool]:
         """The DescribeCluster response, and whether it has the fenced brokers: Kafka 3.9 cannot list them."""

@@ -5,9 +5,9 @@ import pathlib
 import attrs
 
 from quorate.admin.errors import WrongUsage
-from quorate.admin.reporting import Warn
 from quorate.admin.timeouts import DEFAULT_TIMEOUT_S, timeout_ms
 from quorate.library.coordination.zookeeper_settings import zookeeper_settings
+from quorate.library.reporting import Warn
 from quorate.metadata.server.config.files import read
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.server_addresses import why_invalid_hosts

@@ -29,7 +29,7 @@ from quorate.admin.clusters.child_process import AnyFiles, ChildProcess
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
 from quorate.admin.clusters.readiness import Readiness, poll_readiness, wait_until_ready
 from quorate.admin.errors import Refused
-from quorate.admin.reporting import Announce
+from quorate.library.reporting import Announce
 from quorate.metadata.ids import NodeId
 
 QUORATE: Final = (sys.executable, "-P", "-m", "quorate.admin")

@@ -21,7 +21,6 @@ from typing import Final, Literal
 
 import attrs
 
-from quorate.admin.client.client_settings import load_client_settings
 from quorate.admin.clusters import security_files
 from quorate.admin.clusters.security_files import SecurityFiles, write_private
 from quorate.admin.errors import Refused
@@ -30,6 +29,7 @@ from quorate.admin.text.config_text import properties_text, toml_text
 from quorate.admin.text.wording import plural
 from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
+from quorate.library.cluster.client_settings import load_client_settings
 from quorate.metadata.ids import NodeId, random_uuid, uuid_to_text
 from quorate.metadata.network.connection import ClientSecurity
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory

@@ -12,7 +12,7 @@ import subprocess
 from typing import Final
 
 from quorate.admin.errors import Refused, TimedOut
-from quorate.admin.reporting import Announce, ignore
+from quorate.library.reporting import Announce, ignore
 
 DEFAULT_VERSION: Final = "4.3.1"
 """The newest release that was tested with every feature of the quorum."""

@@ -12,9 +12,9 @@ from typing import Any, Final, Protocol
 import attrs
 import trio
 
-from quorate.admin.client.node_client import RequestOptions, call_node, failure_text
 from quorate.admin.errors import TimedOut
 from quorate.admin.ports import LOOPBACK
+from quorate.library.cluster.node_client import RequestOptions, call_node, failure_text
 from quorate.metadata.ids import NodeId
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import ClientSecurity

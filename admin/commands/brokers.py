@@ -14,7 +14,6 @@ from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.make_command import OptionGroup, confirm
 from quorate.admin.cli.options import YesOption, command_group
 from quorate.admin.cli.output import announce
-from quorate.admin.client.node_client import call_node
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.drain.plan import Move
 from quorate.admin.drain.requests import read_partitions
@@ -25,6 +24,7 @@ from quorate.admin.offline_migration import running_brokers
 from quorate.admin.text import parsing
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
+from quorate.library.cluster.node_client import call_node
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address

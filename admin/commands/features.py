@@ -9,12 +9,12 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.client.node_client import API_VERSIONS, failure_text
 from quorate.admin.client.quorum_view import call_nodes
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text import parsing
 from quorate.admin.text.table import Table
+from quorate.library.cluster.node_client import API_VERSIONS, failure_text
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address

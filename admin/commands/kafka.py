@@ -14,7 +14,6 @@ import typer
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import announce
-from quorate.admin.client.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
 from quorate.admin.client.results import check_response
 from quorate.admin.clusters import kafka_distribution
 from quorate.admin.clusters.cluster import report_exits, stop_on_signals
@@ -29,6 +28,7 @@ from quorate.admin.errors import Refused, TimedOut
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.admin.process import stop_signals
 from quorate.admin.text.wording import plural
+from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.background import background_tasks

@@ -13,13 +13,13 @@ from quorate.admin.client.quorum_view import quorum_view
 from quorate.admin.client.session import Session
 from quorate.admin.console.history import History
 from quorate.admin.console.query import Document
-from quorate.admin.directories.image import LoadedSnapshot
-from quorate.admin.directories.live_log import LiveLog
 from quorate.admin.directories.offline_log import names_of, node_directories
 from quorate.admin.directories.stored_log import StoredLog
 from quorate.admin.error_translation import as_command_error
 from quorate.admin.errors import CommandError, Refused
-from quorate.admin.reporting import Warn, ignore
+from quorate.library.cluster.live_log import LiveLog
+from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.library.reporting import Warn, ignore
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records.batch import RecordBatch

@@ -32,7 +32,7 @@ from quorate.admin.directories.kraft_log import read_identity as kafkas_identity
 from quorate.admin.directories.offline_log import locate
 from quorate.admin.directories.quorate_log import read_identity as quorates_identity
 from quorate.admin.ports import HeldPorts
-from quorate.admin.reporting import CollectedWarnings
+from quorate.library.reporting import CollectedWarnings
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import parse_servers
 

@@ -4,7 +4,7 @@ import re
 from typing import Final
 
 from quorate.admin.errors import WrongUsage, option_value
-from quorate.admin.reporting import Warn
+from quorate.library.reporting import Warn
 from quorate.metadata.ids import Endpoint, is_uuid_text, parse_cluster_id
 from quorate.metadata.server.config.node import NodeConfig
 

@@ -2,22 +2,12 @@
 
 from collections.abc import Iterable, Sequence
 
-import attrs
-
 from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.image.committed import Batch, CommittedImage
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.records import AnyRecord
 from quorate.metadata.records.batch import RecordBatch
-
-
-@attrs.frozen
-class LoadedSnapshot:
-    """A complete, checked snapshot."""
-
-    id: OffsetAndEpoch
-    batches: tuple[RecordBatch, ...]
 
 
 class ImageBuilder:

@@ -8,11 +8,12 @@ from typing import Final, Protocol
 import trio
 
 from quorate.admin.client.session import Session
-from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
-from quorate.admin.directories.live_log import LiveLog
+from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.log_format import Piece
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.errors import Refused
+from quorate.library.cluster.live_log import LiveLog
+from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.metadata.ids import LOG_START, Offset
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.batch import RecordBatch

@@ -8,10 +8,10 @@ import attrs
 
 from quorate.admin.directories.backup import read_backup
 from quorate.admin.directories.backup_file import is_backup
-from quorate.admin.directories.image import LoadedSnapshot
 from quorate.admin.directories.log_format import UnreadableTail
 from quorate.admin.directories.offline_log import LogFiles, described, is_snapshot
 from quorate.admin.errors import Refused
+from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.raft.log.layout import segment_base, snapshot_id_of, snapshot_name

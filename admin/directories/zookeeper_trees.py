@@ -10,8 +10,8 @@ from typing import Final
 import attrs
 
 from quorate.admin.errors import Refused
-from quorate.admin.reporting import Reporter, Warn
 from quorate.admin.text.wording import plural
+from quorate.library.reporting import Reporter, Warn
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config.files import read
 from quorate.metadata.zookeeper.client import connected

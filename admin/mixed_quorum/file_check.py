@@ -15,7 +15,7 @@ from quorate.admin.client.quorum_health import Kind
 from quorate.admin.client.quorum_voters import VoterReport, describe_voters
 from quorate.admin.client.session import Session, open_session
 from quorate.admin.directories import kraft_log
-from quorate.admin.directories.live_log import committed_image
+from quorate.admin.directories.live_image import committed_image
 from quorate.admin.error_translation import as_command_error
 from quorate.admin.errors import CommandError
 from quorate.admin.mixed_quorum.kafka_files import KafkaFile
@@ -32,6 +32,7 @@ from quorate.controller.findings_mixed import (
 )
 from quorate.controller.findings_settings import settings_findings
 from quorate.controller.policy_loading import load_policies
+from quorate.library.cluster.refusals import LogRefused
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.network.addresses import Address
@@ -201,7 +202,7 @@ async def _log_findings(
             image = await committed_image(own_session)
     except (ReplayError, CorruptBatch, MalformedRecord) as error:
         return [unreadable_log(str(error))]
-    except (NoResponse, RequestRejected, ConnectFailed, CallFailed, CommandError) as error:
+    except (NoResponse, RequestRejected, ConnectFailed, CallFailed, CommandError, LogRefused) as error:
         return [_cannot_fetch(as_command_error(error))]
     findings = image_findings(image, file.config.node_id)
     return [finding for finding in findings if is_mixed or finding.severity is Severity.REFUSED]

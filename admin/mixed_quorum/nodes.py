@@ -4,7 +4,6 @@ from collections.abc import Iterable, Iterator, Mapping
 
 import attrs
 
-from quorate.admin.client.node_client import API_VERSIONS
 from quorate.admin.client.quorum_health import Kind
 from quorate.admin.client.quorum_view import call_nodes, kind_of
 from quorate.admin.client.quorum_voters import VoterReport
@@ -19,6 +18,7 @@ from quorate.controller.compared_settings import (
     settings_request,
 )
 from quorate.controller.findings_mixed import MixedFinding, Severity
+from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Failure

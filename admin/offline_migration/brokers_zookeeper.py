@@ -13,7 +13,7 @@ from quorate.admin.directories.zookeeper_trees import encoder_secrets
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.offline_migration import log_dirs
 from quorate.admin.offline_migration.host_blockers import Blocked
-from quorate.admin.reporting import Warn
+from quorate.library.reporting import Warn
 from quorate.metadata.server.config.settings import InvalidSettings
 from quorate.metadata.zookeeper.client import CannotConnect, connected
 from quorate.metadata.zookeeper.interface import ZooKeeper

@@ -7,7 +7,6 @@ from typing import Any, Final, TypeVar
 
 import attrs
 
-from quorate.admin.client.node_client import ACCEPTED_CONNECTION, RequestOptions
 from quorate.admin.client.quorum_view import call_nodes
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
@@ -15,6 +14,7 @@ from quorate.admin.errors import Refused
 from quorate.admin.offline_migration.config_checks import Running
 from quorate.admin.offline_migration.effective import Configs
 from quorate.admin.offline_migration.formats import Acl, Manifest
+from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import uuid_to_text

@@ -4,10 +4,9 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from quorate.admin.client.node_client import RequestOptions, call_node
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.session import Session
-from quorate.admin.directories.live_log import committed_image
+from quorate.admin.directories.live_image import committed_image
 from quorate.admin.offline_migration.observation import offsets_request
 from quorate.admin.recovery.completion import (
     Expected,
@@ -20,6 +19,7 @@ from quorate.admin.recovery.completion import (
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.member_completion import ensemble_problems
 from quorate.controller.handlers import recovery
+from quorate.library.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage

@@ -13,7 +13,6 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.client.node_client import ACCEPTED_CONNECTION, RequestOptions, failure_text
 from quorate.admin.client.quorum_view import IDENTITY_REQUEST, call_nodes
 from quorate.admin.directories.diff import (
     Divergence,
@@ -39,9 +38,10 @@ from quorate.admin.directories.salvage import (
 )
 from quorate.admin.directories.verify import verify_directory
 from quorate.admin.errors import Refused, WrongUsage
-from quorate.admin.reporting import Warn, ignore
 from quorate.ensemble.config.member_config import NO_ENDPOINT
 from quorate.ensemble.storage.new_ensemble import first_zxid, source_of_recovery
+from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions, failure_text
+from quorate.library.reporting import Warn, ignore
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Epoch, NodeId, uuid_to_text

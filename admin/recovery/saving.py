@@ -16,14 +16,15 @@ import trio
 
 from quorate.admin.client.session import Session
 from quorate.admin.directories.backup import Backup, write_backup
-from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
-from quorate.admin.directories.live_log import LiveLog
-from quorate.admin.directories.log_leader import Leader, find_leader
+from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.member_log import TreeBuilder, salvaged_tree
 from quorate.admin.directories.offline_log import read_consistently
 from quorate.admin.directories.salvage import Salvage, cluster_unknown, salvage
 from quorate.admin.errors import Refused
 from quorate.admin.recovery.member_backup import TreeBackup, write_tree_backup
+from quorate.library.cluster.live_log import LiveLog
+from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.library.cluster.log_leader import Leader, find_leader
 from quorate.metadata.ids import ReplicaKey
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.raft.core.voters import VoterHistory, VoterSet

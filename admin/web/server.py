@@ -16,9 +16,9 @@ import trio
 
 from quorate.admin.errors import Refused
 from quorate.admin.ports import LOOPBACK
-from quorate.admin.reporting import Warn, ignore
 from quorate.admin.web.pages import render
 from quorate.admin.web.site import Site, application
+from quorate.library.reporting import Warn, ignore
 
 
 @attrs.frozen

@@ -32,13 +32,13 @@ from benchmarks import load
 from benchmarks.kafka_controllers import kafka_controllers
 from benchmarks.load import WITHIN_S
 from benchmarks.peers.sessions import KEY, EtcdSession, KafkaSession, Session, ZooKeeperSession
-from quorate.admin.client.node_client import RequestOptions, call_node, failure_text
 from quorate.admin.clusters.child_process import ChildProcess
 from quorate.admin.clusters.cluster import NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.clusters.kafka_distribution import from_maven, java
 from quorate.admin.errors import Refused
 from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.library.cluster.node_client import RequestOptions, call_node, failure_text
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import Address

@@ -35,8 +35,8 @@ _CLIENT: Final = _PARSER | {"idna", "kio", "outcome", "sniffio", "sortedcontaine
         (("--version",), 0, set(), 4),
         (("--help",), 0, _PARSER, 12),
         (("storage", "random-uuid"), 0, _PARSER, 20),
-        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 60),
-        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 77),
+        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 63),
+        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 81),
     ],
     ids=lambda value: " ".join(value[:2]) if isinstance(value, tuple) else "",
 )

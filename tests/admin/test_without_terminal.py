@@ -8,13 +8,13 @@ from typing import Final
 
 import pytest
 
-from quorate.admin.client.client_settings import load_client_settings
 from quorate.admin.client.quorum_view import quorum_view
 from quorate.admin.client.session import open_session
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.directories.log_source import ClusterSource, DirectorySource
 from quorate.admin.recovery import recover, recovered_controller
-from quorate.admin.reporting import CollectedWarnings
+from quorate.library.cluster.client_settings import load_client_settings
+from quorate.library.reporting import CollectedWarnings
 from quorate.metadata.network.addresses import parse_servers
 from tests.admin.command import dev_cluster, environment
 from tests.admin.disks import Disk, topic

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 import trio
 
-from quorate.admin.client.node_client import RequestOptions, connected_node
+from quorate.library.cluster.node_client import RequestOptions, connected_node
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import ClientSecurity
 from tests.e2e.conftest import WITHIN_S

@@ -11,9 +11,9 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.client.client_settings import load_client_settings
 from quorate.admin.clusters.cluster import running
 from quorate.admin.clusters.cluster_files import ClusterFiles, lay_out
+from quorate.library.cluster.client_settings import load_client_settings
 from quorate.metadata.acls.permissions import ANY, Operation, Pattern, Permission, Resource
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import parse_servers

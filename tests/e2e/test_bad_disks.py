@@ -9,11 +9,11 @@ from typing import Final
 import pytest
 import trio
 
-from quorate.admin.client.node_client import RequestOptions, call_node
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles, lay_out
 from quorate.admin.demos.failover_parts import Writer, create_topics, replicated_to, values_in_log
 from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.library.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Failure

@@ -13,8 +13,8 @@ from typing import Any
 import attrs
 import pytest
 
-from quorate.admin.client.node_client import RequestOptions, call_node
 from quorate.admin.ports import LOOPBACK
+from quorate.library.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address, parse_servers
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, MetadataRequest

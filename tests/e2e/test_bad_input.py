@@ -15,12 +15,12 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.client.node_client import RequestOptions, call_node
 from quorate.admin.clusters.cluster import NodeProcess, command, running
 from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, NodeFiles, lay_out
 from quorate.admin.directories.offline_log import LogFiles, Piece
 from quorate.admin.errors import Refused
 from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.library.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.ids import NodeId, random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Failure

@@ -8,8 +8,6 @@ from typing import Any
 import pytest
 import trio
 
-from quorate.admin.client.client_settings import load_client_settings
-from quorate.admin.client.node_client import RequestOptions, call_node
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import format_spare
 from quorate.admin.demos.failover_parts import (
@@ -21,6 +19,8 @@ from quorate.admin.demos.failover_parts import (
 )
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.controller.handlers.recovery import HELD
+from quorate.library.cluster.client_settings import load_client_settings
+from quorate.library.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC_ID
 from quorate.metadata.network.addresses import parse_server

@@ -4,10 +4,10 @@ import pytest
 import trio
 
 from quorate.admin.directories.backup_file import read_backup_file
-from quorate.admin.directories.log_leader import find_leader
 from quorate.admin.directories.member_log import read_state
 from quorate.admin.entry import main
 from quorate.admin.recovery import saving
+from quorate.library.cluster.log_leader import find_leader
 from tests.ensemble.cluster import members
 from tests.ensemble.requests import create
 

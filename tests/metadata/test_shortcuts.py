@@ -16,10 +16,10 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.admin.client.node_client import RequestOptions, call_node
 from quorate.admin.clusters import cluster as clusters
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.library.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Offset
 from quorate.metadata.memo import Memo

@@ -5,10 +5,10 @@ import pathlib
 import pytest
 
 from quorate.admin.cli.output import warn
-from quorate.admin.client.client_settings import load_client_settings
-from quorate.admin.client.session import ClientSettings
 from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
 from quorate.admin.errors import WrongUsage
+from quorate.library.cluster.access import ClientSettings
+from quorate.library.cluster.client_settings import load_client_settings
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.security.settings import ClientSettings as SecuritySettings
 from quorate.metadata.server.config.settings import InvalidSettings

@@ -14,13 +14,14 @@ from crc32c import crc32c
 
 from quorate.admin.directories import kraft_log
 from quorate.admin.directories.backup import write_backup
-from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
+from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.kraft_directory import KraftDirectoryRefused, read_kraft_directory
 from quorate.admin.directories.kraft_import import read_source
 from quorate.admin.directories.kraft_log import PARTITION
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.directories.stored_log import StoredLog
 from quorate.admin.errors import Refused
+from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.layout import segment_name
 from quorate.metadata.records import NoOpRecord

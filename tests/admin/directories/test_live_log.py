@@ -9,8 +9,9 @@ import trio
 import trio.testing
 
 from quorate.admin.clusters.cluster_files import ClusterSpec
-from quorate.admin.directories import live_log, log_leader
 from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.error_translation import as_command_error
+from quorate.library.cluster import live_log, log_leader
 from quorate.metadata.ids import METADATA_TOPIC_ID
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.protocol import raft as wire
@@ -39,8 +40,14 @@ def test_a_leader_that_only_brokers_can_reach_ends_in_a_timeout(monkeypatch):
             await live_log.LiveLog(types.SimpleNamespace(timeout_ms=1000)).next(wait=False)
 
     monkeypatch.setattr(live_log, "find_leader", unreachable)
-    with pytest.raises(NoResponse, match=r"(?s)--directory.*leader: refused"):
+    with pytest.raises(NoResponse, match="leader: refused") as raised:
         trio.run(read, clock=trio.testing.MockClock(autojump_threshold=0))
+
+    assert "--" not in str(raised.value)
+    assert as_command_error(raised.value).what == (
+        "Only the leader's controller listener serves the metadata log, and it does not respond to this client.\n"
+        "Use that listener's client settings (--command-config), or read a node's files (--directory)."
+    )
 
 
 @pytest.mark.e2e

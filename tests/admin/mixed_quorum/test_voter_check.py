@@ -7,9 +7,9 @@ import uuid
 
 import trio
 
-from quorate.admin.client.node_client import API_VERSIONS, RequestOptions, call_node
 from quorate.admin.client.quorum_health import Replica
 from quorate.admin.client.quorum_view import with_identity
+from quorate.library.cluster.node_client import API_VERSIONS, RequestOptions, call_node
 from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.protocol import raft
 from quorate.metadata.protocol.table import encode_request

@@ -13,8 +13,9 @@ import attrs
 
 from quorate.admin.cli.output import Form, Printer
 from quorate.admin.client.session import Session
-from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
-from quorate.admin.directories.live_log import LiveLog
+from quorate.admin.directories.image import ImageBuilder
+from quorate.library.cluster.live_log import LiveLog
+from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.partition import PartitionRegistration

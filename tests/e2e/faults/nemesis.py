@@ -13,10 +13,10 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.client.node_client import API_VERSIONS, RequestOptions, call_node, failure_text
 from quorate.admin.clusters.cluster import Cluster
 from quorate.admin.clusters.proxy import CLIENTS, Network, Party, Rule
 from quorate.admin.clusters.readiness import poll_readiness
+from quorate.library.cluster.node_client import API_VERSIONS, RequestOptions, call_node, failure_text
 from tests.e2e.disks import FaultyFsync, empty
 from tests.e2e.faults.archive import Archive
 from tests.e2e.faults.clients import Record

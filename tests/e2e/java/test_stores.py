@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from quorate.admin.client.client_settings import load_client_settings
 from quorate.admin.clusters.cluster_files import ClusterSpec
+from quorate.library.cluster.client_settings import load_client_settings
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.network.security.tls import TlsConfigError
 from tests.e2e.conftest import WITHIN_S, needs, started

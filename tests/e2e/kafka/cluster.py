@@ -10,13 +10,13 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.client.node_client import RequestOptions, call_node, failure_text
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, lay_out
 from quorate.admin.clusters.kafka_distribution import java
 from quorate.admin.clusters.kafka_process import KafkaProcess
 from quorate.admin.directories.kafka_broker_files import KafkaBrokerPlan, lay_out_broker
 from quorate.admin.ports import HeldPorts
+from quorate.library.cluster.node_client import RequestOptions, call_node, failure_text
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest, MetadataRequestTopic
 from tests.e2e.java.artifacts import QUICK_START, class_path

@@ -10,10 +10,10 @@ import attrs
 import trio
 
 from quorate.admin.cli.command import login_from
-from quorate.admin.client.node_client import RequestOptions, call_node, failure_text
 from quorate.admin.clusters.proxy import Network, Party
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.admin.text.config_text import properties_text
+from quorate.library.cluster.node_client import RequestOptions, call_node, failure_text
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.protocol.raft import DescribeQuorumResponsePartitionData

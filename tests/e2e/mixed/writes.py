@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import trio
 
-from quorate.admin.client.node_client import connected_node
+from quorate.library.cluster.node_client import connected_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.connection import CallFailed, ConnectFailed
 from quorate.metadata.protocol import acls

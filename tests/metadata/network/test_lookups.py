@@ -7,8 +7,8 @@ import pytest
 import structlog.testing
 import trio
 
-from quorate.admin.client.node_client import RequestOptions, call_node
 from quorate.ensemble.main import running_server
+from quorate.library.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.network.address_cache import MAX_NAMES, REFRESH_WAIT_MS, AddressCache
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.binding import listen, warn_if_only_loopback

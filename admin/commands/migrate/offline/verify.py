@@ -11,7 +11,6 @@ import trio
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command, login_from
-from quorate.admin.client.node_client import RequestOptions
 from quorate.admin.commands.migrate.offline_options import ManifestOption
 from quorate.admin.errors import Refused, Unhealthy
 from quorate.admin.offline_migration.effective import HOLD, UNSEEN
@@ -35,6 +34,7 @@ from quorate.admin.offline_migration.verification import (
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.controller.migration.checks import Outcome
+from quorate.library.cluster.node_client import RequestOptions
 
 _IN_TEXT: Final = 10
 _IN_JSON: Final = 1000

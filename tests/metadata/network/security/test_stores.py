@@ -8,7 +8,7 @@ import structlog.testing
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
 
-from quorate.admin.client.client_settings import load_client_settings
+from quorate.library.cluster.client_settings import load_client_settings
 from quorate.metadata import system
 from quorate.metadata.network.handshakes import explain_handshake
 from quorate.metadata.network.security.settings import TlsUse

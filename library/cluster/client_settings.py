@@ -8,9 +8,9 @@ import os
 import pathlib
 from typing import Any, Final
 
-from quorate.admin.client.node_client import CLIENT_ID
-from quorate.admin.client.session import ClientSettings
-from quorate.admin.reporting import Warn, ignore
+from quorate.library.cluster.access import ClientSettings
+from quorate.library.cluster.node_client import CLIENT_ID
+from quorate.library.reporting import Warn, ignore
 from quorate.metadata.configs.codes import ConfigType, ResourceType
 from quorate.metadata.configs.keys import ConfigKey, is_sensitive
 from quorate.metadata.network.addresses import SecurityProtocol, parse_servers
@@ -18,7 +18,7 @@ from quorate.metadata.network.security.settings import REFUSED, client_settings
 from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config.files import read
-from quorate.metadata.server.config.settings import Reader, Setting, at_least
+from quorate.metadata.server.config.settings import RawSettings, Reader, Setting, at_least
 from quorate.metadata.server.config.unused_keys import check_unknown, check_unsupported, security_keys
 
 _MAX_TIMEOUT_MS: Final = 3_600_000
@@ -83,7 +83,12 @@ def load_client_settings(path: pathlib.Path | None, warn: Warn = ignore) -> Clie
     """
     if path is None:
         return ClientSettings()
-    raw = config_providers.resolved(read(path), os.environ).cleaned(_forbids_quotes)
+    return client_settings_from(read(path), warn)
+
+
+def client_settings_from(given: RawSettings, warn: Warn) -> ClientSettings:
+    """Raises: InvalidSettings: lists all errors in the settings."""
+    raw = config_providers.resolved(given, os.environ).cleaned(_forbids_quotes)
     reader = Reader(raw)
     for key in _FIELDS.keys() & raw.texts.keys():
         reader.read(_FIELDS[key])

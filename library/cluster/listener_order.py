@@ -6,15 +6,15 @@ order of their hashes, and does not say which one it uses. The listener at which
 
 import attrs
 
-from quorate.admin.client.node_client import API_VERSIONS, call_node
-from quorate.admin.client.session import Session
+from quorate.library.cluster.access import Access
+from quorate.library.cluster.node_client import API_VERSIONS, call_node
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Failure
 from quorate.metadata.protocol.raft import DescribeQuorumNode, DescribeQuorumResponse, Listener
 
 
 async def with_used_listener_first(
-    session: Session, response: DescribeQuorumResponse, leader_id: int
+    session: Access, response: DescribeQuorumResponse, leader_id: int
 ) -> DescribeQuorumResponse:
     """Returns the leader's response, in which each node's listeners begin with the same one."""
     leader = next((node for node in response.nodes if node.node_id == leader_id), None)
@@ -28,7 +28,7 @@ async def with_used_listener_first(
 
 
 def _given_listener(
-    session: Session, response: DescribeQuorumResponse, leader: DescribeQuorumNode
+    session: Access, response: DescribeQuorumResponse, leader: DescribeQuorumNode
 ) -> Listener | None:
     """Returns the leader's listener with the name of one that is among the client's servers."""
     names = {
@@ -40,7 +40,7 @@ def _given_listener(
     return next((listener for listener in leader.listeners if listener.name in names), None)
 
 
-async def _is_kafkas(session: Session, listener: Listener) -> bool:
+async def _is_kafkas(session: Access, listener: Listener) -> bool:
     versions = await call_node(Address(listener.host, listener.port), API_VERSIONS, session.request_options)
     return not isinstance(versions, Failure) and versions.is_from_kafkas_controller
 

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import attrs
 import pytest
 
-from quorate.admin.client.listener_order import with_used_listener_first
-from quorate.admin.client.node_client import RequestOptions
+from quorate.library.cluster.listener_order import with_used_listener_first
+from quorate.library.cluster.node_client import RequestOptions
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.raft import DescribeQuorumNode, DescribeQuorumResponse, Listener
 from tests.controller.recorded_kafka import CLUSTER_ID, RecordedKafka

@@ -9,13 +9,13 @@ from typing import Final
 
 import trio
 
-from quorate.admin.client.session import Session
-from quorate.admin.directories.image import ImageBuilder, LoadedSnapshot
-from quorate.admin.directories.log_leader import Leader, LeaderMoved, find_leader
-from quorate.admin.errors import Refused
+from quorate.library.cluster.access import Access
+from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.library.cluster.log_leader import Leader, LeaderMoved, find_leader
+from quorate.library.cluster.refusals import LogDiverges
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import LOG_START, Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.records.batch import RecordBatch
 
@@ -23,10 +23,20 @@ _POLL_INTERVAL_S: Final = 0.2
 _RETRY_INTERVAL_S: Final = 0.1
 
 
+class LeaderSilent(NoResponse):
+    """The cluster names a leader, which this client does not reach."""
+
+    def __init__(self, reasons: dict[Address, str]) -> None:
+        super().__init__(
+            "Only the leader's controller listener serves the metadata log, and it does not respond to this client",
+            reasons,
+        )
+
+
 class LiveLog:
     """Begins with the leader's newest snapshot, or with `oldest` at the oldest state that the leader serves."""
 
-    def __init__(self, session: Session, *, oldest: bool = False) -> None:
+    def __init__(self, session: Access, *, oldest: bool = False) -> None:
         self._session = session
         self._oldest = oldest
         self._at = LOG_START
@@ -54,7 +64,7 @@ class LiveLog:
 
         Raises:
             NoResponse: there is no leader, or it does not respond in time.
-            Refused, RequestRejected: the leader rejects the request.
+            LogRefused, RequestRejected: the leader rejects the request.
         """
         while not self._ready:
             if not wait and self._has_reached_end():
@@ -82,12 +92,7 @@ class LiveLog:
                 self._leader = None
                 deadline = deadline or trio.current_time() + self._session.timeout_ms / 1000
                 if trio.current_time() >= deadline:
-                    raise NoResponse(
-                        "Only the leader's controller listener serves the metadata log, and it does not respond to "
-                        "this client.\nUse that listener's client settings (--command-config), or read a node's files "
-                        "(--directory)",
-                        moved.reasons,
-                    ) from None
+                    raise LeaderSilent(moved.reasons) from None
                 await trio.sleep(_RETRY_INTERVAL_S)
 
     async def _read(self, leader: Leader) -> None:
@@ -97,11 +102,7 @@ class LiveLog:
         )
         self.high_watermark = response.high_watermark
         if response.diverging is not None:
-            raise Refused(
-                "The log diverges from what was read before.",
-                why=f"it diverges at offset {response.diverging.offset}",
-                remedy="read it again from the beginning",
-            )
+            raise LogDiverges(response.diverging.offset)
         if (id := response.snapshot_id) is None:
             self._ready.extend(response.batches)
             self._at = response.batches[-1].end if response.batches else self._at
@@ -120,17 +121,6 @@ class LiveLog:
             self._oldest = False  # the leader has deleted it; the next Fetch names the newest one
         else:
             self._at = id
-
-
-async def committed_image(session: Session) -> MetadataImage:
-    """The metadata at the leader's high watermark. Raises as `LiveLog.next`."""
-    builder, log = ImageBuilder(), LiveLog(session)
-    while (piece := await log.next(wait=False)) is not None:
-        if isinstance(piece, LoadedSnapshot):
-            builder.load_snapshot(piece.id, piece.batches)
-        else:
-            builder.add(piece)
-    return builder.image()
 
 
 async def _oldest_snapshot(leader: Leader, log_start: Offset, newest: OffsetAndEpoch) -> OffsetAndEpoch:

@@ -8,11 +8,11 @@ from typing import Any, Final, cast
 import attrs
 import trio
 
-from quorate.admin.client.node_client import API_VERSIONS
-from quorate.admin.client.quorum_view import NO_REPLICA, describe_quorum
-from quorate.admin.client.session import Session
-from quorate.admin.directories.image import LoadedSnapshot
-from quorate.admin.errors import Refused
+from quorate.library.cluster.access import Access
+from quorate.library.cluster.leader_search import NO_REPLICA, ask_leader
+from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.library.cluster.node_client import API_VERSIONS
+from quorate.library.cluster.refusals import LeaderUnlisted, LogRefused, NotAuthorized
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
 from quorate.metadata.ids import LOG_START, METADATA_TOPIC, METADATA_TOPIC_ID, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.packed import PACKED_FORMAT, RECORDS_FORMAT
@@ -42,9 +42,9 @@ class LeaderMoved(NoResponse):
 
 @attrs.frozen(kw_only=True)
 class Leader:
-    """The leader of one epoch. Its methods raise `LeaderMoved`, `Refused` and `RequestRejected`."""
+    """The leader of one epoch. Its methods raise `LeaderMoved`, `LogRefused` and `RequestRejected`."""
 
-    session: Session
+    session: Access
     address: Address
     epoch: Epoch
     cluster_id: str
@@ -82,7 +82,7 @@ class Leader:
             versions = await _call(self.session, voter, API_VERSIONS)
             asked = attrs.evolve(self, address=voter, is_kafka=versions.is_from_kafkas_controller)
             response = await asked._fetch(LOG_START, max_bytes=1)
-        except (NoResponse, CallFailed, RequestRejected, Refused, RemoteProtocolError):
+        except (NoResponse, CallFailed, RequestRejected, LogRefused, RemoteProtocolError):
             return False
         is_accepted = response.error in (ErrorCode.none, ErrorCode.not_leader_or_follower)
         return is_accepted and response.leader.epoch == self.epoch
@@ -155,26 +155,22 @@ class Leader:
         if error in _MOVED:
             raise LeaderMoved("The leader has changed", {self.address: f"it returned {error.name.upper()}"})
         if error is ErrorCode.cluster_authorization_failed:
-            raise _not_authorized(str(self.address))
+            raise NotAuthorized(str(self.address))
         if error is not ErrorCode.none:
             raise RequestRejected(error, "the leader rejected the request for the log")
 
 
-async def find_leader(session: Session) -> Leader:
-    """Raises: NoResponse: there is no leader. LeaderMoved: it does not respond. Refused, RequestRejected."""
+async def find_leader(session: Access) -> Leader:
+    """Raises: NoResponse: there is no leader. LeaderMoved: it does not respond. LogRefused, RequestRejected."""
     try:
-        response, partition = await describe_quorum(session, session.timeout_ms)
+        response, partition = await ask_leader(session, session.timeout_ms)
     except RequestRejected as error:
         if error.code is ErrorCode.cluster_authorization_failed:
-            raise _not_authorized(", ".join(map(str, session.servers))) from None
+            raise NotAuthorized(", ".join(map(str, session.servers))) from None
         raise
     address = _address_of(session, response, partition.leader_id)
     if address is None:
-        raise Refused(
-            "The leader is unreachable.",
-            why=f"controller {partition.leader_id} is the leader, and its address is unknown",
-            remedy="Kafka reports it since release 3.9; with older releases, read a node's files with --directory",
-        )
+        raise LeaderUnlisted(partition.leader_id)
     versions = await _call(session, address, API_VERSIONS)
     return Leader(
         session=session,
@@ -188,8 +184,8 @@ async def find_leader(session: Session) -> Leader:
     )
 
 
-def _address_of(session: Session, quorum: wire.DescribeQuorumResponse, node_id: int) -> Address | None:
-    """Prefers the listener that --bootstrap names for any node, because the client's settings fit that one."""
+def _address_of(session: Access, quorum: wire.DescribeQuorumResponse, node_id: int) -> Address | None:
+    """Prefers the listener at which the client's servers name any node, because the client's settings fit that one."""
     known = [one for node in quorum.nodes for one in node.listeners]
     named = {one.name for one in known if Address(one.host, one.port) in session.servers}
     own = [one for node in quorum.nodes if node.node_id == node_id for one in node.listeners]
@@ -199,7 +195,7 @@ def _address_of(session: Session, quorum: wire.DescribeQuorumResponse, node_id: 
     return Address(chosen.host, chosen.port)
 
 
-async def _call(session: Session, address: Address, request: Any) -> Any:
+async def _call(session: Access, address: Address, request: Any) -> Any:
     try:
         return await session.client.call_at(address, request, session.timeout_ms)
     except NoResponse as error:
@@ -215,13 +211,3 @@ def _from_kafka(response: wire.FetchResponse) -> raft.FetchResponse:
     batches = kafka_format.read_batches(partition.records or b"", may_be_cut=True)
     committed = tuple(batch for batch in batches if batch.end_offset <= partition.high_watermark)
     return attrs.evolve(result, batches=committed, recovery_id=None)
-
-
-def _not_authorized(where: str) -> Refused:
-    return Refused(
-        "This client may not read the metadata log (CLUSTER_AUTHORIZATION_FAILED).",
-        where=where,
-        why="its principal needs DESCRIBE and CLUSTER_ACTION on the cluster, as a broker does",
-        remedy="read a node's files with --directory, or have an administrator run\n"
-        "quorate acls add --allow-principal User:NAME --cluster --operation Describe --operation ClusterAction",
-    )

@@ -1,0 +1,18 @@
+"""The image of a running cluster, replayed from its leader's log."""
+
+from quorate.admin.client.session import Session
+from quorate.admin.directories.image import ImageBuilder
+from quorate.library.cluster.live_log import LiveLog
+from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.metadata.image.image import MetadataImage
+
+
+async def committed_image(session: Session) -> MetadataImage:
+    """The metadata at the leader's high watermark. Raises as `LiveLog.next`."""
+    builder, log = ImageBuilder(), LiveLog(session)
+    while (piece := await log.next(wait=False)) is not None:
+        if isinstance(piece, LoadedSnapshot):
+            builder.load_snapshot(piece.id, piece.batches)
+        else:
+            builder.add(piece)
+    return builder.image()

@@ -1,0 +1,1 @@
+"""The client of a running cluster that the feed and the commands share: its settings, and the reader of the log."""

@@ -1,0 +1,66 @@
+"""What a client needs to reach a running cluster."""
+
+from typing import TYPE_CHECKING
+
+import attrs
+
+from quorate.library.cluster.node_client import CLIENT_ID, RequestOptions
+from quorate.library.reporting import Reporter, Warn, ignore
+from quorate.metadata.clock import wall_ms
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.cluster_client import ClusterClient
+from quorate.metadata.network.connection import ClientSecurity, Plaintext
+
+if TYPE_CHECKING:
+    from quorate.metadata.network.security.settings import ClientSettings as SecuritySettings
+
+
+@attrs.frozen(kw_only=True)
+class ClientSettings:
+    """The settings of a client, as `client_settings` reads them from a file. None: the file does not set it."""
+
+    servers: tuple[Address, ...] | None = None
+    timeout_ms: int | None = None
+    client_id: str = CLIENT_ID
+    security: "SecuritySettings | None" = None
+
+    def login(self, warn: Warn = ignore) -> ClientSecurity:
+        """Returns the credentials for connections. Warns of a client certificate that is not valid now.
+
+        Raises:
+            TlsConfigError: its certificates are unusable.
+        """
+        if self.security is None:
+            return Plaintext()
+        # Imports TLS and SCRAM only where they are used.
+        from quorate.metadata.network.security.client_login import ClientLogin
+
+        login = ClientLogin(self.security)
+        if login.tls is not None and self.security.tls is not None and self.security.tls.identity is not None:
+            warn(fault.why for fault in login.tls.faults(wall_ms() / 1000))
+        return login
+
+
+@attrs.frozen(kw_only=True)
+class Access:
+    """The cluster's client, the timeout, and where warnings go."""
+
+    servers: tuple[Address, ...]
+    timeout_ms: int
+    client_id: str
+    security: ClientSecurity
+    client: ClusterClient
+    reporter: Reporter
+
+    @property
+    def request_options(self) -> RequestOptions:
+        """The settings of requests to single nodes."""
+        return RequestOptions(
+            timeout_ms=self.timeout_ms,
+            lookup_ms=self.timeout_ms,
+            client_id=self.client_id,
+            security=self.security,
+        )
+
+    async def cluster_id(self) -> str | None:
+        return (await self.client.describe(self.timeout_ms)).cluster_id or None
