@@ -7,7 +7,7 @@ of the CPU time with it.
 
 import re
 from collections.abc import Callable
-from functools import cache
+from functools import cache, lru_cache
 from struct import Struct
 from struct import error as StructError
 from typing import Any, Final, NamedTuple
@@ -15,15 +15,20 @@ from typing import Any, Final, NamedTuple
 from quorate.metadata.image.layout import (
     CHANGE,
     FULL_VERSION,
+    ISR,
     NEW_ELIGIBLE,
     NEW_ISR,
     NEW_LAST_KNOWN,
     NEW_LEADER,
     PARTITION,
+    REPLICAS,
+    VERSION,
     Flat,
+    FlatPartition,
 )
 from quorate.metadata.records import RECOVERED
-from quorate.metadata.records.kafka_records import FRAME_VERSION
+from quorate.metadata.records.kafka_records import FRAME_VERSION, encode_entries, offset_deltas
+from quorate.metadata.varints import read_varint
 
 # Kafka writes a list as its length plus one, and then its items. It writes a tagged field as its tag, its size in
 # bytes, and its value. Lengths and sizes are varints, which a `Struct` can handle only while they take one byte.
@@ -42,6 +47,8 @@ _IDS: Final = Struct(">3xi16s")
 _ID_FIELDS: Final = 2
 _BROKER: Final = Struct(">i")
 _BROKER_LISTS: Final = [Struct(f">{length}i") for length in range(SHORT_LIST + 1)]
+_FEWEST_ALIKE: Final = 2
+"""A single entry is read as fast by `decode_flat`."""
 _UNCHANGED_LEADER: Final = -2
 _LIST_FIELDS: Final = {ISR_TAG: NEW_ISR, ELIGIBLE_TAG: NEW_ELIGIBLE, LAST_KNOWN_TAG: NEW_LAST_KNOWN}
 _UNCHANGED_FIELDS: Final = {
@@ -94,40 +101,30 @@ def _decode_partition(value: bytes, version: int) -> Any:
     isr_count = value[_IDS.size + 1 + _BROKER.size * replica_count] - 1
     if not 0 <= isr_count <= replica_count <= SHORT_LIST:
         return None
-    shape = _partition_shape(replica_count, isr_count)
+    shape = _partition_shape(version, replica_count, isr_count)
     if shape.pattern.fullmatch(value) is None:
         return None
-    fields = shape.unpack(value)
-    leader, leader_epoch, partition_epoch = fields[shape.leader_and_epochs]
-    flat = (
-        PARTITION, version, *fields[:_ID_FIELDS],
-        fields[shape.replicas], fields[shape.isr], (), (),
-        leader, RECOVERED, leader_epoch, partition_epoch,
-        fields[shape.directories],
-    )  # fmt: skip
-    return (*flat, (), ()) if version == FULL_VERSION else flat
+    return shape.as_flat(shape.layout.unpack(value))
 
 
 class _Shape(NamedTuple):
-    """The layout of all partitions that have the same numbers of replicas and of in-sync replicas."""
+    """The layout of all partitions with the same version, and the same numbers of replicas and in-sync replicas."""
 
     pattern: re.Pattern[bytes]
-    """It checks the size, and the bytes that `unpack` skips: the lengths of the lists, and that there is no tag."""
-    unpack: Callable[[bytes], tuple[Any, ...]]
-    """The slices below are those of its result."""
-    replicas: slice
-    isr: slice
-    leader_and_epochs: slice
-    directories: slice
+    """It checks the size, and the bytes that `layout` skips: the kind, the lists' lengths, and that there is no tag."""
+    layout: Struct
+    as_flat: Callable[[tuple[Any, ...]], Any]
+    """It takes the fields of `layout`."""
 
 
 @cache
-def _partition_shape(replica_count: int, isr_count: int) -> _Shape:
+def _partition_shape(version: int, replica_count: int, isr_count: int) -> _Shape:
     def short_list(count: int, item_bytes: int) -> bytes:
         return rb"\x%02x.{%d}" % (1 + count, count * item_bytes)
 
     pattern = (
-        b".{%d}" % _IDS.size
+        re.escape(bytes([FRAME_VERSION, PARTITION, version]))
+        + b".{%d}" % (_IDS.size - _KIND_BYTES)
         + short_list(replica_count, _BROKER.size)
         + short_list(isr_count, _BROKER.size)
         + short_list(0, _BROKER.size) * 2  # removing, adding
@@ -136,13 +133,76 @@ def _partition_shape(replica_count: int, isr_count: int) -> _Shape:
         + rb"\x00"  # the number of tags
     )
     layout = Struct(f"{_IDS.format} x{replica_count}i x{isr_count}i xx iii x{'16s' * replica_count} x")
+    index, topic_id = range(_ID_FIELDS)
     replicas = slice(_ID_FIELDS, _ID_FIELDS + replica_count)
     isr = slice(replicas.stop, replicas.stop + isr_count)
-    leader_and_epochs = slice(isr.stop, isr.stop + 3)
-    directories = slice(leader_and_epochs.stop, None)
-    return _Shape(
-        re.compile(pattern, re.DOTALL), layout.unpack, replicas, isr, leader_and_epochs, directories
+    leader, leader_epoch, partition_epoch = range(isr.stop, isr.stop + 3)
+    directories = slice(partition_epoch + 1, None)
+    elr_lists = ((), ()) if version == FULL_VERSION else ()
+
+    def as_flat(fields: tuple[Any, ...]) -> Any:
+        flat = (
+            PARTITION, version, fields[index], fields[topic_id],
+            fields[replicas], fields[isr], (), (),
+            fields[leader], RECOVERED, fields[leader_epoch], fields[partition_epoch],
+            fields[directories],
+        )  # fmt: skip
+        return flat + elr_lists
+
+    return _Shape(re.compile(pattern, re.DOTALL), layout, as_flat)
+
+
+def read_alike(model: FlatPartition, data: bytes, position: int, indexes: range) -> tuple[list[Flat], int]:
+    """Reads as many of these entries as have the shape of `model`, and returns them and the position after them.
+
+    `model` is a result of `decode_flat`. The partitions of a topic mostly have one shape, and so their entries have one
+    size. Reading them together saves a third of a snapshot's conversion. An entry that is wrong is left unread, and so
+    may be those before it.
+    """
+    delta_bytes = indexes.start.bit_length() // 7 + 1  # seven bits in a byte, and one more for the sign
+    entry = _entry_shape(model[VERSION], len(model[REPLICAS]), len(model[ISR]), delta_bytes)
+    size = entry.layout.size
+    match = entry.pattern.match(data, position, position + size * len(indexes))
+    if match is None:
+        return [], position
+    entries = match.group()
+    deltas = b"".join(offset_deltas(indexes[: len(entries) // size]))
+    for place, delta_at in enumerate(entry.delta):
+        if entries[delta_at::size] != deltas[place :: len(entry.delta)]:
+            return [], position
+    return [*map(entry.as_flat, entry.layout.iter_unpack(entries))], match.end()
+
+
+class _EntryShape(NamedTuple):
+    """The layout of the entries of a batch whose values have one `_Shape`, and whose offset deltas have one size."""
+
+    pattern: re.Pattern[bytes]
+    """It matches several entries, and checks all but their offset deltas."""
+    delta: range
+    """The positions of the offset delta's bytes in an entry."""
+    layout: Struct
+    as_flat: Callable[[tuple[Any, ...]], Any]
+
+
+@lru_cache(maxsize=256)
+def _entry_shape(version: int, replica_count: int, isr_count: int, delta_bytes: int) -> _EntryShape:
+    shape = _partition_shape(version, replica_count, isr_count)
+    # An example shows the bytes before the value, which all of these entries share except for the offset delta.
+    last_index = 2 ** (7 * delta_bytes - 1) - 1
+    example = encode_entries(last_index, [bytes(shape.layout.size)])
+    head = example[: -shape.layout.size - 1]
+    _, attributes_at = read_varint(head, 0)
+    delta = range(attributes_at + 2, attributes_at + 2 + delta_bytes)  # after attributes and time delta
+    entry = (
+        re.escape(head[: delta.start])
+        + b".{%d}" % delta_bytes
+        + re.escape(head[delta.stop :])
+        + shape.pattern.pattern
+        + rb"\x00"  # the number of headers
     )
+    pattern = re.compile(b"(?:%b){%d,}" % (entry, _FEWEST_ALIKE), re.DOTALL)
+    layout = Struct(f">{len(head)}x {shape.layout.format.removeprefix('>')} x")
+    return _EntryShape(pattern, delta, layout, shape.as_flat)
 
 
 _DECODERS: Final[dict[bytes, Callable[[bytes, int], Flat | None]]] = {

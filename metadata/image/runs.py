@@ -257,19 +257,30 @@ def read_kafka_entries(data: bytes, position: int, indexes: range) -> Iterator[A
         MalformedRecord: an entry cannot be decoded, or bytes are left over.
     """
     # These imports are slow, and most processes never need them.
-    from quorate.metadata.image.kafka_flats import decode_flat
-    from quorate.metadata.records.kafka_records import decode_record, read_values
+    from quorate.metadata.image.kafka_flats import decode_flat, read_alike
+    from quorate.metadata.records.kafka_records import check_end, decode_record, read_value
 
     flats: list[Flat] = []
-    for value in read_values(data, position, indexes):
+    index = indexes.start
+    while index < indexes.stop:
+        first_byte = data[position : position + 1]
+        value, position = read_value(data, position, index)
+        index += 1
         flat = decode_flat(value)
         if flats and (flat is None or flat[:INDEX] != flats[0][:INDEX] or len(flats) == RUN_RECORDS):
             yield Run(flats)
             flats = []
         if flat is None:
             yield decode_record(value)
-        else:
-            flats.append(flat)
+            continue
+        flats.append(flat)
+        # An entry begins with its length, so another first byte rules out that the next one is alike.
+        if flat[RECORD_TYPE] == PARTITION and data.startswith(first_byte, position):
+            stop = min(indexes.stop, index + RUN_RECORDS - len(flats))
+            alike, position = read_alike(cast("FlatPartition", flat), data, position, range(index, stop))
+            flats += alike
+            index += len(alike)
+    check_end(data, position)
     if flats:
         yield Run(flats)
 

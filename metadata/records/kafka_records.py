@@ -383,44 +383,73 @@ def read_entries(data: bytes, position: int, count: int, *, is_control: bool) ->
     r.finish()
 
 
-def read_values(data: bytes, position: int, indexes: range) -> Iterator[bytes]:
-    """Yields the undecoded values of these entries of a data batch. They fill the data from this position to its end.
+def read_value(data: bytes, position: int, index: int) -> tuple[bytes, int]:
+    """Returns the undecoded value of entry `index` of a data batch, which begins at this position, and the entry's end.
 
-    The loop is a shortcut past `_read_entry`, which still gets every entry that is unusual or wrong. See `kafka_flats`.
+    This is a shortcut past `_read_entry`, which still gets every entry that is unusual or wrong. See `kafka_flats`.
 
     Raises:
-        MalformedRecord: an entry is not one of a metadata log, or bytes are left over.
+        MalformedRecord: the entry is not one of a metadata log.
+    """
+    try:
+        # These varints are signed, so each is twice the number that it stands for.
+        length, body_at = read_varint(data, position)
+        offset_delta, key_at = read_varint(data, body_at + 2)
+        value_size, value_at = read_varint(data, key_at + 1)
+        headers_at = value_at + value_size // 2
+        is_usual = (
+            data[body_at] == data[body_at + 1] == data[headers_at] == 0  # attributes, time delta, headers
+            and data[key_at] == _NO_KEY_BYTE
+            and offset_delta == 2 * index
+            and length == value_size + 2 * (value_at + 1 - body_at)
+            and value_size % 2 == 0
+        )
+        if is_usual:
+            return data[value_at:headers_at], headers_at + 1
+    except (IndexError, VarintTooLong):
+        pass
+    r = _Reader(data)
+    r.at = position
+    _, value = _read_entry(r, index, is_control=False)
+    return value, r.at
+
+
+def check_end(data: bytes, position: int) -> None:
+    """Checks that the data ends at this position.
+
+    Raises:
+        MalformedRecord: bytes are left over.
     """
     r = _Reader(data)
-    for index in indexes:
-        try:
-            # These varints are signed, so each is twice the number that it stands for.
-            length, body_at = read_varint(data, position)
-            offset_delta, key_at = read_varint(data, body_at + 2)
-            value_size, value_at = read_varint(data, key_at + 1)
-            headers_at = value_at + value_size // 2
-            is_usual = (
-                data[body_at] == data[body_at + 1] == data[headers_at] == 0  # attributes, time delta, headers
-                and data[key_at] == _NO_KEY_BYTE
-                and offset_delta == 2 * index
-                and length == value_size + 2 * (value_at + 1 - body_at)
-                and value_size % 2 == 0
-            )
-            if is_usual:
-                yield data[value_at:headers_at]
-                position = headers_at + 1
-                continue
-        except (IndexError, VarintTooLong):
-            pass
-        r.at = position
-        yield _read_entry(r, index, is_control=False)[1]
-        position = r.at
     r.at = position
     r.finish()
 
 
+def offset_deltas(indexes: range) -> list[bytes]:
+    """Returns the bytes of the field "offset delta" for each of these consecutive entries."""
+    first_block, skipped = divmod(indexes.start, _DELTAS_IN_A_BLOCK)
+    deltas: list[bytes] = []
+    for block in range(first_block, indexes.stop // _DELTAS_IN_A_BLOCK + 1):
+        deltas += _DELTA_BLOCKS[block]
+    return deltas[skipped : skipped + len(indexes)]
+
+
+def _delta_block(block: int) -> list[bytes]:
+    first = block * _DELTAS_IN_A_BLOCK
+    return [*map(_zigzag, range(first, first + _DELTAS_IN_A_BLOCK))]
+
+
+_DELTAS_IN_A_BLOCK: Final = 64
+_DELTA_BYTES: Final = 64
+"""A short `bytes` object and its place in a list take at most so much memory."""
+_DELTA_BLOCKS: Final = Memo(_delta_block, lambda _block, deltas: _DELTA_BYTES * len(deltas))
+"""A batch of Kafka's snapshots has more entries than `_ZIGZAG` keeps."""
+
+
 def count_whole_entries(data: bytes) -> tuple[int, int]:
     """Returns the number of entries that the data has completely, and the position after them. It reads only lengths.
+
+    A length that repeats the one before is compared and not decoded, which saves about a tenth of a conversion.
 
     Raises:
         MalformedRecord: a length is impossible.
@@ -439,8 +468,12 @@ def count_whole_entries(data: bytes) -> tuple[int, int]:
         end = body_at + signed(length)
         if end > len(data):
             return count, position
-        count += 1
-        position = end
+        encoded_length = data[position:body_at]
+        size = end - position
+        last_start = len(data) - size
+        while position <= last_start and data.startswith(encoded_length, position):
+            count += 1
+            position += size
 
 
 def _read_entry(r: _Reader, index: int, is_control: bool) -> tuple[bytes, bytes]:

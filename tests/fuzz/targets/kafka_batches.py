@@ -88,6 +88,7 @@ def _value_seeds() -> Iterator[bytes]:
     )
     for records in (
         [plain],
+        [attrs.evolve(plain, partition_id=index) for index in range(4)],
         [attrs.evolve(plain, version=1), change(0, (2,), 1, leader=2)],
         [plain, change(0, (), leader=-1, eligible_leader_replicas=(1,), last_known_elr=(2,)), varied(1)],
     ):

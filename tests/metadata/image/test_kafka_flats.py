@@ -6,14 +6,23 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorate.metadata.ids import UNASSIGNED_DIRECTORY, Epoch, Offset
-from quorate.metadata.image.kafka_flats import SHORT_LIST
-from quorate.metadata.image.runs import RUN_RECORDS, Run, encode_run, read_in_steps, records_and_runs
+from quorate.metadata.image.kafka_flats import SHORT_LIST, decode_flat, read_alike
+from quorate.metadata.image.runs import (
+    RUN_RECORDS,
+    Run,
+    as_record,
+    encode_run,
+    read_in_steps,
+    read_kafka_entries,
+    records_and_runs,
+)
 from quorate.metadata.records import UNCHANGED, NoOpRecord, PartitionChangeRecord, PartitionRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord, encode_records
-from quorate.metadata.records.kafka_format import KafkaBatch, read_batch, seal_entries
-from quorate.metadata.records.kafka_records import encode_entries, encode_record
+from quorate.metadata.records.kafka_format import KafkaBatch, read_batch, read_batches, seal_entries
+from quorate.metadata.records.kafka_records import count_whole_entries, encode_entries, encode_record
 from tests.metadata.image.sample_records import TOPIC
+from tests.metadata.records.kafka_logs import ARTEFACTS
 from tests.properties.strategies import UUIDS, records_of
 from tests.sizes import size
 
@@ -73,11 +82,12 @@ def by_shortcut(batch: RecordBatch) -> bytes:
     )
 
 
-def outcome(read, batch: RecordBatch) -> bytes | None:
+def outcome(read, batch: RecordBatch) -> bytes | str:
+    """Returns the records' bytes, or the text of the error."""
     try:
         return read(batch)
-    except MalformedRecord:
-        return None
+    except MalformedRecord as error:
+        return str(error)
 
 
 def check_agreement(batch: RecordBatch) -> None:
@@ -137,3 +147,90 @@ def test_a_large_batch_is_read_in_short_steps():
 
     assert len([*read_in_steps(batch_of(partitions))]) == 5
     assert len([*read_in_steps(batch_of([TOPIC] * 500))]) == 10
+
+
+def topic_of(count: int, **changes) -> list[PartitionRecord]:
+    return [plain_partition(partition_id=index, leader_epoch=2 * index, **changes) for index in range(count)]
+
+
+def entries_of(records, first: int = 0) -> bytes:
+    return encode_entries(first, map(encode_record, records))
+
+
+@pytest.mark.parametrize("version", [1, 2])
+@pytest.mark.parametrize("replicas", [(), (1,), (1, 2, 300), tuple(range(SHORT_LIST))])
+@pytest.mark.parametrize("first", [0, 54, 64, 120, 8_182, 8_192, 2**20])
+def test_partitions_of_one_shape_are_read_together(version, replicas, first):
+    records = topic_of(10, replicas=replicas, version=version)
+    entries = entries_of(records, first)
+    model = decode_flat(encode_record(records[0]))
+
+    flats, end = read_alike(model, entries, 0, range(first, first + 10))
+
+    assert [*map(as_record, flats)] == records
+    assert end == len(entries)
+    assert read_alike(model, entries, 0, range(first, first + 4))[0] == flats[:4]
+
+
+@pytest.mark.parametrize("first", [60, 8_188, 2**20 - 4])
+def test_partitions_are_read_where_the_offset_delta_gains_a_byte(first):
+    records = topic_of(10)
+
+    (run,) = read_kafka_entries(entries_of(records, first), 0, range(first, first + 10))
+
+    assert [*run.records()] == records
+
+
+@settings(max_examples=size(30, full=1_000))
+@given(st.lists(st.tuples(usual_records() | _ANY_RECORDS, st.integers(1, 40)), min_size=1, max_size=4))
+def test_repeated_records_are_read_as_by_the_plain_decoder(repeated):
+    records = [TOPIC] * 3
+    for record, count in repeated:
+        records += [attrs.evolve(record, partition_id=index) for index in range(count)]
+
+    assert by_shortcut(batch_of(records)) == encode_records(records)
+
+
+@pytest.mark.parametrize(
+    "other", [{"version": 1}, {"isr": (1,)}, {"leader_recovery_state": 1}, {"last_known_elr": (1,)}]
+)
+def test_a_partition_of_another_shape_keeps_its_fields_among_alike_ones(other):
+    records = [*topic_of(4), plain_partition(**other), *topic_of(4)]
+
+    assert by_shortcut(batch_of(records)) == encode_records(records)
+
+
+@pytest.mark.parametrize("records_before", [2, pytest.param(66, marks=pytest.mark.slow)])
+def test_a_changed_byte_among_alike_partitions_gives_the_result_of_the_plain_decoder(records_before):
+    count = records_before + 2
+    records = topic_of(count, replicas=(1,), isr=(1,))
+    entries = entries_of(records)
+    for position in range(len(entries_of(records[:-2])), len(entries_of(records[:-1]))):
+        byte = entries[position]
+        for other in {0, 1, 0x80, byte ^ 1, (byte + 2) % 256}:
+            check_agreement(wrapped(entries[:position] + bytes([other]) + entries[position + 1 :], count))
+        check_agreement(wrapped(entries[:position], count))
+
+
+@pytest.mark.parametrize("claimed", [4, 7, 9])
+def test_a_wrong_count_of_alike_partitions_gives_the_error_of_the_plain_decoder(claimed):
+    check_agreement(wrapped(entries_of(topic_of(8)), claimed))
+
+
+def test_the_batches_that_kafka_wrote_are_read_as_by_the_plain_decoder():
+    paths = [*ARTEFACTS.glob("log-*/0*.log"), *ARTEFACTS.glob("log-*/0*.checkpoint")]
+    batches = [RecordBatch.wrap(batch) for path in paths for batch in read_batches(path.read_bytes())]
+
+    assert batches
+    for batch in batches:
+        assert by_shortcut(batch) == encode_records(batch.records())
+
+
+def test_whole_entries_are_counted_wherever_the_data_is_cut():
+    records = [*topic_of(3), TOPIC, TOPIC, NoOpRecord(), *topic_of(2, replicas=(1,))]
+    entries = entries_of(records)
+    ends = [len(entries_of(records[:count])) for count in range(len(records) + 1)]
+
+    for cut in range(len(entries) + 1):
+        expected = max((count, end) for count, end in enumerate(ends) if end <= cut)
+        assert count_whole_entries(entries[:cut]) == expected
