@@ -1,5 +1,6 @@
 """What a client needs to reach a running cluster."""
 
+import logging
 from typing import TYPE_CHECKING
 
 import attrs
@@ -24,8 +25,10 @@ class ClientSettings:
     client_id: str = CLIENT_ID
     security: "SecuritySettings | None" = None
 
-    def login(self, warn: Warn = ignore) -> ClientSecurity:
+    def login(self, warn: Warn = ignore, *, renewals: logging.Logger | None = None) -> ClientSecurity:
         """Returns the credentials for connections. Warns of a client certificate that is not valid now.
+
+        `renewals` is told when certificates are read again. By default structlog is.
 
         Raises:
             TlsConfigError: its certificates are unusable.
@@ -35,7 +38,7 @@ class ClientSettings:
         # Imports TLS and SCRAM only where they are used.
         from quorate.metadata.network.security.client_login import ClientLogin
 
-        login = ClientLogin(self.security)
+        login = ClientLogin(self.security, logger=renewals)
         if login.tls is not None and self.security.tls is not None and self.security.tls.identity is not None:
             warn(fault.why for fault in login.tls.faults(wall_ms() / 1000))
         return login

@@ -11,6 +11,7 @@ import trio
 
 from quorate.library.cluster.access import Access
 from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.library.cluster.log_identity import LogIdentity
 from quorate.library.cluster.log_leader import Leader, LeaderMoved, find_leader
 from quorate.library.cluster.refusals import LogDiverges
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -34,11 +35,15 @@ class LeaderSilent(NoResponse):
 
 
 class LiveLog:
-    """Begins with the leader's newest snapshot, or with `oldest` at the oldest state that the leader serves."""
+    """Begins with the leader's newest snapshot, or with `oldest` at the oldest state that the leader serves.
 
-    def __init__(self, session: Access, *, oldest: bool = False) -> None:
+    With `not_after`, it begins at the oldest state only if that is needed, and helps, to pass this offset.
+    """
+
+    def __init__(self, session: Access, *, oldest: bool = False, not_after: Offset | None = None) -> None:
         self._session = session
         self._oldest = oldest
+        self._not_after = not_after
         self._at = LOG_START
         self._leader: Leader | None = None
         self._ready: deque[LoadedSnapshot | RecordBatch] = deque()
@@ -46,12 +51,25 @@ class LiveLog:
         """The newest snapshot, if the complete log is read in its place."""
         self._end: Offset | None = None
         self.high_watermark: Offset | None = None
+        self.identity: LogIdentity | None = None
+        """As the last response has it. All pieces that `next` has yet to return come from that response."""
         self.is_kafka = self.is_ensemble = False
 
     @property
     def position(self) -> OffsetAndEpoch:
         """The end of what was fetched."""
         return self._at
+
+    @property
+    def leader(self) -> Leader | None:
+        """None: the next read looks for one."""
+        return self._leader
+
+    def leave_leader(self) -> None:
+        """Makes the next read ask other nodes who leads, since a deposed leader may still name itself."""
+        if self._leader is not None:
+            self._session.client.ask_last(self._leader.address)
+        self._leader = None
 
     def follow(self, leader: Leader) -> None:
         """Reads on from this leader. The former one may still respond, although it is deposed."""
@@ -101,13 +119,16 @@ class LiveLog:
             OffsetAndEpoch(self._at.offset, max(self._at.epoch, self._declined.epoch))
         )
         self.high_watermark = response.high_watermark
+        self.identity = LogIdentity(
+            cluster_id=leader.cluster_id, recovery_id=response.recovery_id, history_id=response.history_id
+        )
         if response.diverging is not None:
             raise LogDiverges(response.diverging.offset)
         if (id := response.snapshot_id) is None:
             self._ready.extend(response.batches)
             self._at = response.batches[-1].end if response.batches else self._at
             return
-        if self._oldest and self._at == LOG_START and response.log_start < id.offset:
+        if self._at == LOG_START and self._prefers_oldest(response.log_start, id):
             if response.log_start == 0:
                 # A Fetch at offset 0 always gets a snapshot. Its record is only the first LeaderChange.
                 self._at, self._declined = OffsetAndEpoch(Offset(1), id.epoch), id
@@ -118,9 +139,16 @@ class LiveLog:
         except RequestRejected as error:
             if error.code is not ErrorCode.snapshot_not_found:
                 raise
-            self._oldest = False  # the leader has deleted it; the next Fetch names the newest one
+            # The leader has deleted it. The next Fetch names the newest one.
+            self._oldest = False
+            self._not_after = None
         else:
             self._at = id
+
+    def _prefers_oldest(self, log_start: Offset, newest: OffsetAndEpoch) -> bool:
+        if self._not_after is not None:
+            return log_start <= self._not_after < newest.offset
+        return self._oldest and log_start < newest.offset
 
 
 async def _oldest_snapshot(leader: Leader, log_start: Offset, newest: OffsetAndEpoch) -> OffsetAndEpoch:

@@ -25,7 +25,8 @@ from quorate.metadata.raft.core import messages as raft
 from quorate.metadata.raft.log.snapshot_format import SnapshotChecker
 from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire
 from quorate.metadata.records import kafka_format
-from quorate.metadata.records.batch import MAX_BATCH_BYTES, decode_batches
+from quorate.metadata.records.batch import MAX_BATCH_BYTES, RecordBatch, decode_batches
+from quorate.metadata.records.codec import MalformedRecord
 
 _VOTER_TIMEOUT_S: Final = 5.0
 _MOVED: Final = frozenset({
@@ -111,37 +112,40 @@ class Leader:
         )
 
     async def snapshot(self, id: OffsetAndEpoch) -> LoadedSnapshot:
-        data, size = bytearray(), 1
+        data = bytearray()
+        kafkas_batches: list[RecordBatch] = []
+        position = 0
+        size = 1
         with self.session.reporter.progress(f"Fetching snapshot {id}") as progress:
-            while len(data) < size:
-                request = raft.FetchSnapshotRequest(
-                    replica=NO_REPLICA,
-                    epoch=self.epoch,
-                    snapshot_id=id,
-                    position=len(data),
-                    max_bytes=MAX_BATCH_BYTES,
-                    snapshot_format=RECORDS_FORMAT if self.is_kafka else PACKED_FORMAT,
-                )
-                response = await self._send(request, kafka_topic={"name": METADATA_TOPIC})
-                result = cast(raft.FetchSnapshotResponse, response_from_wire(response, ""))
-                self._check(result.error)
-                if not result.data:
-                    raise RemoteProtocolError("a FetchSnapshot response has no data")
-                data += result.data
-                size = result.size
-                progress(len(data))
-        return await trio.to_thread.run_sync(self._decode_snapshot, id, data, abandon_on_cancel=True)
+            while position < size:
+                chunk = await self._snapshot_chunk(id, position)
+                data += chunk.data
+                position += len(chunk.data)
+                size = chunk.size
+                if self.is_kafka:
+                    # Its snapshots are several times as large as ours, so they must not be in memory twice.
+                    kafkas_batches += _take_whole_batches(data)
+                progress(position)
+        if not self.is_kafka:
+            return await trio.to_thread.run_sync(_decode_snapshot, id, data, abandon_on_cancel=True)
+        kafkas_batches += kafka_format.read_batches(bytes(data))
+        return LoadedSnapshot(id, tuple(kafka_format.checked_snapshot(kafkas_batches)))
 
-    def _decode_snapshot(self, id: OffsetAndEpoch, data: bytearray) -> LoadedSnapshot:
-        if self.is_kafka:
-            return LoadedSnapshot(
-                id, tuple(kafka_format.checked_snapshot(kafka_format.read_batches(bytes(data))))
-            )
-        batches, checker = tuple(decode_batches(bytes(data))), SnapshotChecker(id)
-        for batch in batches:
-            checker.add(batch)
-        checker.finish()
-        return LoadedSnapshot(id, batches)
+    async def _snapshot_chunk(self, id: OffsetAndEpoch, position: int) -> raft.FetchSnapshotResponse:
+        request = raft.FetchSnapshotRequest(
+            replica=NO_REPLICA,
+            epoch=self.epoch,
+            snapshot_id=id,
+            position=position,
+            max_bytes=MAX_BATCH_BYTES,
+            snapshot_format=RECORDS_FORMAT if self.is_kafka else PACKED_FORMAT,
+        )
+        response = await self._send(request, kafka_topic={"name": METADATA_TOPIC})
+        chunk = cast(raft.FetchSnapshotResponse, response_from_wire(response, ""))
+        self._check(chunk.error)
+        if not chunk.data:
+            raise RemoteProtocolError("a FetchSnapshot response has no data")
+        return chunk
 
     async def _send(self, request: raft.Request, kafka_topic: dict[str, Any]) -> Any:
         message: Any = request_to_wire(request, self.cluster_id)
@@ -200,6 +204,27 @@ async def _call(session: Access, address: Address, request: Any) -> Any:
         return await session.client.call_at(address, request, session.timeout_ms)
     except NoResponse as error:
         raise LeaderMoved(error.what, error.reasons) from None
+
+
+def _decode_snapshot(id: OffsetAndEpoch, data: bytearray) -> LoadedSnapshot:
+    batches = tuple(decode_batches(memoryview(data)))
+    checker = SnapshotChecker(id)
+    for batch in batches:
+        checker.add(batch)
+    checker.finish()
+    return LoadedSnapshot(id, batches)
+
+
+def _take_whole_batches(data: bytearray) -> list[RecordBatch]:
+    """Removes Kafka's batches from the beginning of `data`, and returns them. A batch that is cut off stays."""
+    batches: list[RecordBatch] = []
+    while True:
+        try:
+            size = kafka_format.batch_size(bytes(data[: kafka_format.HEADER_BYTES]), len(data))
+        except MalformedRecord:  # if it is damaged instead, it is reported when all bytes have arrived
+            return batches
+        batches.append(kafka_format.read_batch(bytes(data[:size])))
+        del data[:size]
 
 
 def _from_kafka(response: wire.FetchResponse) -> raft.FetchResponse:

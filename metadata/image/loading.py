@@ -1,7 +1,7 @@
 """Reads a snapshot of any format, for controllers, brokers and offline tools (pure). `packed` describes them."""
 
-from collections.abc import Iterable, Iterator, Sequence
-from typing import Final
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final, TypeAlias
 
 import attrs
 
@@ -32,6 +32,8 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord, array_head, encode_records
+
+Rewrite: TypeAlias = Callable[[Sequence[AnyRecord | Run]], Sequence[AnyRecord | Run]]
 
 _TOPIC_RECORDS: Final = (
     TopicRecord,
@@ -92,7 +94,9 @@ class SnapshotLoad:
     Each batch is applied separately: applying one delta with two million partitions would take many seconds.
     """
 
-    def __init__(self, snapshot_id: OffsetAndEpoch) -> None:
+    def __init__(self, snapshot_id: OffsetAndEpoch, rewrite: Rewrite | None = None) -> None:
+        """`rewrite` may replace records before they are replayed. It does not see the topics of formats 2 and 3."""
+        self._rewrite = rewrite
         self.record_count = 0
         """The number of data records so far. Each topic and partition counts, in every format."""
         self._id = snapshot_id
@@ -165,6 +169,8 @@ class SnapshotLoad:
             self.record_count += len(records)
 
     def _replay(self, records: Sequence[AnyRecord | Run], batch: RecordBatch) -> None:
+        if self._rewrite is not None:
+            records = self._rewrite(records)
         delta = MetadataDelta(self._image)
         delta.replay_all(records, batch.base_offset)
         self._image = delta.apply(self._provenance())

@@ -263,6 +263,12 @@ class ClusterClient:
         self._preferred = self._checked = address
         return response, leaderless
 
+    def ask_last(self, address: Address) -> None:
+        """Asks other nodes first from now on: a paused node would delay every call until its deadline."""
+        self._asked_last.add(address)
+        if self._controller is not None and self._controller.address == address:
+            self._controller = None
+
     async def _look_for_controller(
         self, attempts: "_Attempts", unable: Collection[Address] = ()
     ) -> Node | None:
@@ -316,15 +322,9 @@ class ClusterClient:
         if failure.kind is FailureKind.UNSUPPORTED_VERSION:
             raise RequestRejected(ErrorCode.unsupported_version, failure.text)
         if failure.written and not reads:
-            self._leave(address)
+            self.ask_last(address)
             raise attempts.outcome_unknown(address, failure)
         return None
-
-    def _leave(self, address: Address) -> None:
-        """Asks other nodes first from now on: a paused node would delay every call until its deadline."""
-        self._asked_last.add(address)
-        if self._controller is not None and self._controller.address == address:
-            self._controller = None
 
     async def _connection(self, address: Address, attempts: "_Attempts") -> Connection | None:
         with trio.move_on_at(attempts.deadline):

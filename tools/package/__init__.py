@@ -17,6 +17,15 @@ __all__ = [
     "Leaders",
     "Lock",
     "Tenure",
+    # the feed of metadata
+    "Acl",
+    "Broker",
+    "Changes",
+    "Feed",
+    "Partition",
+    "Topic",
+    "Update",
+    "View",
     # errors
     "Closed",
     "Error",
@@ -33,6 +42,8 @@ _MODULES = {
     "coordination.locks": ("Election", "Lock"),
     "coordination.tenure": ("Tenure",),
     "errors": ("Closed", "Error", "InvalidArgument", "LockLost", "LockTimeout", "Rejected", "Unreachable"),
+    "feed.feed": ("Feed",),
+    "feed.values": ("Acl", "Broker", "Changes", "Partition", "Topic", "Update", "View"),
 }
 """Where in `quorate.library` the public names are defined."""
 
@@ -51,6 +62,8 @@ if TYPE_CHECKING:
         Rejected,
         Unreachable,
     )
+    from quorate.library.feed.feed import Feed
+    from quorate.library.feed.values import Acl, Broker, Changes, Partition, Topic, Update, View
 else:
 
     def __getattr__(name: str) -> object:

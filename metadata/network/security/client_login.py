@@ -3,6 +3,7 @@
 An expiring session is renewed on the open connection (KIP-368), so that connections between nodes stay open.
 """
 
+import logging
 import random
 import secrets
 from collections.abc import Awaitable, Callable
@@ -39,15 +40,21 @@ _Ask = Callable[[Any], Awaitable[Any]]
 class ClientLogin:
     """The security settings for connections to other nodes. All of them share it."""
 
-    def __init__(self, settings: ClientSettings, tls: TlsContexts | None = None) -> None:
-        """`tls`: a node's own contexts for these settings.
+    def __init__(
+        self,
+        settings: ClientSettings,
+        tls: TlsContexts | None = None,
+        *,
+        logger: logging.Logger | None = None,
+    ) -> None:
+        """`tls`: a node's own contexts for these settings. Without them, `logger` is that of `TlsContexts`.
 
         Raises:
             TlsConfigError: its certificates are unusable.
         """
         self._settings = settings
         if tls is None and settings.tls is not None:
-            tls = TlsContexts(settings.tls, TlsUse(name="client", connects=True))
+            tls = TlsContexts(settings.tls, TlsUse(name="client", connects=True), logger=logger)
         self.tls: Final = tls
 
     async def handshake(

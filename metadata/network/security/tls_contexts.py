@@ -7,6 +7,7 @@ certificate becomes valid, a peer learns of a new authority.
 `tls_checks` is imported where it is needed. It loads an X.509 parser, which most processes do without.
 """
 
+import logging
 import ssl
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
@@ -62,16 +63,26 @@ class TlsContexts:
     """The contexts for the next connection."""
 
     def __init__(
-        self, settings: TlsSettings, use: TlsUse, *, reread: Callable[[], TlsSettings] | None = None
+        self,
+        settings: TlsSettings,
+        use: TlsUse,
+        *,
+        reread: Callable[[], TlsSettings] | None = None,
+        logger: logging.Logger | None = None,
     ) -> None:
         """`reread` gives the settings as config providers have them now, or raises TlsConfigError.
 
         An owner that passes `reread` calls `renew` itself, in a thread. Otherwise a connection calls it, at most once a
-        second, and no peer is asked.
+        second, and no peer is asked. `logger` gets the reports of renewals in a program that is not ours, where
+        structlog would print them.
 
         Raises:
             TlsConfigError: the stores cannot be loaded.
         """
+        self._log = _log
+        if logger is not None:
+            as_text = structlog.processors.KeyValueRenderer(key_order=["event"])
+            self._log = structlog.wrap_logger(logger, [as_text], wrapper_class=structlog.stdlib.BoundLogger)
         self.use = use
         self.settings = settings
         self._reread = reread
@@ -178,12 +189,12 @@ class TlsContexts:
         pairs = ((stores.keystore, former.keystore), (stores.truststore, former.truststore))
         self._loaded, self._inspection = loaded, renewal
         files = [new.where for new, old in pairs if new is not None and new != old]
-        _log.info("certificates were read again", listener=self.use.name, files=files)
+        self._log.info("certificates were read again", listener=self.use.name, files=files)
 
     def _refuse(self, stores: Stores | None, error: Exception, now_s: float) -> None:
         why = str(error)
         if self._refusal is None or (self._refusal.stores, self._refusal.why) != (stores, why):
-            _log.error(
+            self._log.error(
                 "changed certificates cannot be used; the former ones stay", listener=self.use.name, why=why
             )
         retry_at_s = min([now_s + _RETRY_S, *(error.ends_s if isinstance(error, _Refused) else ())])

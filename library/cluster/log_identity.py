@@ -1,0 +1,22 @@
+"""What tells one log from another that has the same offsets and epochs (pure)."""
+
+import uuid
+
+import attrs
+
+
+@attrs.frozen(kw_only=True)
+class LogIdentity:
+    """Kafka's leaders report only the cluster id. `raft.core.recovery_ids` and `history_ids` explain the others."""
+
+    cluster_id: str
+    recovery_id: uuid.UUID | None
+    """None: the log was never recovered or restored."""
+    history_id: int | None
+    """None: the leader does not know it, so it may be any."""
+
+    def contradicts(self, other: "LogIdentity") -> bool:
+        """Tells whether the two are certainly different logs."""
+        if (self.cluster_id, self.recovery_id) != (other.cluster_id, other.recovery_id):
+            return True
+        return None not in (self.history_id, other.history_id) and self.history_id != other.history_id

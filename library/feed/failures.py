@@ -1,0 +1,56 @@
+"""Translates the failures of the log's reader to the library's exceptions."""
+
+from typing import Final
+
+from quorate.library.cluster.live_log import LeaderSilent
+from quorate.library.cluster.refusals import LeaderUnlisted, LogRefused, NoQuorum, NotAuthorized
+from quorate.library.errors import Error, Rejected, Unreachable, explained
+from quorate.metadata.errors import RemoteProtocolError, RequestRejected
+from quorate.metadata.network.cluster_client import NoResponse
+from quorate.metadata.network.failures import CallFailed
+from quorate.metadata.raft.log.snapshot_format import BadSnapshot
+from quorate.metadata.records.batch import CorruptBatch
+from quorate.metadata.records.codec import MalformedRecord
+
+READ_FAILURES: Final = (
+    BadSnapshot,
+    CallFailed,
+    CorruptBatch,
+    LogRefused,
+    MalformedRecord,
+    NoResponse,
+    RemoteProtocolError,
+    RequestRejected,
+)
+"""Another leader, or the same one later, may not cause these."""
+
+_REMEDIES: Final[dict[type, str]] = {
+    LeaderSilent: "make that listener reachable, and pass its client settings as `config`",
+    LeaderUnlisted: "upgrade Kafka's controllers to release 3.9 or later",
+    NoQuorum: "migrate the cluster to a quorum of controllers",
+    NoResponse: "check that these are the addresses of running brokers or controllers",
+    NotAuthorized: "have an administrator allow it these two operations",
+}
+
+
+def public_error(failure: Exception) -> Error:
+    """Returns the exception that stands for one of `READ_FAILURES`."""
+    remedy = _REMEDIES.get(type(failure))
+    match failure:
+        case NoResponse():
+            why = "; ".join(f"{address}: {reason}" for address, reason in failure.reasons.items())
+            return Unreachable(explained(f"{failure.what}.", why=why, remedy=remedy))
+        case LogRefused():
+            return Rejected(explained(failure.what, why=failure.why, remedy=remedy))
+        case RequestRejected():
+            return Rejected(f"{failure.code.name.upper()}: {failure.message}")
+        case CallFailed():
+            return Rejected(failure.failure.text)
+        case _:
+            return Rejected(explained("The server's response cannot be read.", why=str(failure)))
+
+
+def unreadable_log(why: str) -> Error:
+    """Returns the exception for committed records that cannot be replayed."""
+    remedy = "if a later release of Kafka or Quorate has written it, upgrade Quorate in this program"
+    return Rejected(explained("The metadata log cannot be read.", why=why, remedy=remedy))

@@ -1,0 +1,152 @@
+"""Turns the log into updates (shell).
+
+    start ──────────────┐
+    stored position ─▶ replay up to it ─▶ "resume" ─▶ "change", "progress", …
+                        │ it is gone                  │ a snapshot, or another history
+                        ▼                             │
+                       replay up to the high watermark ◀┘ ─▶ an update with the reason ─▶ "change", …
+
+It waits until each update is taken, and fetches nothing meanwhile. So a slow reader costs one response of the leader.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from typing import Final, Literal, NoReturn
+
+import trio
+
+from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.library.feed.positions import Position
+from quorate.library.feed.replay import Replay
+from quorate.library.feed.source import OtherHistory, Source
+from quorate.library.feed.updates import has_changes, update_between
+from quorate.library.feed.values import Reason, Update
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.replay import ReplayError
+from quorate.metadata.records.batch import RecordBatch
+
+_POLL_INTERVAL_S: Final = 0.1
+_PROGRESS_INTERVAL_S: Final = 60
+"""NoOps fill an idle log too, and would push the position of its last change out of the leader's retention."""
+
+
+class Follower:
+    """Replays what its source gives, and passes each update to `deliver`."""
+
+    def __init__(self, source: Source, deliver: Callable[[Update], Awaitable[None]]) -> None:
+        self._source = source
+        self._deliver = deliver
+        self._replay = Replay()
+        self._shown = MetadataImage.EMPTY
+        """The image of the last update."""
+        self._progress_due_at = 0.0
+        self._given_end = self._replay.end
+
+    async def run(self, stored: Position | None) -> NoReturn:
+        """Raises: CannotReplay, CorruptBatch, MalformedRecord, ReplayError: this release cannot replay the log."""
+        reason: Reason = "start" if stored is None else await self._replay_up_to(stored)
+        while True:
+            if reason == "resume":
+                self._shown = self._replay.image
+                await self._give(self._update(reason, deltas=()))
+            else:
+                reason = await self._catch_up(reason)
+                # To compare two whole clusters may take seconds, in which the feed could not be closed.
+                compare = partial(self._update, reason, deltas=None)
+                await self._give(await trio.to_thread.run_sync(compare, abandon_on_cancel=True))
+            reason = await self._follow()
+
+    async def _replay_up_to(self, stored: Position) -> Reason:
+        """Rebuilds the view at a stored position. Returns "resume", or why that is impossible."""
+        try:
+            while self._replay.end.offset < stored.end.offset:
+                piece = await self._next()
+                if piece == "snapshot" and self._replay.end.offset > stored.end.offset:
+                    return "compacted"
+                if isinstance(piece, RecordBatch):
+                    self._replay.add(piece)
+                elif piece is None and await self._is_whole_log_read():
+                    break
+        except OtherHistory as other:
+            return self._restart(other.reason)
+        return "resume" if self._replay.end == stored.end else "restored"
+
+    async def _is_whole_log_read(self) -> bool:
+        """Tells whether the high watermark is the quorum's. That of a deposed leader may be far behind."""
+        if await self._source.is_leader_confirmed():
+            return True
+        await trio.sleep(_POLL_INTERVAL_S)
+        return False
+
+    async def _catch_up(self, reason: Reason) -> Reason:
+        """Replays up to the high watermark. Returns the reason for the new view, which may have become a graver one."""
+        while True:
+            try:
+                piece = await self._next()
+            except OtherHistory as other:
+                self._restart(other.reason)
+                if reason not in ("start", "other_cluster"):
+                    reason = other.reason
+                continue
+            if isinstance(piece, RecordBatch):
+                self._replay.add(piece)
+            elif piece is None and self._replay.has_data:
+                return reason
+            elif piece is None:
+                await trio.sleep(_POLL_INTERVAL_S)
+
+    async def _follow(self) -> Reason:
+        """Gives each change, until the next one is unavailable. Returns why it is."""
+        try:
+            while True:
+                before = self._replay.end
+                piece = await self._next()
+                if isinstance(piece, RecordBatch):
+                    await self._give_change(piece)
+                elif piece is None:
+                    await self._give_progress()
+                    await trio.sleep(_POLL_INTERVAL_S)
+                else:  # a leader has no reason to send a snapshot of less than what was read from its own log
+                    return "compacted" if self._replay.end.offset >= before.offset else "restored"
+        except OtherHistory as other:
+            return self._restart(other.reason)
+        except ReplayError:  # the batch continues another history, which Kafka's leader cannot name
+            return self._restart("restored")
+
+    async def _give_change(self, batch: RecordBatch) -> None:
+        update = self._update("change", self._replay.add(batch))
+        if has_changes(update):
+            await self._give(update)
+
+    async def _give_progress(self) -> None:
+        if trio.current_time() >= self._progress_due_at and self._replay.end != self._given_end:
+            await self._give(self._update("progress", deltas=()))
+
+    async def _next(self) -> RecordBatch | Literal["snapshot"] | None:
+        """Returns the next batch, or None at the high watermark. It loads a snapshot itself, and says so."""
+        piece = await self._source.next()
+        if not isinstance(piece, LoadedSnapshot):
+            return piece
+        steps = self._replay.load(piece)
+        del piece  # so that each batch is freed once it is replayed
+        for _ in steps:
+            await trio.lowlevel.checkpoint()
+        return "snapshot"
+
+    def _restart(self, reason: Reason) -> Reason:
+        self._source.restart()
+        self._replay = Replay()
+        return reason
+
+    def _update(self, reason: Reason, deltas: Sequence[MetadataDelta] | None) -> Update:
+        position = Position(self._source.identity, self._replay.end)
+        return update_between(
+            self._shown, self._replay.image, reason=reason, position=position, deltas=deltas
+        )
+
+    async def _give(self, update: Update) -> None:
+        self._shown = self._replay.image
+        self._given_end = self._replay.end
+        await self._deliver(update)
+        self._progress_due_at = trio.current_time() + _PROGRESS_INTERVAL_S

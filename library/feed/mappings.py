@@ -1,0 +1,63 @@
+"""Mappings that make their values when they are read (pure). An object for each partition would take a gigabyte."""
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from itertools import islice
+from typing import Final, TypeVar
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+_SHOWN: Final = 5
+
+
+class LazyMapping(Mapping[K, V]):
+    """`find` returns None for a key that is absent. It gets only keys of the type `kind`."""
+
+    __slots__ = ("_find", "_keys", "_kind", "_size")
+
+    def __init__(
+        self, kind: type, size: int, keys: Callable[[], Iterable[K]], find: Callable[[K], V | None]
+    ) -> None:
+        self._kind = kind
+        self._size = size
+        self._keys = keys
+        self._find = find
+
+    def __getitem__(self, key: K) -> V:
+        value = self._find(key) if isinstance(key, self._kind) else None
+        if value is None:
+            raise KeyError(key)
+        return value
+
+    def __iter__(self) -> Iterator[K]:
+        return iter(self._keys())
+
+    def __len__(self) -> int:
+        return self._size
+
+    def __repr__(self) -> str:
+        entries = [f"{key!r}: {self[key]!r}" for key in islice(self, _SHOWN)]
+        if self._size > _SHOWN:
+            entries.append(f"... and {self._size - _SHOWN} more")
+        return "{" + ", ".join(entries) + "}"
+
+
+def by_partition(
+    indexes: Mapping[str, Collection[int]], size: int, make: Callable[[str, int], V]
+) -> Mapping[tuple[str, int], V]:
+    """Returns a mapping by topic and partition number. `indexes` has the numbers of each topic, `size` in all."""
+
+    def keys() -> Iterator[tuple[str, int]]:
+        return ((name, index) for name, numbers in indexes.items() for index in numbers)
+
+    def find(key: tuple[str, int]) -> V | None:
+        name, index = key
+        return make(name, index) if index in indexes.get(name, ()) else None
+
+    return LazyMapping(tuple, size, keys, find)
+
+
+def selection(keys: Iterable[K], make: Callable[[K], V]) -> Mapping[K, V]:
+    """Returns a mapping with these keys, in their order."""
+    chosen = dict.fromkeys(keys)
+    return LazyMapping(object, len(chosen), chosen.keys, lambda key: make(key) if key in chosen else None)

@@ -1,0 +1,148 @@
+"""One history of the log, read through failovers and outages of any length (shell)."""
+
+from typing import Final, NoReturn
+
+import trio
+
+from quorate.library.cluster.access import Access
+from quorate.library.cluster.live_log import LiveLog
+from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
+from quorate.library.cluster.log_identity import LogIdentity
+from quorate.library.cluster.refusals import LogDiverges
+from quorate.library.feed.failures import READ_FAILURES, public_error
+from quorate.library.feed.positions import Position
+from quorate.library.feed.values import Reason
+from quorate.library.settings import log
+from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.system import elapsed_s
+
+_RETRY_INTERVAL_S: Final = 0.5
+_WARNING_INTERVAL_S: Final = 60
+_SUSPECT_AFTER_S: Final = 2
+"""By default an idle leader commits a NoOp twice a second."""
+
+
+class OtherHistory(Exception):
+    """The leader's log does not continue what was read."""
+
+    def __init__(self, reason: Reason) -> None:
+        super().__init__(reason)
+        self.reason: Reason = reason
+
+
+class Source:
+    """Gives snapshots and batches as `LiveLog` does, but never fails for a reason that may pass."""
+
+    def __init__(self, access: Access, stored: Position | None) -> None:
+        """With `stored`, it begins with a snapshot from which that position can be reached, if there is one."""
+        self._access = access
+        self._log = LiveLog(access, not_after=None if stored is None else stored.end.offset)
+        self._identity = None if stored is None else stored.log
+        self._warn_at = 0.0
+        self._round_began_at: float | None = None
+        """A round ends at the high watermark that its first response reports."""
+        self._has_advanced = False
+        """In this round."""
+        self._last_round_began_at: float | None = None
+        """Of the last round that has ended."""
+        self._is_waiting = False
+        """False while the caller is busy with a piece, when the log stands still whatever the leader does."""
+        self.complete_at: float | None = None
+        """When the leader last had no committed record besides those that were taken, by `elapsed_s`."""
+
+    @property
+    def identity(self) -> LogIdentity:
+        """It is known once `next` has returned."""
+        assert self._identity is not None
+        return self._identity
+
+    def restart(self) -> None:
+        """Forgets what was read, and begins with the newest snapshot of whichever log the leader has."""
+        self._log = LiveLog(self._access)
+        self._identity = None
+        self._round_began_at = None
+
+    async def next(self) -> LoadedSnapshot | RecordBatch | None:
+        """Returns the next piece, or None at the high watermark.
+
+        Raises:
+            OtherHistory: only `restart` may follow.
+        """
+        if self._round_began_at is None:
+            self._round_began_at = elapsed_s()
+            self._has_advanced = False
+        began_at = self._round_began_at
+        self._is_waiting = True
+        piece = await self._read()
+        if piece is not None:
+            self._is_waiting = False
+            self._has_advanced = True
+            return piece
+        if self._has_advanced:  # a deposed leader has nothing new either
+            self.complete_at = began_at
+        self._last_round_began_at = began_at
+        self._round_began_at = None
+        return None
+
+    async def is_leader_confirmed(self) -> bool:
+        """Asks the voters. A leader that they do not confirm is left for another one."""
+        leader = self._log.leader
+        if leader is None:
+            return False
+        if await leader.has_majority():
+            return True
+        if self._log.leader is leader:
+            self._log.leave_leader()
+        return False
+
+    async def watch_leader(self) -> NoReturn:
+        """Leaves a leader that was deposed without noticing it. It responds as usual, but never commits again."""
+        while True:
+            before = self._log.position
+            await trio.sleep(_SUSPECT_AFTER_S)
+            if self._is_waiting and self._log.position == before:
+                fetched_at = self._last_round_began_at
+                if await self.is_leader_confirmed() and self._log.position == before:
+                    self.complete_at = fetched_at
+
+    async def _read(self) -> LoadedSnapshot | RecordBatch | None:
+        await trio.lowlevel.checkpoint()  # a response may have thousands of batches
+        while True:
+            try:
+                piece = await self._log.next(wait=False)
+            except READ_FAILURES as failure:
+                await self._check_failure(failure)
+                self._warn(failure)
+                self._log.leave_leader()
+                await trio.sleep(_RETRY_INTERVAL_S)
+            else:
+                self._check_identity(self._log.identity)
+                return piece
+
+    def _check_identity(self, seen: LogIdentity | None) -> None:
+        if seen is None:
+            return
+        known = self._identity
+        if known is not None and known.contradicts(seen):
+            raise OtherHistory("restored" if known.cluster_id == seen.cluster_id else "other_cluster")
+        if known is None or known.history_id is None:
+            self._identity = seen
+
+    async def _check_failure(self, failure: Exception) -> None:
+        """Raises: OtherHistory: that is the cause of the failure."""
+        self._check_identity(self._log.identity)
+        leader = self._log.leader
+        if leader is None or self._identity is None:
+            return
+        if leader.cluster_id != self._identity.cluster_id:
+            raise OtherHistory("other_cluster")
+        if isinstance(failure, LogDiverges):
+            raise OtherHistory("restored")
+        # A leader rejects a Fetch from a later epoch, and says nothing about its log. It may only be deposed.
+        if leader.epoch < self._log.position.epoch and await leader.has_majority():
+            raise OtherHistory("restored")
+
+    def _warn(self, failure: Exception) -> None:
+        if trio.current_time() >= self._warn_at:
+            self._warn_at = trio.current_time() + _WARNING_INTERVAL_S
+            log.warning("The feed of metadata keeps trying. %s", public_error(failure))

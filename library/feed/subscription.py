@@ -1,0 +1,155 @@
+"""What runs in the thread of a `Feed`: the connection, the follower, and the update that waits for its reader (shell).
+
+Importing this module loads Kafka's protocol, which takes long. So `feed.py` imports it only in that thread.
+"""
+
+import contextlib
+import math
+from collections.abc import AsyncIterator, Sequence
+from typing import Final
+
+import trio
+
+from quorate.library.cluster.access import Access, ClientSettings
+from quorate.library.cluster.live_log import LeaderSilent
+from quorate.library.cluster.log_leader import LeaderMoved, find_leader
+from quorate.library.errors import InvalidArgument, Rejected, explained
+from quorate.library.feed.failures import READ_FAILURES, public_error, unreadable_log
+from quorate.library.feed.follower import Follower
+from quorate.library.feed.positions import Position
+from quorate.library.feed.source import Source
+from quorate.library.feed.values import Update
+from quorate.library.reporting import CollectedWarnings
+from quorate.library.settings import Config, log, log_warnings, raw_settings
+from quorate.metadata.errors import CannotReplay
+from quorate.metadata.ids import LOG_START
+from quorate.metadata.image.replay import ReplayError
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.cluster_client import open_client
+from quorate.metadata.network.connection import ClientSecurity, Plaintext
+from quorate.metadata.records.batch import CorruptBatch
+from quorate.metadata.records.codec import MalformedRecord
+from quorate.metadata.system import elapsed_s
+
+_DEFAULT_TIMEOUT_MS: Final = 10_000
+_RETRY_INTERVAL_S: Final = 0.1
+
+
+class Subscription:
+    """Hands over the updates one at a time.
+
+    The reader asks for an update by its number, and the update stays until it asks for a later one. So a reader that is
+    cancelled just as its update arrives gets it again. The follower is at most one update ahead.
+    """
+
+    def __init__(self, source: Source) -> None:
+        self._source = source
+        self._updates: dict[int, Update] = {}
+        self._offered = 0
+        """The number of the last update. The first one has 1."""
+        self._wanted = 0
+        """The number for which the reader has last asked."""
+        self._failure: str | None = None
+        self._changed = trio.lowlevel.ParkingLot()
+
+    def staleness_s(self) -> float:
+        """Any thread may call it."""
+        complete_at = self._source.complete_at
+        return math.inf if complete_at is None else elapsed_s() - complete_at
+
+    async def run(self, stored: Position | None) -> None:
+        """Follows the log. It ends only if the log cannot be replayed."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._source.watch_leader)
+            try:
+                await Follower(self._source, self._offer).run(stored)
+            except (CannotReplay, CorruptBatch, MalformedRecord, ReplayError) as failure:
+                self._failure = str(failure)  # its traceback would keep the log's bytes, and so its secrets
+                self._changed.unpark_all()
+                nursery.cancel_scope.cancel()
+
+    async def _offer(self, update: Update) -> None:
+        self._offered += 1
+        self._updates[self._offered] = update
+        self._changed.unpark_all()
+        while self._wanted < self._offered:
+            await self._changed.park()
+
+    async def take(self, number: int, timeout_s: float) -> Update | None:
+        """Returns the update of this number, or None after the timeout.
+
+        Raises:
+            Rejected: the log cannot be replayed.
+        """
+        self._wanted = number
+        self._updates.pop(number - 1, None)
+        self._changed.unpark_all()
+        with trio.move_on_after(timeout_s):
+            while self._offered < number and self._failure is None:
+                await self._changed.park()
+        if self._offered < number and self._failure is not None:
+            raise unreadable_log(self._failure)
+        return self._updates.get(number)
+
+
+@contextlib.asynccontextmanager
+async def open_subscription(
+    servers: Sequence[Address], stored: Position | None, config: Config | None, timeout_ms: int | None
+) -> AsyncIterator[Subscription]:
+    """Checks that the log can be read, and follows it for the length of the block.
+
+    Raises:
+        InvalidArgument, Rejected, Unreachable: see `Feed`.
+    """
+    settings, security = (ClientSettings(), Plaintext()) if config is None else _read_config(config)
+    async with open_client(servers, client_id=settings.client_id, security=security) as client:
+        access = Access(
+            servers=tuple(servers),
+            timeout_ms=timeout_ms or settings.timeout_ms or _DEFAULT_TIMEOUT_MS,
+            client_id=settings.client_id,
+            security=security,
+            client=client,
+            reporter=CollectedWarnings(),
+        )
+        try:
+            await _check_log(access)
+        except READ_FAILURES as failure:
+            raise public_error(failure) from None
+        subscription = Subscription(Source(access, stored))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(subscription.run, stored)
+            yield subscription
+            nursery.cancel_scope.cancel()
+
+
+def _read_config(config: Config) -> tuple[ClientSettings, ClientSecurity]:
+    # TLS and the logins take long to import, and not every program needs them.
+    from quorate.library.cluster.client_settings import client_settings_from
+    from quorate.metadata.network.security.tls import TlsConfigError
+    from quorate.metadata.server.config.settings import InvalidSettings
+
+    try:
+        settings = client_settings_from(raw_settings(config), log_warnings)
+        return settings, settings.login(log_warnings, renewals=log)
+    except (InvalidSettings, TlsConfigError) as error:
+        raise InvalidArgument(str(error)) from None
+
+
+async def _check_log(access: Access) -> None:
+    """Fetches once, so that a wrong address or a missing permission is an error, and not an endless wait."""
+    deadline = trio.current_time() + access.timeout_ms / 1000
+    while True:
+        try:
+            leader = await find_leader(access)
+            if leader.is_member:
+                what = "These servers belong to a ZooKeeper ensemble."
+                raise Rejected(
+                    explained(what, why="a feed needs the brokers or controllers of a Kafka cluster")
+                )
+            await leader.fetch(LOG_START, max_bytes=1)
+        except LeaderMoved as moved:
+            if trio.current_time() >= deadline:
+                raise LeaderSilent(moved.reasons) from None
+            await trio.sleep(_RETRY_INTERVAL_S)
+        else:
+            return
