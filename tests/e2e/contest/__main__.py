@@ -1,0 +1,92 @@
+"""`python -m tests.e2e.contest --minutes M`: five processes contend for a lock of `Coordinator`, under faults.
+
+The seed fixes the faults, but not the timing. On a violation, or if no holder's session has expired, the exit code
+is 1, and the directory is kept.
+"""
+
+import argparse
+import logging
+import os
+import pathlib
+import random
+import shutil
+import signal
+import sys
+import tempfile
+import time
+from collections import Counter
+from collections.abc import Iterable
+
+from tests.e2e.contest.history import History, recovery_s, smallest_margin_s, takeovers, violations
+from tests.e2e.contest.run import BUGS, Plan, contest
+from tests.e2e.contest.stage import SERVERS
+
+
+def _arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.e2e.contest",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument("--minutes", type=float, default=10.0, help="how long faults are drawn")
+    parser.add_argument("--server", choices=list(SERVERS), default="quorate")
+    parser.add_argument("--plant", choices=BUGS, help="a bug in the contenders, which the judge must find")
+    parser.add_argument("--seed", type=int, default=random.randrange(2**31), help="a fresh one unless given")
+    return parser.parse_args()
+
+
+def _counts(items: Iterable[str]) -> str:
+    counts = Counter(items)
+    return f"{counts.total()} ({', '.join(f'{count} {name}' for name, count in sorted(counts.items()))})"
+
+
+def _print_summary(history: History) -> None:
+    tenures = history.tenures
+    print(f"faults: {_counts(fault.kind for fault in history.faults)}")
+    print(f"tenures: {_counts(history.kinds[tenure.pid] for tenure in tenures)}")
+    print(f"successful checks: {sum(len(tenure.passed) for tenure in tenures)}")
+    print(f"cancelled async blocks: {sum(tenure.was_cancelled for tenure in tenures)}")
+    print(f"other locks taken in bursts: {history.other_locks}")
+    print(
+        f"takeovers from an expired holder that kept checking: {_counts(fault.kind for fault in takeovers(history))}"
+    )
+    print(f"least time from its last successful check to the successor: {smallest_margin_s(history):.2f} s")
+    longest_s = max((recovery_s(history, fault) for fault in history.faults), default=0)
+    print(f"longest time from the end of a fault to a new holder: {longest_s:.1f} s")
+
+
+def main() -> int:
+    arguments = _arguments()
+    began = time.monotonic()
+    logging.getLogger("kazoo").setLevel(logging.ERROR)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that no server stays behind
+
+    def say(line: str) -> None:
+        sys.stderr.write(f"{time.monotonic() - began:8.1f}  {line}\n")
+
+    directory = pathlib.Path(tempfile.mkdtemp(prefix="quorate-contest-"))
+    say(f"seed {arguments.seed}, in {directory}")
+    plan = Plan(
+        seed=arguments.seed, seconds=arguments.minutes * 60, server=arguments.server, bug=arguments.plant
+    )
+    history = contest(directory, plan, say)
+    took_s = time.monotonic() - began
+    cores = sum(os.times()[:4]) / took_s
+    print(
+        f"seed {plan.seed} on {plan.server}: {took_s:.0f} s, {cores:.2f} of a core, sessions of {plan.session_s:g} s"
+    )
+    _print_summary(history)
+    found = violations(history)
+    for name, texts in found.items():
+        print("\n  ".join([f"{'VIOLATED' if texts else 'holds'}: {name}", *texts]))
+    if not takeovers(history):
+        print("The run proves nothing, because no holder's session has expired. Give it more minutes.")
+    if any(found.values()) or not takeovers(history):
+        say(f"the journal, the logs and the disks are kept in {directory}")
+        return 1
+    shutil.rmtree(directory)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,237 @@
+"""One contest: the stage, the contenders, and the faults that a seed draws."""
+
+import contextlib
+import math
+import pathlib
+import random
+import signal
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+import attrs
+from kazoo.exceptions import ConnectionLoss, NoNodeError, SessionExpiredError
+
+from quorate.admin.clusters.proxy import Rule
+from tests.e2e.contest.contender import KINDS, LOCK, OTHER_LOCKS, now
+from tests.e2e.contest.history import SILENCING, Fault, History, Tenure, takeovers
+from tests.e2e.contest.processes import Contenders, contending
+from tests.e2e.contest.stage import MEMBERS, Stage, staged
+from tests.testing.kazoo_client import client_of
+
+FAULTS: Final = {
+    "cut from holder": 5,
+    "cut to holder": 2,
+    "pause holder": 4,
+    "kill holder": 1,
+    "strand holder": 3,
+    "kill members": 2,
+    "pause members": 3,
+    "cut members": 3,
+    "burst": 1,
+}
+"""How often each kind is drawn."""
+BUGS: Final = ("late-deadline", "no-cancellation")
+RETURNS_WITHIN_S: Final = 60.0
+_CUTS: Final = (Rule(stalled=True), Rule(swallows=True))
+_TRIES: Final = 5
+
+
+@attrs.frozen(kw_only=True)
+class Round:
+    kind: str
+    order: str = "check"
+    """What the holder does meanwhile: `check` or `wait`."""
+    is_busy: bool = False
+    """The holder takes other locks meanwhile."""
+    sessions: float | None = None
+    """How many session timeouts the fault lasts. None: until there is a successor."""
+    holders: Sequence[str] = KINDS
+    """The fault begins when one of these has the lock."""
+
+
+@attrs.frozen(kw_only=True)
+class Plan:
+    seed: int
+    seconds: float
+    server: str = "quorate"
+    session_s: float = 4.0
+    first_rounds: Sequence[Round] = ()
+    """They come before the drawn rounds."""
+    bug: str | None = None
+
+
+def contest(directory: pathlib.Path, plan: Plan, say: Callable[[str], None]) -> History:
+    """Raises: AssertionError: a member or a contender has failed."""
+    options = ["--session", str(plan.session_s), "--seed", str(plan.seed)]
+    if plan.bug is not None:
+        options += ["--plant", plan.bug]
+    with (
+        staged(directory, plan.server, plan.session_s) as stage,
+        contending(directory, stage.hosts, options) as contenders,
+    ):
+        nemesis = _Nemesis(stage, contenders, plan, say)
+        try:
+            nemesis.run()
+        except _NobodyLeads:
+            if not contenders.history.faults:
+                raise
+            return contenders.history  # the judge reports it
+        contenders.order("finish")
+        contenders.wait_until_all("finished")
+        nemesis.look_for_orphans([LOCK, *OTHER_LOCKS])
+        contenders.close()
+        return contenders.history
+
+
+class _NobodyLeads(AssertionError):
+    """There is no fault, and yet nobody gets the lock."""
+
+
+class _Nemesis:
+    """In each round it orders a holder to stay, causes one fault, ends it, and waits for a new holder."""
+
+    def __init__(self, stage: Stage, contenders: Contenders, plan: Plan, say: Callable[[str], None]) -> None:
+        self._stage = stage
+        self._contenders = contenders
+        self._history = contenders.history
+        self._plan = plan
+        self._say = say
+        self._rng = random.Random(plan.seed)
+
+    def run(self) -> None:
+        ends_at = now() + self._plan.seconds
+        for planned in self._plan.first_rounds:
+            self._play_until_it_counts(planned)
+        while now() < ends_at:
+            self._play(self._draw())
+
+    def look_for_orphans(self, paths: Sequence[str]) -> None:
+        """The contenders' sessions are open, so no expiry hides a znode that one of them has forgotten."""
+        left = ["the ensemble did not list the znodes"]
+        with client_of(self._stage.direct_hosts) as (client, _):
+
+            def is_empty() -> bool:
+                with contextlib.suppress(ConnectionLoss, SessionExpiredError):
+                    left[:] = [f"{path}/{name}" for path in paths for name in _children(client, path)]
+                return not left
+
+            self._contenders.wait_for(is_empty, RETURNS_WITHIN_S)
+        self._history.orphans += left
+
+    def _draw(self) -> Round:
+        rng = self._rng
+        (kind,) = rng.choices(list(FAULTS), list(FAULTS.values()))
+        lasts_until_successor = kind in (*SILENCING, "kill holder") and rng.random() < 0.75
+        return Round(
+            kind=kind,
+            order=rng.choice(("check", "check", "wait")),
+            is_busy=rng.random() < 0.4,
+            sessions=None if lasts_until_successor else rng.uniform(0.1, 2),
+        )
+
+    def _play_until_it_counts(self, planned: Round) -> None:
+        """On a busy machine the holder may lose the lock before the fault, so that no session expires."""
+        needs_takeover = planned.kind in SILENCING and planned.sessions is None
+        for _ in range(_TRIES):
+            self._play(planned)
+            if not needs_takeover or self._history.faults[-1] in takeovers(self._history):
+                return
+
+    def _play(self, planned: Round) -> None:
+        contenders = self._contenders
+        holder = self._staying_holder(planned)
+        name = self._history.kinds[holder.pid]
+        bursting = KINDS if planned.kind == "burst" else [name] * planned.is_busy
+        contenders.order("burst", bursting)
+        if bursting:
+            self._let_pass(0.3)  # the fault shall meet requests in flight
+        with self._fault(planned.kind, name) as whom:
+            began = now()
+            self._say(
+                f"{planned.kind}{whom}; {name} holds, {planned.order}s{', is busy' if bursting else ''}"
+            )
+            if planned.sessions is None:
+                contenders.wait_for(lambda: self._history.tenures[-1] is not holder, 6 * self._plan.session_s)
+                self._let_pass(0.3)  # a wrong holder gets time to show itself
+            else:
+                self._let_pass(planned.sessions * self._plan.session_s)
+            ended = now()
+        self._history.faults.append(Fault(kind=planned.kind, began=began, ended=ended, holder=holder))
+        contenders.order("calm")
+        contenders.order("go")
+        self._wait_for_holder(lambda tenure: tenure.acquired > ended and bool(tenure.passed))
+        for member in self._stage.members.values():
+            member.wait_until_serving()
+        contenders.wait_until_all("connected")
+        if bursting:
+            self.look_for_orphans(OTHER_LOCKS)
+        self._let_pass(0.2)
+
+    def _staying_holder(self, planned: Round) -> Tenure:
+        self._contenders.order(planned.order, planned.holders)
+        return self._wait_for_holder(lambda tenure: tenure.stays and tenure.told == math.inf)
+
+    def _wait_for_holder(self, is_wanted: Callable[[Tenure], bool]) -> Tenure:
+        def wanted_holder() -> Tenure | None:
+            return next(filter(is_wanted, self._history.tenures[-1:]), None)
+
+        holder = self._contenders.wait_for(wanted_holder, RETURNS_WITHIN_S)
+        if holder is None:
+            raise _NobodyLeads(f"Nobody got the lock within {RETURNS_WITHIN_S:g} s.")
+        return holder
+
+    def _let_pass(self, seconds: float) -> None:
+        self._contenders.wait_for(lambda: False, seconds)
+
+    @contextlib.contextmanager
+    def _fault(self, kind: str, holder: str) -> Iterator[str]:
+        """Keeps the fault up for the block, and yields the members that it hits, as a text."""
+        links = self._stage.links
+        rule = self._rng.choice(_CUTS)
+        victims = self._victims(kind)
+        others = [member for member in MEMBERS if member not in victims]
+        with contextlib.ExitStack() as undo:
+            undo.callback(links.heal)
+            match kind:
+                case "cut from holder":
+                    links.cut([holder], MEMBERS, rule)
+                case "cut to holder":
+                    links.cut(MEMBERS, [holder], rule)
+                case "pause holder":
+                    self._contenders.processes[holder].send_signal(signal.SIGSTOP)
+                    undo.callback(self._contenders.processes[holder].send_signal, signal.SIGCONT)
+                case "kill holder":
+                    self._contenders.kill(holder)
+                    undo.callback(self._contenders.start, holder)
+                case "strand holder":  # it reaches only a member that the others do not hear
+                    links.cut([holder, *victims], others, rule)
+                case "cut members":
+                    links.cut(*self._rng.sample([victims, others], 2), rule)
+                case "kill members":
+                    for victim in victims:
+                        self._stage.members[victim].kill()
+                        undo.callback(self._stage.members[victim].start)
+                case "pause members":
+                    for victim in victims:
+                        self._stage.members[victim].send_signal(signal.SIGSTOP)
+                        undo.callback(self._stage.members[victim].send_signal, signal.SIGCONT)
+            yield "".join(f" {victim}" for victim in victims)
+
+    def _victims(self, kind: str) -> list[str]:
+        """Returns the members that the fault hits: mostly one, and mostly the leader."""
+        if kind != "strand holder" and not kind.endswith("members"):
+            return []
+        members = self._rng.sample(MEMBERS, len(MEMBERS))
+        if self._rng.random() < 0.5:
+            members.sort(key=lambda member: self._stage.members[member].mode() != "leader")
+        if kind in ("kill members", "pause members"):
+            return members[: self._rng.choice((1, 1, 1, 2, 3))]
+        return members[:1]
+
+
+def _children(client, path: str) -> list[str]:
+    """An ensemble deletes a lock's empty parent."""
+    try:
+        return client.get_children(path)
+    except NoNodeError:
+        return []

@@ -1,0 +1,44 @@
+"""A short contest, and planted bugs that its judge must find."""
+
+import pytest
+
+from tests.e2e.contest.history import CHECKS, LATE_CHECK, UNCANCELLED, takeovers, violations
+from tests.e2e.contest.run import Plan, Round, contest
+
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+
+
+def test_a_short_contest_breaks_no_promise(tmp_path):
+    rounds = (
+        Round(kind="cut from holder", is_busy=True, holders=["blocking-lock"]),
+        Round(kind="pause holder", holders=["blocking-election"]),
+        Round(kind="strand holder", order="wait", holders=["asyncio-election"]),
+        Round(kind="cut to holder", order="wait", sessions=0.6, holders=["trio-election"]),
+        Round(kind="kill members", sessions=0.1, holders=["asyncio-lock"]),
+    )
+
+    history = contest(tmp_path, Plan(seed=1, seconds=0, first_rounds=rounds), print)
+
+    assert violations(history) == {name: [] for name in CHECKS}
+    assert {fault.kind for fault in takeovers(history)} == {
+        "cut from holder",
+        "pause holder",
+        "strand holder",
+    }
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("server", "bug", "order", "broken"),
+    [
+        ("quorate", "late-deadline", "check", LATE_CHECK),
+        ("apache", "late-deadline", "check", LATE_CHECK),
+        ("quorate", "no-cancellation", "wait", UNCANCELLED),
+    ],
+)
+def test_the_judge_finds_a_planted_bug(tmp_path, server, bug, order, broken):
+    rounds = [Round(kind="cut from holder", order=order, holders=["asyncio-lock"])]
+
+    history = contest(tmp_path, Plan(seed=1, seconds=0, server=server, first_rounds=rounds, bug=bug), print)
+
+    assert violations(history)[broken]
