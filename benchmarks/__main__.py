@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 import trio
 
-from benchmarks import ensemble_backup, failover, offline
+from benchmarks import ensemble_backup, failover, handoff, offline
 from benchmarks.controllers import options as controller_options
 from benchmarks.controllers import report as controller_report
 from benchmarks.controllers import rounds as controller_rounds
@@ -85,6 +85,12 @@ BENCHMARKS: Final = {
         "the pause in writes after the leader is killed, paused or stopped",
         failover.add_options,
         lambda directory, arguments: failover.run(directory, times=arguments.times),
+        _outline,
+    ),
+    "handoff": Benchmark(
+        "how often a lock passes between processes, with quorate.Coordinator and with kazoo's Lock",
+        handoff.add_options,
+        handoff.run,
         _outline,
     ),
     "offline": Benchmark(
