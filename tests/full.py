@@ -5,6 +5,7 @@
     model        half as many fresh histories, on the controller and on its plain model
     fuzzer       every parser under atheris (the extra `fuzz`)
     ensemble     a ZooKeeper ensemble of real processes under faults, and then with overload too
+    contest      five processes contend for a lock of the library under faults, on our ensemble and on Apache's
     mixed        a quorum of Kafka's and Quorate's controllers under faults, with one and with two of ours
     offline      drawn clusters of Apache Kafka leave ZooKeeper (JDK 17, Maven)
     disasters    drawn clusters of Kafka's brokers lose their controllers' disks, and are recovered
@@ -31,6 +32,7 @@ FUZZ_SECONDS: Final = 300.0
 FAULT_MINUTES: Final = 10.0
 KAFKA_PARTS: Final = ("whole", "kills")
 _DRAWN_CLUSTERS: Final = ("tests.e2e.offline", "tests.e2e.disasters")
+_ZOOKEEPERS: Final = ("quorate", "apache")
 _LAST_SEED: Final = 2**31
 
 
@@ -60,6 +62,7 @@ def matrix(
     fuzzer = Run((sys.executable, "-m", "tests.fuzz", "--seconds", f"{fuzz_seconds:g}"))
     simulator = (sys.executable, "-m", "tests.sim", "--seed", str(first_seed))
     faults = ("tests.e2e.ensemble_faults", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
+    contest = ("tests.e2e.contest", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     mixed = ("tests.e2e.mixed", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     deck = ("--seed", str(first_seed - first_seed % DECK), "--count", str(clusters))
     suites = (sys.executable, "-m", "tests.e2e.kafka_suites")
@@ -82,6 +85,7 @@ def matrix(
         ),
         *([fuzzer] if fuzz_seconds else []),
         *[Run((sys.executable, "-m", *faults, *load)) for load in ((), ("--overload",)) if fault_minutes],
+        *[Run((sys.executable, "-m", *contest, "--server", name)) for name in _ZOOKEEPERS if fault_minutes],
         *[Run((sys.executable, "-m", *mixed, "--ours", count)) for count in ("1", "2") if fault_minutes],
         *[Run((sys.executable, "-m", module, *deck)) for module in _DRAWN_CLUSTERS if clusters],
         *[

@@ -13,7 +13,7 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
     tests, _, _, _, mixed, model, fuzzer, faults, overload, *with_kafka = full.matrix(
         first_seed=3, seeds=2_000
     )
-    one_of_ours, two_of_ours, offline, disasters, *suites = with_kafka
+    contest, on_apache, one_of_ours, two_of_ours, offline, disasters, *suites = with_kafka
 
     assert tests.words == (sys.executable, "-m", "pytest")
     assert tests.environment == {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
@@ -22,6 +22,8 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
     assert fuzzer.words == (sys.executable, "-m", "tests.fuzz", "--seconds", "300")
     assert faults.words[2:] == ("tests.e2e.ensemble_faults", "--minutes", "10", "--seed", "3")
     assert overload.words == (*faults.words, "--overload")
+    assert contest.words[2:] == ("tests.e2e.contest", "--minutes", "10", "--seed", "3", "--server", "quorate")
+    assert on_apache.words == (*contest.words[:-1], "apache")
     assert one_of_ours.words[2:] == ("tests.e2e.mixed", "--minutes", "10", "--seed", "3", "--ours", "1")
     assert two_of_ours.words == (*one_of_ours.words[:-1], "2")
     assert offline.words[2:] == ("tests.e2e.offline", "--seed", "0", "--count", "12")
