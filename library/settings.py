@@ -17,7 +17,7 @@ Config: TypeAlias = Mapping[str, str | int | bool | os.PathLike[str]] | str | os
 log: Final = logging.getLogger("quorate")
 
 
-def raw_settings(config: Config) -> "RawSettings":
+def raw_settings(config: object) -> "RawSettings":
     """Raises: InvalidSettings: the file cannot be read."""
     # Kafka's definitions of configs take long to import, and most programs pass no config.
     from quorate.metadata.server.config.files import read
@@ -25,7 +25,9 @@ def raw_settings(config: Config) -> "RawSettings":
 
     if isinstance(config, Mapping):
         return RawSettings.of({key: _text(key, value) for key, value in config.items()}, file="config")
-    return read(pathlib.Path(config))
+    if isinstance(config, str | os.PathLike):
+        return read(pathlib.Path(config))
+    raise InvalidArgument(f"config must be a mapping or the path of a file, not {type(config).__name__}.")
 
 
 def _text(key: str, value: object) -> str:

@@ -1,6 +1,6 @@
 """`quorate zookeeper demo`: three workers elect a leader on three members, and both kinds of leader are killed.
 
-Everything is real: six processes, and workers that use only kazoo. Any failure ends the demo with exit code 1.
+Everything is real: six processes, and workers that use the public library. Any failure ends the demo with exit code 1.
 """
 
 import contextlib
@@ -112,7 +112,7 @@ class _Demo:
         """Returns the first token."""
         chapter("2. Three workers elect a leader")
         typer.echo(
-            "Each is a process with kazoo's Election. It connects to a follower, and writes all the time."
+            "Each is a process with quorate.Coordinator. Its kazoo client writes to a follower all the time."
         )
         followers = itertools.cycle(one for one in self.ensemble.members.values() if one is not leader)
         for number in (1, 2, 3):
@@ -167,7 +167,8 @@ class _Demo:
                 raise Refused(f"{worker.name} lost its connection, although its member lives.")
             how = "kept its connection" if kept else "was that member's client, and moved to another"
             typer.echo(f"  {worker.name} {how}; at most {pauses[-1] * 1000:.0f} ms between two writes")
-        if await self._show_leader() != before:
+        has_resigned = any(one.events("lost") for one in self.workers)
+        if has_resigned or await self._show_leader() != before:
             raise Refused("The workers' leader has changed.")
         typer.echo(
             "The same worker leads, with the same token. The other members resent their clients' writes."

@@ -1,6 +1,7 @@
-"""A worker of `quorate zookeeper demo`: an ordinary program with kazoo's Election. It ends with its stdin.
+"""A worker of `quorate zookeeper demo`: an ordinary program that stands for election. It ends with its stdin.
 
-It prints a line for each event: the time of `time.monotonic`, a word, and details.
+It also writes all the time, with kazoo, to show what a client notices of a failover. It prints a line for each event:
+the time of `time.monotonic`, a word, and details.
 """
 
 import contextlib
@@ -13,22 +14,27 @@ from typing import Any, Final
 from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 
+from quorate.library.coordination.coordinator import Coordinator
+
 ELECTION: Final = "/election"
-SESSION_S: Final = 5.0
+SESSION_S: Final = 10.0
+"""A leader keeps its tenure through a failover that takes less than about a third of this."""
+_CONNECT_S: Final = 60.0
 _WRITE_EVERY_S: Final = 0.05
 
 
-def work(hosts: str, name: str) -> None:
+def stand_for_election(hosts: str, name: str) -> None:
+    with Coordinator(hosts, session_timeout=SESSION_S, timeout=_CONNECT_S) as coordinator:
+        for tenure in coordinator.election(ELECTION, name=name):
+            _say("leads", tenure.token)
+            tenure.lost.wait()
+            _say("lost", tenure.token)
+
+
+def keep_writing(hosts: str, name: str) -> None:
     client: Any = KazooClient(hosts, timeout=SESSION_S, randomize_hosts=False)
-    client.start(timeout=60)
+    client.start(timeout=_CONNECT_S)
     client.add_listener(lambda state: _say("connection", state))
-    election = client.Election(ELECTION, name)
-
-    def lead() -> None:
-        _say("leads", client.retry(client.exists, f"{ELECTION}/{election.lock.node}").czxid)
-        threading.Event().wait()
-
-    threading.Thread(target=election.run, args=(lead,), daemon=True).start()
     client.retry(client.ensure_path, f"/{name}")
     while True:
         with contextlib.suppress(KazooException):
@@ -41,6 +47,7 @@ def _say(word: str, detail: object) -> None:
 
 
 if __name__ == "__main__":
-    threading.Thread(target=work, args=sys.argv[1:], daemon=True).start()
+    for task in (stand_for_election, keep_writing):
+        threading.Thread(target=task, args=sys.argv[1:], daemon=True).start()
     sys.stdin.read()
     os._exit(0)

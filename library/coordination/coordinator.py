@@ -8,6 +8,7 @@ Tenure.check ────────────── Deadline ◀──┘ ea
 import math
 import os
 import socket
+from collections.abc import Mapping
 from functools import partial
 from types import TracebackType
 from typing import Final, Self
@@ -114,11 +115,14 @@ def _settings(hosts: object, config: Config | None) -> ConnectSettings:
     if config is None:
         return ConnectSettings(hosts=hosts, connect_timeout_ms=_DEFAULT_TIMEOUT_MS)
     # Kafka's definitions of configs take long to import, and most programs pass no config.
-    from quorate.library.coordination.zookeeper_settings import zookeeper_settings
+    from quorate.library.coordination.zookeeper_settings import reject_foreign_keys, zookeeper_settings
     from quorate.metadata.server.config.settings import InvalidSettings
 
     try:
-        return zookeeper_settings(hosts, raw_settings(config), _DEFAULT_TIMEOUT_MS, warn=log_warnings)
+        raw = raw_settings(config)
+        if isinstance(config, Mapping):
+            reject_foreign_keys(raw)
+        return zookeeper_settings(hosts, raw, _DEFAULT_TIMEOUT_MS, warn=log_warnings)
     except InvalidSettings as error:
         raise InvalidArgument(str(error)) from None
 

@@ -43,6 +43,9 @@ class Ticket:
         try:
             yield
             self.check(held)
+        except GeneratorExit:
+            self._begin_release(held)  # the garbage collector may run this in any thread, so it must not wait
+            raise
         finally:
             if self._begin_release(held):
                 self._releasing.result()
@@ -54,6 +57,9 @@ class Ticket:
             with cancelled_at(held.deadline):
                 yield
             self.check(held)
+        except GeneratorExit:
+            self._begin_release(held)  # the garbage collector may run this in any thread, so it must not wait
+            raise
         finally:
             if self._begin_release(held):
                 await self._releasing.awaited()

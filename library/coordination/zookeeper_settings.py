@@ -10,11 +10,12 @@ from collections.abc import Callable, Iterable
 import attrs
 
 from quorate.metadata.server.config import providers as config_providers
-from quorate.metadata.server.config.settings import InvalidSettings, Problem, RawSettings, Reader
+from quorate.metadata.server.config.settings import InvalidSettings, Problem, RawSettings, Reader, closest_key
 from quorate.metadata.server.config.unused_keys import check_unknown
 from quorate.metadata.zookeeper.connect_settings import IGNORED, KEYS, SECRET, SET_ACL, connect_settings
 from quorate.metadata.zookeeper.interface import ConnectSettings
 
+_PREFIXES = ("zookeeper.", "quorate.zookeeper.")
 _CONNECTION_TIMEOUT = "zookeeper.connection.timeout.ms"
 _NOT_USED = frozenset({"zookeeper.connect", "zookeeper.metadata.migration.enable"})
 """Keys that the command line replaces, or that apply only to brokers."""
@@ -51,7 +52,7 @@ def zookeeper_settings(
         if key in _UNSUPPORTED and key not in _KNOWN:
             if texts[key].lower() not in ("", "false"):
                 reject(key, "Quorate does not support this setting of TLS; remove it")
-        elif key.startswith(("zookeeper.", "quorate.zookeeper.")) and key not in _KNOWN:
+        elif key.startswith(_PREFIXES) and key not in _KNOWN:
             check_unknown(reader, key, _KNOWN | _UNSUPPORTED, _PROTECTIVE, "client of ZooKeeper")
     found = connect_settings(hosts, texts, reject, reader.warn)
     if problems or reader.problems:
@@ -60,3 +61,19 @@ def zookeeper_settings(
     if _CONNECTION_TIMEOUT in texts:
         return found
     return attrs.evolve(found, connect_timeout_ms=default_timeout_ms)
+
+
+def reject_foreign_keys(given: RawSettings) -> None:
+    """For settings that were written for this client alone. A key of another library may have been meant to protect it.
+
+    Raises:
+        InvalidSettings: lists the keys that are not ZooKeeper's.
+    """
+    problems = []
+    for key in given.texts:
+        if not key.startswith(_PREFIXES):
+            meant = closest_key(f"zookeeper.{key}", KEYS)
+            advice = "the keys begin with `zookeeper.`" if meant is None else f"did you mean {meant}?"
+            problems.append(Problem(origin=given.file, key=key, why=f"it is unknown; {advice}"))
+    if problems:
+        raise InvalidSettings(problems)

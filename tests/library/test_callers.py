@@ -1,0 +1,140 @@
+"""How a passed deadline reaches blocking code, asyncio and trio. The deadline's clock is the test's."""
+
+import asyncio
+import threading
+
+import pytest
+import trio
+
+from quorate.library.callers import cancelled_at
+from quorate.library.coordination.deadline import Deadline
+from quorate.library.coordination.tenure import _EndEvent
+
+
+class Clock:
+    now = 0.0
+
+    def __call__(self):
+        return self.now
+
+
+@pytest.fixture
+def clock():
+    return Clock()
+
+
+def in_asyncio(main):
+    return asyncio.run(main(asyncio.sleep))
+
+
+def in_trio(main):
+    return trio.run(main, trio.sleep)
+
+
+both_loops = pytest.mark.parametrize("run", [in_asyncio, in_trio])
+
+
+def test_a_proof_after_the_deadline_does_not_revive_it(clock):
+    deadline = Deadline(clock, 5)
+    clock.now = 5
+
+    deadline.move_to(100)
+
+    assert deadline.why_ended() is not None
+
+
+@pytest.mark.parametrize("look", ["is_set", "wait"])
+def test_the_event_reads_the_clock_itself(clock, look):
+    event = _EndEvent(Deadline(clock, 5))
+    assert not event.wait(0)
+
+    clock.now = 5
+
+    assert getattr(event, look)()
+
+
+@both_loops
+def test_an_end_in_another_thread_cancels_only_the_block(run, clock):
+    deadline = Deadline(clock, 3600)
+
+    async def main(sleep):
+        with cancelled_at(deadline):
+            threading.Thread(target=deadline.end, args=("lost",)).start()
+            await sleep(3600)
+        await sleep(0)
+        return "went on"
+
+    assert run(main) == "went on"
+
+
+@both_loops
+def test_after_a_pause_the_block_takes_no_further_step(run, clock):
+    """No other thread tells it. Its own sleep is over too when the process continues."""
+    deadline = Deadline(clock, 0)
+    clock.now = -1e-9
+    steps = []
+
+    async def main(sleep):
+        with cancelled_at(deadline):
+            clock.now = 60
+            await sleep(1e-6)
+            steps.append("one more")
+
+    run(main)
+
+    assert steps == []
+
+
+@both_loops
+def test_a_deadline_that_has_moved_while_the_loop_was_blocked_cancels_nothing(run, clock):
+    deadline = Deadline(clock, 1e-9)
+
+    async def main(sleep):
+        with cancelled_at(deadline):
+            deadline.move_to(3600)
+            clock.now = 60
+            await sleep(1e-3)
+            return "finished"
+
+    assert run(main) == "finished"
+
+
+@both_loops
+def test_an_end_after_the_block_cancels_nothing(run, clock):
+    deadline = Deadline(clock, 3600)
+
+    async def main(sleep):
+        with cancelled_at(deadline):
+            deadline.end("lost")
+        await sleep(1e-3)
+        return "went on"
+
+    assert run(main) == "went on"
+
+
+def test_a_cancellation_from_outside_is_not_swallowed_with_the_loss(clock):
+    deadline = Deadline(clock, 3600)
+
+    async def main():
+        with cancelled_at(deadline):
+            deadline.end("lost")
+            asyncio.get_running_loop().call_soon(asyncio.current_task().cancel)
+            await asyncio.sleep(3600)
+
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(main())
+
+
+def test_asyncios_timeout_works_after_a_loss(clock):
+    deadline = Deadline(clock, 3600)
+
+    async def main():
+        async with asyncio.timeout(None) as timeout:
+            with cancelled_at(deadline):
+                deadline.end("lost")
+                await asyncio.sleep(3600)
+            timeout.reschedule(0)
+            await asyncio.sleep(3600)
+
+    with pytest.raises(TimeoutError):
+        asyncio.run(main())

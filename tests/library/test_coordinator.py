@@ -1,0 +1,351 @@
+"""`quorate.Coordinator` on a real server, as programs use it: blocking, under asyncio and under trio."""
+
+import asyncio
+import concurrent.futures
+import gc
+import socket
+import subprocess
+import sys
+import threading
+
+import pytest
+import trio
+from kazoo.security import make_digest_acl
+
+import quorate
+from quorate.testing import ensemble
+from tests.testing.kazoo_client import WITHIN_S
+from tests.waiting import wait_until
+
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+
+
+def connect(server, **options):
+    return quorate.Coordinator(server.hosts, session_timeout=600, timeout=WITHIN_S, **options)
+
+
+@pytest.fixture
+def coordinator(server):
+    with connect(server) as opened:
+        yield opened
+
+
+@pytest.fixture
+def threads():
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        yield pool
+
+
+def in_asyncio(main):
+    return asyncio.run(main(asyncio.sleep))
+
+
+def in_trio(main):
+    return trio.run(main, trio.sleep)
+
+
+both_loops = pytest.mark.parametrize("run", [in_asyncio, in_trio])
+
+
+def expire(server, coordinator):
+    """Ends its session behind its back."""
+
+    async def session_of(holder):
+        return holder.session.zookeeper.session
+
+    server.expire(coordinator._thread.submit(session_of).result())
+
+
+def queue_has(client, path, count):
+    wait_until(lambda: client.exists(path) and len(client.get_children(path)) == count, f"{count} contenders")
+
+
+def test_a_lock_is_a_znode_with_the_name_and_the_token_for_the_length_of_the_block(coordinator, client, path):
+    with coordinator.lock(path, name="wörker") as tenure:
+        tenure.check()
+        data, stat = client.get(tenure.znode)
+        assert (data.decode(), stat.czxid) == ("wörker", tenure.token)
+        assert not tenure.lost.is_set()
+
+    assert client.get_children(path) == []
+    assert tenure.lost.is_set()
+    with pytest.raises(quorate.LockLost, match="released"):
+        tenure.check()
+
+
+def test_an_error_in_the_block_releases_the_lock(coordinator, client, path):
+    with pytest.raises(KeyError), coordinator.lock(path):
+        raise KeyError
+
+    assert client.get_children(path) == []
+
+
+def test_threads_that_share_a_coordinator_exclude_each_other(coordinator, client, path, threads):
+    counter = client.create(f"{path}-counter", b"0", makepath=True)
+
+    def count(_):
+        with coordinator.lock(path):
+            client.set(counter, b"%d" % (int(client.get(counter)[0]) + 1))
+
+    list(threads.map(count, range(20)))
+
+    assert client.get(counter)[0] == b"20"
+
+
+def test_the_queue_is_shared_with_kazoo(coordinator, client, path):
+    kazoos = client.Lock(path, "kazoo")
+    with coordinator.lock(path, name="ours"):
+        assert not kazoos.acquire(blocking=False)
+        assert kazoos.contenders() == ["ours"]
+
+    with kazoos:
+        assert next(coordinator.leaders(path)).name == "kazoo"
+        with pytest.raises(quorate.LockTimeout), coordinator.lock(path, timeout=0):
+            pytest.fail("it has the lock")
+        assert kazoos.contenders() == ["kazoo"]
+
+
+def test_attempts_that_time_out_leave_nothing_in_the_client(coordinator, path):
+    async def watchers(holder):
+        gc.collect()
+        kazoo = holder.session.zookeeper._client
+        return sum(map(len, kazoo._data_watchers.values())), len(holder.session.alarms._alarms)
+
+    with coordinator.lock(path):
+        for _ in range(10):
+            with pytest.raises(quorate.LockTimeout), coordinator.lock(path, timeout=0):
+                pass
+        watches, alarms = coordinator._thread.submit(watchers).result()
+
+    assert watches == 1
+    assert alarms <= 4
+
+
+def test_a_blocking_holder_gets_the_event_and_then_the_error(server, coordinator, path):
+    def hold():
+        with coordinator.lock(path) as tenure:
+            expire(server, coordinator)
+            assert tenure.lost.wait(WITHIN_S)
+
+    with pytest.raises(quorate.LockLost, match="expired"):
+        hold()
+
+
+@both_loops
+def test_an_async_holder_is_cancelled_and_gets_the_error(run, server, path):
+    async def main(sleep):
+        async with connect(server) as coordinator, coordinator.lock(path):
+            expire(server, coordinator)
+            await sleep(WITHIN_S)
+            pytest.fail("it was not cancelled")
+
+    with pytest.raises(quorate.LockLost):
+        run(main)
+
+
+def test_a_blocking_election_queues_again_after_each_loss_and_resigns_at_break(server, coordinator, client, path):
+    tokens = []
+    for tenure in coordinator.election(path):
+        tokens.append(tenure.token)
+        if len(tokens) == 3:
+            break
+        with tenure:
+            expire(server, coordinator)
+            assert tenure.lost.wait(WITHIN_S)
+            tenure.check()
+            pytest.fail("the check succeeded")
+
+    assert tokens == sorted(set(tokens))
+    queue_has(client, path, 0)
+    assert tenure.lost.is_set()
+
+
+@both_loops
+def test_an_async_election_queues_again_after_each_loss(run, server, client, path):
+    tokens = []
+
+    async def main(sleep):
+        async with connect(server) as coordinator:
+            async for tenure in coordinator.election(path):
+                async with tenure:
+                    tokens.append(tenure.token)
+                    if len(tokens) == 3:
+                        break
+                    expire(server, coordinator)
+                    await sleep(WITHIN_S)
+                    pytest.fail("it was not cancelled")
+            assert client.get_children(path) == []
+
+    run(main)
+
+    assert len(set(tokens)) == 3
+
+
+def test_a_leader_leads_again_after_its_server_has_restarted():
+    with ensemble(members=1, config={"minSessionTimeout": 1000}) as own:
+        [member] = own.members
+        with quorate.Coordinator(own.hosts, session_timeout=4, timeout=WITHIN_S) as coordinator:
+            tenures = iter(coordinator.election("/leader"))
+            first = next(tenures)
+            own.stop(member)
+            assert first.lost.wait(WITHIN_S)
+            own.start(member)
+
+            assert next(tenures).token > first.token
+
+
+async def test_an_async_tenure_outside_its_block_is_refused(server, path):
+    async with connect(server) as coordinator:
+        async for tenure in coordinator.election(path):
+            with pytest.raises(RuntimeError, match="async with tenure"):
+                tenure.check()
+            break
+
+
+def test_an_election_does_not_hide_the_loss_of_another_lock(coordinator, path):
+    with coordinator.lock(f"{path}-other") as other:
+        pass
+    tenures = iter(coordinator.election(path))
+
+    with pytest.raises(quorate.LockLost, match="-other"), next(tenures):
+        other.check()
+
+
+def test_an_election_goes_on_after_a_failed_check_in_a_task_group(coordinator, path):
+    tenures = iter(coordinator.election(path))
+    with next(tenures) as tenure:
+        pass
+    with pytest.raises(quorate.LockLost) as loss:
+        tenure.check()
+
+    with tenure:
+        raise ExceptionGroup("tasks", [loss.value])
+    with pytest.raises(ExceptionGroup), tenure:
+        raise ExceptionGroup("tasks", [loss.value, KeyError()])
+
+
+def test_a_cancelled_wait_leaves_the_queue_under_asyncio(server, client, path):
+    async def main():
+        async with connect(server) as coordinator, coordinator.lock(path):
+            waiting = asyncio.create_task(coordinator.lock(path).__aenter__())
+            await asyncio.to_thread(queue_has, client, path, 2)
+            waiting.cancel()
+            await asyncio.to_thread(queue_has, client, path, 1)
+
+    asyncio.run(main())
+
+
+async def test_a_cancelled_wait_leaves_the_queue_under_trio(server, client, path):
+    async with connect(server) as coordinator, coordinator.lock(path):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(coordinator.lock(path).__aenter__)
+            await trio.to_thread.run_sync(queue_has, client, path, 2)
+            nursery.cancel_scope.cancel()
+        await trio.to_thread.run_sync(queue_has, client, path, 1)
+
+
+def test_followers_see_each_leader_and_no_waiting_candidate(server, coordinator, client, path, threads):
+    leaders = coordinator.leaders(path)
+    assert next(leaders) is None
+    change = threads.submit(next, leaders)
+
+    with coordinator.lock(path, name="a") as first:
+        assert change.result(WITHIN_S) == quorate.Leader("a", first.token)
+        change = threads.submit(next, leaders)
+        candidate = iter(coordinator.election(path, name="b"))
+        second = threads.submit(next, candidate)
+        queue_has(client, path, 2)
+    assert change.result(WITHIN_S) == quorate.Leader("b", second.result(WITHIN_S).token)
+
+    with second.result():
+        change = threads.submit(next, leaders)
+    assert change.result(WITHIN_S) is None
+
+
+@both_loops
+def test_an_async_follower_sees_the_leader(run, server, path):
+    async def main(_sleep):
+        async with connect(server) as coordinator, coordinator.lock(path, name="a"):
+            return await anext(coordinator.leaders(path))
+
+    assert run(main).name == "a"
+
+
+def test_closing_ends_tenures_waits_and_loops(server, client, path, threads):
+    with connect(server) as coordinator:
+        lock = coordinator.lock(path)
+        tenure = lock.__enter__()
+        waiting = threads.submit(coordinator.lock(path).__enter__)
+        standing = threads.submit(list, iter(coordinator.election(path)))
+        following = threads.submit(list, coordinator.leaders(path))
+        queue_has(client, path, 3)
+
+    assert tenure.lost.is_set()
+    assert isinstance(waiting.exception(WITHIN_S), quorate.Closed)
+    assert standing.result(WITHIN_S) == []
+    assert len(following.result(WITHIN_S)) <= 1
+    assert client.get_children(path) == []
+    wait_until(lambda: "quorate Coordinator" not in {one.name for one in threading.enumerate()}, "the thread's end")
+
+
+def test_a_coordinator_outside_its_block_says_so(server, path):
+    coordinator = connect(server)
+    for _ in ("before", "after"):
+        with pytest.raises(quorate.Closed, match="not open"), coordinator.lock(path):
+            pass
+        with pytest.raises(quorate.Closed):
+            iter(coordinator.election(path))
+        with connect(server) as coordinator:
+            pass
+
+
+def test_a_lock_serves_one_block(coordinator, path):
+    lock = coordinator.lock(path)
+    with lock, pytest.raises(RuntimeError, match="again"), lock:
+        pass
+
+
+_FORKING = """
+import os, sys, warnings, quorate
+warnings.simplefilter("ignore")
+with quorate.Coordinator(sys.argv[1], session_timeout=600, timeout=600) as coordinator:
+    with coordinator.lock(sys.argv[2]) as tenure:
+        if os.fork() == 0:
+            try:
+                coordinator.lock("/other").__enter__()
+            except quorate.Closed:
+                sys.exit(7 if tenure.lost.is_set() else 1)
+        print(os.waitstatus_to_exitcode(os.wait()[1]), next(coordinator.leaders(sys.argv[2])).token == tenure.token)
+"""
+
+
+def test_a_forked_child_has_no_lock_and_does_not_release_its_parents(server, path):
+    ran = subprocess.run(
+        [sys.executable, "-P", "-c", _FORKING, server.hosts, path], capture_output=True, text=True, timeout=WITHIN_S
+    )
+
+    assert (ran.stdout, ran.stderr) == ("7 True\n", "")
+
+
+def test_a_lock_creates_its_chroot(server, client):
+    with quorate.Coordinator(f"{server.hosts}/apps/one", session_timeout=600) as coordinator:
+        assert next(coordinator.leaders("/lock")) is None
+        with coordinator.lock("/lock") as tenure:
+            assert client.exists(f"/apps/one{tenure.znode}")
+
+
+def test_a_login_opens_a_protected_path(server, coordinator, client, path):
+    client.create(path, acl=[make_digest_acl("app", "secret", all=True)], makepath=True)
+    with pytest.raises(quorate.Rejected, match="NO_AUTH"), coordinator.lock(path):
+        pass
+
+    with connect(server, config={"quorate.zookeeper.digest": "app:secret"}) as logged_in, logged_in.lock(path):
+        pass
+
+
+def test_no_server_is_unreachable():
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        nobody = quorate.Coordinator(f"127.0.0.1:{unused.getsockname()[1]}", timeout=0.2)
+        with pytest.raises(quorate.Unreachable, match="No ZooKeeper session"), nobody:
+            pass
