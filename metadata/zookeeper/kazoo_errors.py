@@ -51,6 +51,8 @@ def translated(path: str) -> Any:
         raise ZooKeeperError(ErrorCode.OPERATION_TIMEOUT, path) from None
     except (ZookeeperError, NoNodeError) as e:
         raise ZooKeeperError(_code(e), path) from None
+    except RuntimeError:  # a response to another request has come, and the connection is dropped
+        raise ZooKeeperError(ErrorCode.CONNECTION_LOSS, path) from None
     except ValueError:  # kazoo's validation of paths
         raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, path) from None
 

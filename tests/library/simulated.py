@@ -52,7 +52,9 @@ class Client:
         self.zookeeper = SlowZooKeeper(rig.server, TIMEOUT_S * 1000)
         self.suspended_s = 0.0
         """How long its machine was suspended, which trio's clock does not show."""
-        self.holder = Holder(Session(self.zookeeper, PATIENCE_S, lambda: trio.current_time() + self.suspended_s))
+        self.holder = Holder(
+            Session(self.zookeeper, PATIENCE_S, lambda: trio.current_time() + self.suspended_s)
+        )
         rig.nursery.start_soon(self.holder.watch_deadlines)
 
     def begin(self, timeout_s=math.inf):

@@ -143,7 +143,9 @@ def test_an_async_holder_is_cancelled_and_gets_the_error(run, server, path):
         run(main)
 
 
-def test_a_blocking_election_queues_again_after_each_loss_and_resigns_at_break(server, coordinator, client, path):
+def test_a_blocking_election_queues_again_after_each_loss_and_resigns_at_break(
+    server, coordinator, client, path
+):
     tokens = []
     for tenure in coordinator.election(path):
         tokens.append(tenure.token)
@@ -285,7 +287,9 @@ def test_closing_ends_tenures_waits_and_loops(server, client, path, threads):
     assert standing.result(WITHIN_S) == []
     assert len(following.result(WITHIN_S)) <= 1
     assert client.get_children(path) == []
-    wait_until(lambda: "quorate Coordinator" not in {one.name for one in threading.enumerate()}, "the thread's end")
+    wait_until(
+        lambda: "quorate Coordinator" not in {one.name for one in threading.enumerate()}, "the thread's end"
+    )
 
 
 def test_a_coordinator_outside_its_block_says_so(server, path):
@@ -321,7 +325,10 @@ with quorate.Coordinator(sys.argv[1], session_timeout=600, timeout=600) as coord
 
 def test_a_forked_child_has_no_lock_and_does_not_release_its_parents(server, path):
     ran = subprocess.run(
-        [sys.executable, "-P", "-c", _FORKING, server.hosts, path], capture_output=True, text=True, timeout=WITHIN_S
+        [sys.executable, "-P", "-c", _FORKING, server.hosts, path],
+        capture_output=True,
+        text=True,
+        timeout=WITHIN_S,
     )
 
     assert (ran.stdout, ran.stderr) == ("7 True\n", "")
@@ -339,7 +346,10 @@ def test_a_login_opens_a_protected_path(server, coordinator, client, path):
     with pytest.raises(quorate.Rejected, match="NO_AUTH"), coordinator.lock(path):
         pass
 
-    with connect(server, config={"quorate.zookeeper.digest": "app:secret"}) as logged_in, logged_in.lock(path):
+    with (
+        connect(server, config={"quorate.zookeeper.digest": "app:secret"}) as logged_in,
+        logged_in.lock(path),
+    ):
         pass
 
 
@@ -349,3 +359,37 @@ def test_no_server_is_unreachable():
         nobody = quorate.Coordinator(f"127.0.0.1:{unused.getsockname()[1]}", timeout=0.2)
         with pytest.raises(quorate.Unreachable, match="No ZooKeeper session"), nobody:
             pass
+
+
+def test_an_unexpected_error_in_the_client_costs_only_a_connection(coordinator, path):
+    async def misnumber_next_request(holder):
+        connection = holder.session.zookeeper._client._connection
+
+        def submit_once(request, timeout, xid=None):
+            del connection._submit
+            connection._submit(request, timeout, xid + 1000)
+
+        connection._submit = submit_once
+
+    coordinator._thread.submit(misnumber_next_request).result()
+
+    with coordinator.lock(path, timeout=0) as tenure:
+        tenure.check()
+
+
+def test_requests_are_numbered_on_across_connections(coordinator, path):
+    """Apache's server would answer a repeated number with the result of a write from the earlier connection."""
+
+    async def numbers(holder):
+        zookeeper = holder.session.zookeeper
+        await zookeeper.exists("/")
+        before = zookeeper._client._connection._xid
+        alarm = holder.session.alarms.new()
+        zookeeper._client.drop_connection()
+        await alarm.rung.wait()
+        await holder.session.retrying(zookeeper.sync)
+        return before, zookeeper._client._connection._xid
+
+    before, after = coordinator._thread.submit(numbers).result()
+
+    assert after > before

@@ -69,7 +69,9 @@ async def test_a_handoff_after_a_long_wait_needs_a_confirmed_check(rig, autojump
     assert calls == ["delete", "children", "multi"]
 
 
-async def test_a_holder_keeps_its_lock_with_one_check_a_second_and_a_waiter_sends_nothing(rig, autojump_clock):
+async def test_a_holder_keeps_its_lock_with_one_check_a_second_and_a_waiter_sends_nothing(
+    rig, autojump_clock
+):
     attempt = await rig.client().contend()
     await rig.client().contend()
     calls = rig.record_calls()

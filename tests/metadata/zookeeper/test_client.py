@@ -18,7 +18,8 @@ from kazoo.security import make_digest_acl
 from quorate.ensemble.main import running_server
 from quorate.metadata.zookeeper import messages, multi_read
 from quorate.metadata.zookeeper.acls import Acl
-from quorate.metadata.zookeeper.client import CannotConnect, _Handler, connected
+from quorate.metadata.zookeeper.client import CannotConnect, connected
+from quorate.metadata.zookeeper.client.kazoo_changes import Handler
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.lock_queue import Place
 from quorate.metadata.zookeeper.tree_loading import Ephemerals, load_tree, read_dump, read_tree
@@ -115,7 +116,7 @@ def test_system_authorities_are_trusted_only_without_a_truststore(
         (tmp_path / f"{name}.pem").write_text(ca.pem)
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "system.pem"))
     ca_file = truststore and str(tmp_path / truststore)
-    client = _Handler(settings(0, tls=True, ca_file=ca_file), None).tls_context()
+    client = Handler(settings(0, tls=True, ca_file=ca_file), None).tls_context()
 
     def accepts(ca: pki.Issued) -> bool:
         (tmp_path / "server.pem").write_text(pki.issue("zookeeper", ca).keystore())
@@ -144,7 +145,7 @@ def test_a_response_that_is_decrypted_already_is_ready_to_be_read() -> None:
         ):
             server.sendall(b"ab")
             client.recv(1)
-            handler = _Handler(settings(0), None)
+            handler = Handler(settings(0), None)
             assert handler.select([client], [], [], 0)[0] == [client]
             client.recv(1)
             assert handler.select([client], [], [], 0)[0] == []

@@ -7,54 +7,38 @@ once, and the caller decides. kazoo reconnects, and opens a new session after an
 
 import contextlib
 import enum
-import logging
-import math
-import socket
-import ssl
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 import trio
-from kazoo.client import KazooClient, TransactionRequest
 from kazoo.exceptions import (
     WriterNotClosedException,
 )
-from kazoo.handlers.threading import SequentialThreadingHandler
 from kazoo.protocol.connection import PURESASL_AVAILABLE
 from kazoo.protocol.serialization import (
-    CheckVersion,
     Exists,
     GetChildren,
     GetData,
 )
-from kazoo.protocol.serialization import Create as KazooCreate
-from kazoo.protocol.serialization import Delete as KazooDelete
-from kazoo.protocol.serialization import SetData as KazooSetData
 from kazoo.protocol.states import EventType as KazooEventType
 from kazoo.protocol.states import KazooState, KeeperState
 from kazoo.retry import KazooRetry
 from kazoo.security import ACL, Id
 
-from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.security.tls import TlsConfigError, make_context, read_stores
-from quorate.metadata.network.supervision import surviving
 from quorate.metadata.network.workers import run_blocking
 from quorate.metadata.zookeeper import lease_probe
 from quorate.metadata.zookeeper.acls import OPEN, Acl
+from quorate.metadata.zookeeper.client.kazoo_changes import Client, Handler, Transaction
 from quorate.metadata.zookeeper.interface import ConnectSettings, Watcher
 from quorate.metadata.zookeeper.kazoo_errors import known_code, raise_first_error, reading, translated
 from quorate.metadata.zookeeper.multi_read import MultiRead, batches, paths_to_measure, split_by_response_size
 from quorate.metadata.zookeeper.paths import CONFIG, parent_of
-from quorate.metadata.zookeeper.server_addresses import ServerAddresses
-from quorate.metadata.zookeeper.tls_settings import tls_settings
 from quorate.metadata.zookeeper.tree_loading import ensure_path
 from quorate.metadata.zookeeper.znodes import (
     ANY_VERSION,
-    Check,
     Create,
-    Delete,
     ErrorCode,
     EventType,
     Op,
@@ -81,11 +65,6 @@ _EVENTS: Final = {
     KazooEventType.CHANGED: EventType.DATA_CHANGED,
     KazooEventType.CHILD: EventType.CHILDREN_CHANGED,
 }
-_SHORTEST_ATTEMPT_S: Final = 0.5
-_MAX_DOUBLINGS: Final = 16
-
-_logger = logging.getLogger("kazoo.client")
-_logger.addHandler(logging.NullHandler())  # silent unless logging is configured
 
 
 class Cause(enum.Enum):
@@ -127,124 +106,6 @@ async def connected(
             await session.close()
 
 
-class _Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not typed
-    """Responses and events share one queue: with kazoo's two, a response can overtake an earlier event."""
-
-    def __init__(self, settings: ConnectSettings, tls: "TlsContexts | None") -> None:
-        super().__init__()
-        self._settings = tls_settings(settings)
-        self._tls = tls
-        self._connect_s = min(settings.session_timeout_ms, settings.connect_timeout_ms) / 1000
-        self.address_count = 1
-        """Of all servers' names together."""
-        self.longest_attempt_s = math.inf
-        """It doubles with each further round through the addresses, since all servers may be slow."""
-        self.rounds = 0
-        """Begun since the last connection."""
-
-    def limit_attempt(self, timeout_s: float) -> float:
-        """kazoo tries the addresses in turn, and would give a silent one the time of all."""
-        if self.address_count < 2:
-            return timeout_s
-        longest_s = self.longest_attempt_s * 2.0 ** min(max(self.rounds - 1, 0), _MAX_DOUBLINGS)
-        share_s = min(self._connect_s / self.address_count, longest_s)
-        return min(timeout_s, max(_SHORTEST_ATTEMPT_S, share_s))
-
-    def tls_context(self) -> ssl.SSLContext | None:
-        """For the next connection; None: it is not encrypted. Raises TlsConfigError."""
-        if self._tls is not None:
-            return self._tls.client_in_use()
-        if self._settings is None:
-            return None
-        return make_context(self._settings, read_stores(self._settings), serves=False)
-
-    def create_connection(self, *args: Any, **options: Any) -> Any:
-        options["timeout"] = self.limit_attempt(options["timeout"])
-        try:
-            context = self.tls_context()
-        except TlsConfigError as error:
-            raise OSError(str(error)) from None  # kazoo tries again after this type only
-        if context is None:
-            return super().create_connection(*args, **options)
-        host, address = options["hostname"], options["address"]
-        plain: socket.socket = super().create_connection(address=address, timeout=options["timeout"])
-        with plain:
-            secured = context.wrap_socket(plain, server_hostname=host.removesuffix("."))
-        if self._tls is not None:
-            self._tls.reached(Address(host, address[1]))
-        return secured
-
-    def select(self, *args: Any, **options: Any) -> Any:
-        """A TLS record may hold several responses. kazoo reads one, and would leave the rest until its next ping."""
-        decrypted = [one for one in args[0] if isinstance(one, ssl.SSLSocket) and one.pending()]
-        return (decrypted, [], []) if decrypted else super().select(*args, **options)
-
-    def dispatch_callback(self, callback: Any) -> None:
-        self.completion_queue.put(partial(callback.func, *callback.args))
-
-
-class _Transaction(TransactionRequest):  # type: ignore[misc]
-    """kazoo's transaction, with support for null data."""
-
-    def add(self, op: Op, acl: list[ACL]) -> None:
-        path = self.client.prefixed(op.path)
-        match op:
-            case Create(_, data, ephemeral, sequential):
-                self._add(KazooCreate(path, data, acl, _flags(ephemeral, sequential)))
-            case SetData(_, data, version):
-                self._add(KazooSetData(path, data, version))
-            case Delete(_, version):
-                self._add(KazooDelete(path, version))
-            case Check(_, version):
-                self._add(CheckVersion(path, version))
-
-
-class _Client(KazooClient):  # type: ignore[misc]
-    def __init__(self, handler: _Handler, **options: Any) -> None:
-        super().__init__(handler=handler, **options)
-        self.servers = ServerAddresses()
-        self.granted_timeout_ms = 0
-        """kazoo does not keep it, but derives its read timeout from it."""
-        self._latest: tuple[str, str, int] | None = None
-        """The address of the latest attempt."""
-        connect = self._connection._connect
-
-        def connect_and_note(host: str, hostip: str, port: int) -> Any:
-            self._latest = (host, hostip, port)
-            read_ms, connect_ms = connect(host, hostip, port)
-            self.granted_timeout_ms, handler.rounds = round(read_ms * 3 / 2), 0
-            return read_ms, connect_ms
-
-        self._connection._connect = connect_and_note
-        invoke = self._connection._invoke
-
-        def expand_and_count() -> Any:
-            addresses = self.servers.expand(self.hosts or ())
-            handler.address_count, handler.rounds = len(addresses), handler.rounds + 1
-            return sorted(addresses, key=lambda one: one == self._latest)  # it has just failed
-
-        def invoke_in_time(timeout: float, request: Any, xid: int | None = None) -> Any:
-            return invoke(handler.limit_attempt(timeout) if xid is None else timeout, request, xid)
-
-        self._connection._expand_client_hosts, self._connection._invoke = expand_and_count, invoke_in_time
-
-    def drop_connection(self) -> None:
-        """kazoo's thread then reads the end of the stream. `SSLSocket.shutdown` would take its TLS state away."""
-        if (connection := self._connection._socket) is not None:
-            with contextlib.suppress(OSError):
-                socket.socket.shutdown(connection, socket.SHUT_RDWR)
-
-    def prefixed(self, path: str) -> str:
-        """Prepends the chroot, without kazoo's normalization, which would repair invalid paths."""
-        return str(self.chroot) + path if path != "/" or not self.chroot else str(self.chroot)
-
-    def call_async(self, request: Any) -> Any:
-        """Sends a request for which kazoo has no method."""
-        pending = self.handler.async_result()
-        self._call(request, pending)
-        return pending
-
-
 @attrs.frozen
 class _Watch:
     """Those of one watcher are equal, so kazoo keeps one for a path, however often it is set."""
@@ -256,10 +117,6 @@ class _Watch:
         kind = _EVENTS.get(event.type)
         if kind is not None:  # NONE: the connection is lost, and with it the watch
             self.run_in_loop(partial(self.watcher, WatchEvent(kind, event.path)))
-
-
-def _flags(ephemeral: bool, sequential: bool) -> int:
-    return int(ephemeral) + 2 * int(sequential)
 
 
 class KazooZooKeeper:
@@ -276,8 +133,8 @@ class KazooZooKeeper:
         """Whether authentication failed. kazoo does not retry then."""
         self._multi_reads = False
         """Whether the ensemble supports them, and has rejected none."""
-        self._handler = _Handler(settings, tls)
-        self._client = _Client(
+        self._handler = Handler(settings, tls)
+        self._client = Client(
             hosts=settings.hosts,
             timeout=settings.session_timeout_ms / 1000,
             handler=self._handler,
@@ -287,7 +144,6 @@ class KazooZooKeeper:
                 max_tries=-1, delay=0.05, max_delay=1.0, sleep_func=self._handler.sleep_func
             ),
             use_ssl=settings.tls,
-            logger=_logger,
         )
         self._client.add_listener(self._on_kazoo_state)
 
@@ -319,6 +175,8 @@ class KazooZooKeeper:
         )
 
     async def _check_stores(self) -> None:
+        from quorate.metadata.network.security.tls import TlsConfigError
+
         try:
             await trio.to_thread.run_sync(self._handler.tls_context, abandon_on_cancel=True)
         except TlsConfigError as error:
@@ -470,7 +328,7 @@ class KazooZooKeeper:
         if not ops:
             await trio.lowlevel.checkpoint()
             return []
-        transaction = _Transaction(self._client)
+        transaction = Transaction(self._client)
         for op, acl in zip(ops, await self._acls(ops), strict=True):
             transaction.add(op, acl)
         results = await self._call("", transaction.commit_async)
@@ -640,5 +498,9 @@ def _our_acl(acl: list[ACL]) -> tuple[Acl, ...]:
 
 def _run_callback(callback: Callable[[], None]) -> None:
     """An error that escapes here ends the event loop."""
-    with surviving("a callback of the ZooKeeper session"):
+    try:
         callback()
+    except Exception as error:  # noqa: BLE001  `survive` decides
+        from quorate.metadata.network.supervision import survive  # its logging takes long to import
+
+        survive("a callback of the ZooKeeper session", error)

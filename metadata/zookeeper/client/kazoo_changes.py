@@ -1,0 +1,193 @@
+"""What is changed in kazoo: its threads, its attempts to connect, and its transactions (shell)."""
+
+import contextlib
+import logging
+import math
+import socket
+import ssl
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from kazoo.client import KazooClient, TransactionRequest
+from kazoo.handlers.threading import SequentialThreadingHandler
+from kazoo.protocol.serialization import (
+    CheckVersion,
+)
+from kazoo.protocol.serialization import Create as KazooCreate
+from kazoo.protocol.serialization import Delete as KazooDelete
+from kazoo.protocol.serialization import SetData as KazooSetData
+from kazoo.protocol.states import KeeperState
+from kazoo.security import ACL
+
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.zookeeper.interface import ConnectSettings
+from quorate.metadata.zookeeper.server_addresses import ServerAddresses
+from quorate.metadata.zookeeper.znodes import (
+    Check,
+    Create,
+    Delete,
+    Op,
+    SetData,
+)
+
+if TYPE_CHECKING:
+    from quorate.metadata.network.security.tls_contexts import TlsContexts
+
+_SHORTEST_ATTEMPT_S: Final = 0.5
+_MAX_DOUBLINGS: Final = 16
+
+_logger = logging.getLogger("kazoo.client")
+_logger.addHandler(logging.NullHandler())  # silent unless logging is configured
+
+
+class Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not typed
+    """Responses and events share one queue: with kazoo's two, a response can overtake an earlier event."""
+
+    def __init__(self, settings: ConnectSettings, tls: "TlsContexts | None") -> None:
+        super().__init__()
+        self._settings = settings
+        self._tls = tls
+        self._connect_s = min(settings.session_timeout_ms, settings.connect_timeout_ms) / 1000
+        self.address_count = 1
+        """Of all servers' names together."""
+        self.longest_attempt_s = math.inf
+        """It doubles with each further round through the addresses, since all servers may be slow."""
+        self.rounds = 0
+        """Begun since the last connection."""
+
+    def limit_attempt(self, timeout_s: float) -> float:
+        """kazoo tries the addresses in turn, and would give a silent one the time of all."""
+        if self.address_count < 2:
+            return timeout_s
+        longest_s = self.longest_attempt_s * 2.0 ** min(max(self.rounds - 1, 0), _MAX_DOUBLINGS)
+        share_s = min(self._connect_s / self.address_count, longest_s)
+        return min(timeout_s, max(_SHORTEST_ATTEMPT_S, share_s))
+
+    def tls_context(self) -> ssl.SSLContext | None:
+        """For the next connection; None: it is not encrypted. Raises TlsConfigError."""
+        if self._tls is not None:
+            return self._tls.client_in_use()
+        # Certificates take long to import, and most programs that take a lock use none.
+        from quorate.metadata.network.security.tls import make_context, read_stores
+        from quorate.metadata.zookeeper.tls_settings import tls_settings
+
+        settings = tls_settings(self._settings)
+        return None if settings is None else make_context(settings, read_stores(settings), serves=False)
+
+    def _tls_context_of_attempt(self) -> ssl.SSLContext | None:
+        if self._tls is None and not self._settings.tls:
+            return None
+        from quorate.metadata.network.security.tls import TlsConfigError
+
+        try:
+            return self.tls_context()
+        except TlsConfigError as error:
+            raise OSError(str(error)) from None  # kazoo takes this type for a failed attempt
+
+    def create_connection(self, *args: Any, **options: Any) -> Any:
+        options["timeout"] = self.limit_attempt(options["timeout"])
+        context = self._tls_context_of_attempt()
+        if context is None:
+            return super().create_connection(*args, **options)
+        host, address = options["hostname"], options["address"]
+        plain: socket.socket = super().create_connection(address=address, timeout=options["timeout"])
+        with plain:
+            secured = context.wrap_socket(plain, server_hostname=host.removesuffix("."))
+        if self._tls is not None:
+            self._tls.reached(Address(host, address[1]))
+        return secured
+
+    def select(self, *args: Any, **options: Any) -> Any:
+        """A TLS record may hold several responses. kazoo reads one, and would leave the rest until its next ping."""
+        decrypted = [one for one in args[0] if isinstance(one, ssl.SSLSocket) and one.pending()]
+        return (decrypted, [], []) if decrypted else super().select(*args, **options)
+
+    def dispatch_callback(self, callback: Any) -> None:
+        self.completion_queue.put(partial(callback.func, *callback.args))
+
+
+class Transaction(TransactionRequest):  # type: ignore[misc]
+    """kazoo's transaction, with support for null data."""
+
+    def add(self, op: Op, acl: list[ACL]) -> None:
+        path = self.client.prefixed(op.path)
+        match op:
+            case Create(_, data, ephemeral, sequential):
+                self._add(KazooCreate(path, data, acl, _flags(ephemeral, sequential)))
+            case SetData(_, data, version):
+                self._add(KazooSetData(path, data, version))
+            case Delete(_, version):
+                self._add(KazooDelete(path, version))
+            case Check(_, version):
+                self._add(CheckVersion(path, version))
+
+
+class Client(KazooClient):  # type: ignore[misc]
+    """Replaces four methods of kazoo's connection, which has no hooks. They run in its thread."""
+
+    def __init__(self, handler: Handler, **options: Any) -> None:
+        super().__init__(handler=handler, logger=_logger, **options)
+        self.servers = ServerAddresses()
+        self.granted_timeout_ms = 0
+        """kazoo does not keep it, but derives its read timeout from it."""
+        self._latest: tuple[str, str, int] | None = None
+        """The address of the latest attempt."""
+        self._last_xid = 0
+        connection = self._connection
+        connection._expand_client_hosts = self._addresses_in_turn
+        connection._connect_attempt = partial(self._run_connection, connection._connect_attempt)
+        connection._connect = partial(self._handshake, connection._connect)
+        connection._invoke = partial(self._invoke_in_time, connection._invoke)
+
+    def _addresses_in_turn(self) -> Any:
+        addresses = self.servers.expand(self.hosts or ())
+        self.handler.address_count = len(addresses)
+        self.handler.rounds += 1
+        return sorted(addresses, key=lambda address: address == self._latest)  # it has just failed
+
+    def _run_connection(self, run: Callable[..., Any], *arguments: Any) -> Any:
+        """An unexpected error costs the connection. kazoo would end its thread, and never connect again."""
+        try:
+            return run(*arguments)
+        except Exception:  # noqa: BLE001  kazoo has logged it
+            self._session_callback(KeeperState.CONNECTING)
+            return None
+        finally:
+            self._last_xid = self._connection._xid
+
+    def _handshake(self, connect: Callable[..., Any], host: str, hostip: str, port: int) -> Any:
+        # kazoo numbers each connection's requests from 1. Apache's server matches a commit to a request by session and
+        # number, so it would answer a new request with the result of a write from an earlier connection.
+        self._connection._xid = self._last_xid
+        self._latest = (host, hostip, port)
+        read_ms, connect_ms = connect(host, hostip, port)
+        self.granted_timeout_ms = round(read_ms * 3 / 2)
+        self.handler.rounds = 0
+        return read_ms, connect_ms
+
+    def _invoke_in_time(
+        self, invoke: Callable[..., Any], timeout: float, request: Any, xid: int | None = None
+    ) -> Any:
+        is_handshake = xid is None
+        return invoke(self.handler.limit_attempt(timeout) if is_handshake else timeout, request, xid)
+
+    def drop_connection(self) -> None:
+        """kazoo's thread then reads the end of the stream. `SSLSocket.shutdown` would take its TLS state away."""
+        if (connection := self._connection._socket) is not None:
+            with contextlib.suppress(OSError):
+                socket.socket.shutdown(connection, socket.SHUT_RDWR)
+
+    def prefixed(self, path: str) -> str:
+        """Prepends the chroot, without kazoo's normalization, which would repair invalid paths."""
+        return str(self.chroot) + path if path != "/" or not self.chroot else str(self.chroot)
+
+    def call_async(self, request: Any) -> Any:
+        """Sends a request for which kazoo has no method."""
+        pending = self.handler.async_result()
+        self._call(request, pending)
+        return pending
+
+
+def _flags(ephemeral: bool, sequential: bool) -> int:
+    return int(ephemeral) + 2 * int(sequential)
