@@ -1,4 +1,4 @@
-"""A fencing token, a store that checks it, and a program that holds a lock. See docs/coordination.md.
+"""A store that checks fencing tokens, and a program that holds a lock. See docs/coordination.md.
 
 python fencing.py HOSTS DATABASE
 """
@@ -7,12 +7,7 @@ import contextlib
 import sqlite3
 import sys
 
-from kazoo.client import KazooClient
-
-
-def token_of(client, lock):
-    """The zxid that created the holder's znode. Each later holder has a higher one."""
-    return client.get(f"{lock.path}/{lock.node}")[1].czxid
+import quorate
 
 
 class Store:
@@ -41,19 +36,19 @@ class Store:
 
 
 def main(hosts, database):
-    client, store = KazooClient(hosts, timeout=4), Store(database)
-    client.start(timeout=60)
-    lock = client.Lock("/locks/report")
-    lock.acquire()
-    token = token_of(client, lock)
-    sys.stdout.write(f"{token}\n")
-    sys.stdout.flush()
+    store = Store(database)
+    with quorate.Coordinator(hosts, session_timeout=8, timeout=60) as coordinator:
+        try:
+            with coordinator.lock("/locks/report") as tenure:
+                tenure.check()
+                sys.stdout.write(f"{tenure.token}\n")
+                sys.stdout.flush()
 
-    text = input()  # the work; a pause can come here, or after any check
-    if lock.is_acquired:
-        store.write_unfenced(text)
-        sys.stdout.write("accepted\n" if store.write_fenced(text, token) else "refused\n")
-    client.stop()
+                text = input()  # a pause can come here, or after any other check
+                store.write_unfenced(text)
+                sys.stdout.write("accepted\n" if store.write_fenced(text, tenure.token) else "refused\n")
+        except quorate.LockLost:
+            sys.stdout.write("the lock was lost\n")
 
 
 if __name__ == "__main__":

@@ -31,10 +31,7 @@ def test_the_package_does_not_need_pytest() -> None:
     python("-c", "import sys; sys.modules['pytest'] = None; from quorate.testing import cluster")
 
 
-def test_the_functions_in_the_coordination_manual_are_those_of_the_examples() -> None:
-    manual = (ROOT / "docs" / "coordination.md").read_text()
-    examples = "".join(path.read_text() for path in (ROOT / "examples").glob("*.py"))
-    shown = re.findall(r"```python\n(def .*?)```", manual, re.DOTALL) + re.findall(r"```sql\n(.*)\n", manual)
+def test_the_statement_in_the_coordination_manual_is_that_of_the_example() -> None:
+    [shown] = re.findall(r"```sql\n(.*)\n", (ROOT / "docs" / "coordination.md").read_text())
 
-    assert len(shown) == 4
-    assert [one for one in shown if one not in examples] == []
+    assert shown in (ROOT / "examples" / "fencing.py").read_text()

@@ -1,0 +1,60 @@
+"""`import quorate` offers what was recorded, and costs a program nothing that it has not asked for."""
+
+import ast
+import pathlib
+import re
+import subprocess
+import sys
+
+import pytest
+
+import quorate
+from tests import ROOT
+from tests.compatibility.public_names import promises
+
+RECORDED = pathlib.Path(__file__).with_name("public_names.txt").read_text().splitlines()
+
+
+def test_every_recorded_name_is_still_offered():
+    assert set(RECORDED) - set(promises()) == set()
+
+
+def test_every_offered_name_is_recorded():
+    assert set(promises()) - set(RECORDED) == set(), "make it private, or record it as public_names.py says"
+
+
+def test_type_checkers_see_the_public_names_and_no_others():
+    tree = ast.parse(pathlib.Path(quorate.__file__).read_text())
+    imports = [node for node in ast.walk(tree) if isinstance(node, ast.ImportFrom)]
+    seen = {alias.name: node.module for node in imports for alias in node.names}
+
+    assert seen == {name: getattr(quorate, name).__module__ for name in quorate.__all__}
+
+
+def test_the_manual_has_every_public_name():
+    manual = "".join((ROOT / "docs" / page).read_text() for page in ("coordination.md", "metadata-feed.md"))
+
+    assert [name for name in quorate.__all__ if not re.search(rf"`(quorate\.)?{name}\b", manual)] == []
+
+
+_IMPORTING = """
+import sys, threading
+import quorate
+print(*sys.modules)
+from quorate import *
+print(*sys.modules)
+print(threading.active_count())
+"""
+_COMMAND_LINE = ("typer", "quorate.admin")
+_SERVERS = ("quorate.controller", "quorate.broker", "quorate.ensemble", "quorate.metadata.server")
+_SLOW = ("rich", "structlog", "kio", "cryptography")
+
+
+@pytest.mark.slow
+def test_importing_starts_no_thread_and_loads_neither_the_command_line_nor_a_server():
+    printed = subprocess.check_output([sys.executable, "-P", "-c", _IMPORTING], text=True)
+    at_first, with_all_names, threads = (line.split() for line in printed.splitlines())
+
+    assert [name for name in at_first if name.startswith(("quorate.", "trio"))] == []
+    assert [name for name in with_all_names if name.startswith((*_COMMAND_LINE, *_SERVERS, *_SLOW))] == []
+    assert threads == ["1"]
