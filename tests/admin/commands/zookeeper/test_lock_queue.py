@@ -17,6 +17,9 @@ from tests.testing.kazoo_client import WITHIN_S
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
+_EXISTS_OF_ROOT = b"\0\0\0\x03\0\0\0\x01/\0"
+"""The request with which the holder looks for a server that can close its session."""
+
 
 class Relays:
     """Addresses of one server. A frozen one accepts connections and passes nothing on, like a paused member."""
@@ -98,7 +101,7 @@ def test_sigint_for_the_group_during_the_release_stops_the_calling_script(relays
         relays, path, "echo up; read line", "--session-timeout=600", before=DEFAULT_SIGNALS
     ) as process:
         process.stdout.readline()
-        relays.before[path.encode() + b"\0"] = lambda _: os.killpg(process.pid, signal.SIGINT)
+        relays.before[_EXISTS_OF_ROOT] = lambda _: os.killpg(process.pid, signal.SIGINT)
         process.communicate("\n")
 
     assert process.returncode == -signal.SIGINT
