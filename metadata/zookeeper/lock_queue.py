@@ -145,10 +145,10 @@ class Contender:
     async def _watch(self, znode: str) -> bool:
         """Returns False if it is missing. `exists` would then leave a watch that never fires."""
         self.alarm.paths.add(znode)
+        found = None
         with unless_missing():
-            await self._zookeeper.get(znode, self._alarms.watcher)
-            return True
-        return False
+            found = await self._zookeeper.get(znode, self._alarms.watcher)
+        return found is not None
 
     async def _place_in_this_session(self) -> Place:
         while self.place is None or self.place.session != current_session(self._zookeeper):
