@@ -12,7 +12,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 PAGES = ("README.md", "docs/coordination.md", "docs/metadata-feed.md")
-EXAMPLES = ("examples/leader_service.py",)
+EXAMPLES = ("examples/leader_service.py", "examples/new_topics.py")
 
 
 def programs() -> dict[str, str]:

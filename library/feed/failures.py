@@ -28,7 +28,7 @@ _REMEDIES: Final[dict[type, str]] = {
     LeaderSilent: "make that listener reachable, and pass its client settings as `config`",
     LeaderUnlisted: "upgrade Kafka's controllers to release 3.9 or later",
     NoQuorum: "migrate the cluster to a quorum of controllers",
-    NoResponse: "check that these are the addresses of running brokers or controllers",
+    NoResponse: "check that these are the addresses of running brokers or controllers, and not of ZooKeeper",
     NotAuthorized: "have an administrator allow it these two operations",
 }
 

@@ -1,6 +1,6 @@
 """Mappings that make their values when they are read (pure). An object for each partition would take a gigabyte."""
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sized
 from itertools import islice
 from typing import Final, TypeVar
 
@@ -42,6 +42,11 @@ class LazyMapping(Mapping[K, V]):
         return "{" + ", ".join(entries) + "}"
 
 
+def is_pair(key: Sized) -> bool:
+    """Tells whether a tuple can be a key of two parts. A lookup of any other one finds nothing, as in a dict."""
+    return len(key) == 2
+
+
 def by_partition(
     indexes: Mapping[str, Collection[int]], size: int, make: Callable[[str, int], V]
 ) -> Mapping[tuple[str, int], V]:
@@ -51,6 +56,8 @@ def by_partition(
         return ((name, index) for name, numbers in indexes.items() for index in numbers)
 
     def find(key: tuple[str, int]) -> V | None:
+        if not is_pair(key):
+            return None
         name, index = key
         return make(name, index) if index in indexes.get(name, ()) else None
 

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import TypeVar
 
-from quorate.library.feed.mappings import LazyMapping, by_partition
+from quorate.library.feed.mappings import LazyMapping, by_partition, is_pair
 from quorate.library.feed.values import Acl, Broker, ConfigResource, Partition, QuotaEntity, Topic, View
 from quorate.metadata.acls import permissions
 from quorate.metadata.configs.codes import ResourceType
@@ -102,6 +102,8 @@ def config_resource(resource: Resource) -> ConfigResource:
 
 def _configs(configs: ConfigsImage) -> Mapping[ConfigResource, Mapping[str, str]]:
     def find(resource: ConfigResource) -> Mapping[str, str] | None:
+        if not is_pair(resource):
+            return None
         type_name, name = resource
         # All keys of an unknown type count as sensitive, so the image has no such resource.
         resource_type = ResourceType.__members__.get(type_name)

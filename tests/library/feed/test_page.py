@@ -1,0 +1,63 @@
+"""Runs each program of docs/metadata-feed.md, and that of the README, as it is printed."""
+
+import contextlib
+import pathlib
+import re
+import subprocess
+import sys
+import threading
+
+import pytest
+
+from quorate.testing import cluster
+from tests.library.feed.model import WITHIN_S
+from tests.library.feed.workload import asking
+from tests.waiting import wait_until
+
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+
+ROOT = pathlib.Path(__file__).parents[3]
+
+
+def programs_of(page):
+    return re.findall(r"```python\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)
+
+
+@contextlib.contextmanager
+def printed_lines(program, address, directory):
+    words = [sys.executable, "-u", "-c", program, address]
+    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, cwd=directory) as process:
+        deadline = threading.Timer(WITHIN_S, process.kill)
+        deadline.start()
+        try:
+            yield (line.rstrip() for line in process.stdout)
+        finally:
+            deadline.cancel()
+            process.kill()
+
+
+def test_the_programs_of_the_page_run_as_printed(tmp_path):
+    first, under_asyncio, resuming, polling = programs_of("docs/metadata-feed.md")
+    (of_readme,) = [program for program in programs_of("README.md") if "quorate.Feed" in program]
+    with cluster(controllers=1, brokers=2) as running:
+        address = running.address(1)
+        ask = asking(address)
+        ask("topics create --topic orders --replica-assignment 101:102")
+
+        with printed_lines(of_readme.replace("127.0.0.1:9093", address), address, tmp_path) as lines:
+            assert next(lines) == "orders 1"
+        with printed_lines(first, address, tmp_path) as lines:
+            assert next(lines) == "topic orders has 1 partitions"
+            running.stop(101)
+            assert re.fullmatch(r"orders-0 is led by 102 since offset \d+", next(lines))
+        with printed_lines(under_asyncio, address, tmp_path) as lines:
+            assert "brokers: [102]" in lines
+        with printed_lines(resuming, address, tmp_path) as lines:
+            assert next(lines) == "start ['orders']"
+            wait_until((tmp_path / "position").exists)
+        ask("topics create --topic payments --replication-factor 1")
+        with printed_lines(resuming, address, tmp_path) as lines:
+            assert next(lines) == "resume []"
+            assert "change ['payments']" in lines
+        with printed_lines(polling, address, tmp_path) as lines:
+            assert next(lines) == "2 topics"

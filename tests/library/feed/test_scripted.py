@@ -1,0 +1,340 @@
+"""The feed on logs that no healthy cluster writes on demand: transactions, deposed leaders, other histories."""
+
+import gc
+import math
+import types
+import uuid
+
+import pytest
+import trio
+
+import quorate
+from quorate.library.feed import follower, source
+from quorate.metadata.protocol.raft import FetchRequest
+from quorate.metadata.records import (
+    AbortTransactionRecord,
+    BeginTransactionRecord,
+    ConfigRecord,
+    DelegationTokenRecord,
+    EndTransactionRecord,
+    FeatureLevelRecord,
+    NoOpRecord,
+    PartitionChangeRecord,
+    RemoveTopicRecord,
+    RemoveUserScramCredentialRecord,
+    UserScramCredentialRecord,
+)
+from tests.library.feed.model import WITHIN_S, Model
+from tests.library.feed.scripted_kafka import BATCHES_IN_A_RESPONSE, ScriptedKafka, three_voters, topic
+from tests.waiting import until
+
+
+@pytest.fixture(autouse=True)
+def short_pauses(monkeypatch):
+    monkeypatch.setattr(follower, "_POLL_INTERVAL_S", 0.01)
+    monkeypatch.setattr(source, "_RETRY_INTERVAL_S", 0.01)
+    monkeypatch.setattr(source, "_SUSPECT_AFTER_S", 0.1)
+
+
+@pytest.fixture
+async def kafka():
+    async with ScriptedKafka().serving() as running:
+        yield running
+
+
+def feed_of(kafka, **options):
+    return quorate.Feed(kafka.address, timeout=WITHIN_S, **options)
+
+
+async def read(feed, model=None):
+    with trio.fail_after(WITHIN_S):
+        update = await anext(feed)
+    return update if model is None else model.apply(update)
+
+
+async def first_update(kafka, position=None):
+    async with feed_of(kafka, position=position) as feed:
+        return await read(feed)
+
+
+def fetched_offsets(kafka):
+    return [request.topics[0].partitions[0].fetch_offset for request in kafka.received(FetchRequest)]
+
+
+def config(key, value, resource_type=2, name="orders"):
+    return ConfigRecord(resource_type=resource_type, resource_name=name, name=key, value=value)
+
+
+async def test_a_transaction_is_one_update_and_an_aborted_one_is_none(kafka):
+    model = Model()
+    kafka.append(*topic("before"), BeginTransactionRecord(), *topic("first"))
+    async with feed_of(kafka) as feed:
+        assert list((await read(feed, model)).view.topics) == ["before"]
+        kafka.append(*topic("second"))
+        kafka.append(EndTransactionRecord())
+        kafka.append(BeginTransactionRecord(), *topic("aborted"))
+        kafka.append(AbortTransactionRecord())
+        kafka.append(*topic("after"))
+
+        assert list((await read(feed, model)).topics.created) == ["first", "second"]
+        assert list((await read(feed, model)).topics.created) == ["after"]
+
+
+async def test_a_position_inside_a_transaction_resumes_with_all_of_it(kafka):
+    kafka.append(BeginTransactionRecord(), *topic("first"))
+    stored = await first_update(kafka)
+    kafka.append(*topic("second"), EndTransactionRecord())
+
+    async with feed_of(kafka, position=stored.position) as feed:
+        resumed = await read(feed)
+        assert (resumed.reason, resumed.view) == ("resume", stored.view)
+        assert list((await read(feed)).topics.created) == ["first", "second"]
+
+
+async def test_changes_have_the_values_before_and_after(kafka):
+    model = Model()
+    created = topic("orders", partitions=3)
+    topic_id = created[0].topic_id
+    kafka.append(*created, config("retention.ms", "1"))
+    async with feed_of(kafka) as feed:
+        first = await read(feed, model)
+        kafka.append(NoOpRecord())
+        kafka.append(config("retention.ms", "1"))  # it has that value
+        kafka.append(PartitionChangeRecord(version=0, topic_id=topic_id, partition_id=1, leader=-1, isr=(2,)))
+        kafka.append(RemoveTopicRecord(topic_id=topic_id), *topic("orders"))
+        elected = await read(feed, model)
+        replaced = await read(feed, model)
+
+    ((key, (before, after)),) = elected.partitions.changed.items()
+    assert (key, before.leader, after.leader, after.isr) == (("orders", 1), 1, None, (2,))
+    assert elected.offset == kafka.batches[-2].end_offset - 1
+    assert replaced.topics.deleted["orders"].id != replaced.topics.created["orders"].id
+    assert (len(replaced.partitions.deleted), len(replaced.partitions.created)) == (3, 1)
+    assert replaced.configs.deleted == {("TOPIC", "orders"): {"retention.ms": "1"}}
+    assert first.view.partitions["orders", 1].leader == 1
+
+
+async def test_a_view_is_immutable_and_lacks_unknown_keys(kafka):
+    kafka.append(*topic("orders", partitions=7), config("retention.ms", "1"))
+    view = (await first_update(kafka)).view
+
+    for mapping in view.topics, view.partitions, view.brokers, view.configs, view.acls, view.quotas:
+        for key in "none", 7, None, ("orders", 7), ("orders", -1), ("none", 0), ("orders",), (1, 2, 3):
+            assert key not in mapping
+        with pytest.raises(TypeError):
+            mapping["none"] = None
+    with pytest.raises(TypeError):
+        view.configs["TOPIC", "orders"]["retention.ms"] = "2"
+    with pytest.raises(AttributeError):
+        view.topics["orders"].name = "other"
+    assert repr(view.partitions).endswith("... and 2 more}")
+
+
+def reachable_texts(root):
+    """Returns every text that references lead to. Modules and classes lead to the whole program, and are left out."""
+    texts = []
+    seen = set()
+    waiting = [root]
+    while waiting:
+        found = waiting.pop()
+        if id(found) in seen or isinstance(found, type | types.ModuleType):
+            continue
+        seen.add(id(found))
+        if isinstance(found, str | bytes | bytearray):
+            texts.append(str(found))
+        elif isinstance(found, types.FunctionType):
+            waiting += found.__closure__ or ()
+        else:
+            waiting += gc.get_referents(found)
+    return " ".join(texts)
+
+
+@pytest.mark.parametrize("in_snapshot", [False, True])
+async def test_no_secret_is_reachable_from_an_update(kafka, in_snapshot):
+    keys = {"salt": b"SECRET", "stored_key": b"SECRET", "server_key": b"SECRET"}
+    times = {"issue_timestamp": 0, "max_timestamp": 0, "expiration_timestamp": 0}
+    kafka.append(
+        config("ssl.key.password", "SECRET", 4, "1"),
+        config("listener.name.a.plain.sasl.jaas.config", "SECRET", 4, "1"),
+        config("plugin.token", "SECRET", 4, "1"),
+        config("of.an.unknown.type", "SECRET", 64, "1"),
+        config("log.retention.ms", "123456789", 4, "1"),
+        UserScramCredentialRecord(name="alice", mechanism=1, iterations=4096, **keys),
+        DelegationTokenRecord(owner="User:a", requester="User:a", renewers=(), token_id="SECRET", **times),
+    )
+    if in_snapshot:
+        kafka.take_snapshot(deletes_log=True)
+    async with feed_of(kafka) as feed:
+        first = await read(feed)
+        kafka.append(RemoveUserScramCredentialRecord(name="alice", mechanism=1))
+        kafka.append(config("ssl.key.password", "SECRET 2", 4, "1"), *topic("orders"))
+        second = await read(feed)
+
+    assert not second.configs
+    for update in first, second:
+        assert update.view.configs == {("BROKER", "1"): {"log.retention.ms": "123456789"}}
+        assert "123456789" in reachable_texts(update)
+        assert "SECRET" not in reachable_texts(update)
+
+
+async def test_a_slow_reader_stops_the_fetching_and_is_told_of_the_gap(kafka):
+    model = Model()
+    async with feed_of(kafka) as feed:
+        await read(feed, model)
+        for number in range(5 * BATCHES_IN_A_RESPONSE):
+            kafka.append(*topic(f"topic-{number:02}"))
+        await read(feed, model)
+        await until(lambda: feed.staleness > 0.3)
+        assert max(fetched_offsets(kafka)) == kafka.batches[1].end_offset
+        kafka.take_snapshot(deletes_log=True)
+        while (await read(feed, model)).reason == "change":
+            pass
+
+    assert model.reasons == ["start", *["change"] * BATCHES_IN_A_RESPONSE, "compacted"]
+    assert len(model.updates[-1].topics.created) == 4 * BATCHES_IN_A_RESPONSE
+
+
+@pytest.mark.parametrize(("deletes_log", "reason"), [(False, "resume"), (True, "compacted")])
+async def test_a_position_before_the_newest_snapshot_needs_the_log(kafka, deletes_log, reason):
+    kafka.append(*topic("seen"))
+    stored = await first_update(kafka)
+    kafka.append(*topic("missed"))
+    kafka.take_snapshot(deletes_log=deletes_log)
+
+    async with feed_of(kafka, position=stored.position + "\n") as feed:
+        first = await read(feed)
+        assert first.reason == reason
+        if deletes_log:
+            assert list(first.topics.created) == ["missed", "seen"]
+        else:
+            assert (first.view, first.position, bool(first.topics)) == (stored.view, stored.position, False)
+            assert list((await read(feed)).topics.created) == ["missed"]
+
+
+async def test_an_idle_reader_gets_positions_that_outlive_the_log(kafka, monkeypatch):
+    monkeypatch.setattr(follower, "_PROGRESS_INTERVAL_S", 0)
+    model = Model()
+    async with feed_of(kafka) as feed:
+        await read(feed, model)
+        kafka.append(NoOpRecord())
+        idle = await read(feed, model)
+    kafka.take_snapshot(deletes_log=True)
+
+    assert idle.reason == "progress"
+    assert (await first_update(kafka, idle.position)).reason == "resume"
+
+
+async def test_a_deposed_leader_that_still_responds_is_left():
+    model = Model()
+    async with three_voters() as (deposed, successor, third), feed_of(deposed) as feed:
+        await read(feed, model)
+        successor.append(*topic("later"), epoch=2)
+        successor.follows = None
+        third.follows = successor
+        later = await read(feed, model)
+        assert (later.reason, list(later.topics.created)) == ("change", ["later"])
+
+        # A new feed reaches the deposed leader first, whose log ends before this position.
+        assert (await first_update(deposed, later.position)).reason == "resume"
+
+
+async def test_an_idle_quorum_keeps_the_feed_fresh_only_while_it_confirms_its_leader():
+    async with three_voters() as (leader, second, third), feed_of(leader) as feed:
+        await read(feed)
+        await until(lambda: len(fetched_offsets(second)) > 10)
+        await until(lambda: feed.staleness < 0.8)
+        for voter in second, third:
+            voter.follows = ScriptedKafka(epoch=2)
+            voter.voters = [*voter.voters, voter.follows]  # it does not run
+        await until(lambda: 1 < feed.staleness < math.inf)
+
+
+@pytest.mark.parametrize(
+    ("difference", "reason"),
+    [("shorter", "restored"), ("older epoch", "restored"), ("cluster id", "other_cluster")],
+)
+async def test_another_log_at_the_same_address_gives_a_new_view(kafka, difference, reason):
+    model = Model()
+    kafka.append(*topic("lost", partitions=5), epoch=2)
+    other = ScriptedKafka(epoch=1 if difference == "older epoch" else 2)
+    other.append(*topic("other"))
+    async with feed_of(kafka) as feed:
+        stored = await read(feed, model)
+        kafka.batches = other.batches
+        if difference == "cluster id":
+            kafka.cluster_id = "other"
+        update = await read(feed, model)
+
+    assert (update.reason, list(update.topics.deleted), list(update.view.topics)) == (
+        reason,
+        ["lost"],
+        ["other"],
+    )
+    assert update.view.cluster_id == kafka.cluster_id
+    resumed = await first_update(kafka, stored.position)
+    assert (resumed.reason, resumed.view) == (reason, update.view)
+
+
+async def test_a_batch_that_does_not_fit_the_view_gives_a_new_one(kafka):
+    model = Model()
+    other = ScriptedKafka()
+    kafka.append(*topic("lost"))
+    topic_id = uuid.uuid4()
+    other.append(*topic("other", topic_id=topic_id))
+    other.append(RemoveTopicRecord(topic_id=topic_id))
+    async with feed_of(kafka) as feed:
+        await read(feed, model)
+        kafka.batches = other.batches
+        update = await read(feed, model)
+
+    assert (update.reason, list(update.view.topics)) == ("restored", [])
+
+
+async def test_a_log_of_a_later_release_ends_the_feed_after_its_readable_changes(kafka):
+    async with feed_of(kafka) as feed:
+        await read(feed)
+        kafka.append(*topic("readable"))
+        kafka.append(FeatureLevelRecord(name="metadata.version", feature_level=999))
+
+        assert "readable" in (await read(feed)).topics.created
+        for _ in range(2):
+            with pytest.raises(quorate.Rejected, match=r"(?s)metadata\.version.*upgrade Quorate"):
+                await read(feed)
+
+
+async def test_a_wait_that_is_cancelled_as_its_update_arrives_loses_nothing(kafka, monkeypatch):
+    async def cancelled_too_late(future):
+        await until(future.done)
+        scope.cancel()
+        await trio.lowlevel.checkpoint()
+
+    async with feed_of(kafka) as feed:
+        await read(feed)
+        with trio.move_on_after(0.05):
+            await anext(feed)
+        kafka.append(*topic("first"))
+        kafka.append(*topic("second"))
+        with monkeypatch.context() as patch, trio.CancelScope() as scope:
+            patch.setattr("quorate.library.loop_thread.until_done", cancelled_too_late)
+            await anext(feed)
+
+        assert scope.cancelled_caught
+        assert list((await read(feed)).topics.created) == ["first"]
+        assert list((await read(feed)).topics.created) == ["second"]
+
+
+async def test_close_ends_a_blocked_loop_and_a_second_reader_is_refused(kafka):
+    updates = []
+    async with feed_of(kafka) as feed, trio.open_nursery() as nursery:
+        await read(feed)
+        assert await trio.to_thread.run_sync(feed.poll, 0.01) is None
+        nursery.start_soon(trio.to_thread.run_sync, updates.extend, feed)
+        await until(feed._reading.locked)
+        with pytest.raises(RuntimeError, match="its own"):
+            await anext(feed)
+        feed.close()
+
+    assert updates == []
+    assert feed.staleness == math.inf
+    with pytest.raises(quorate.Closed):
+        feed.poll(0)
