@@ -72,7 +72,11 @@ def array_head(count: int) -> bytes:
     """RFC 8949, 3: major type 4, then the length in the shortest form."""
     if count < 24:
         return bytes((0x80 | count,))
-    return b"\x98" + count.to_bytes(1, "big") if count < 256 else b"\x99" + count.to_bytes(2, "big")
+    if count < 2**8:
+        return b"\x98" + count.to_bytes(1, "big")
+    if count < 2**16:
+        return b"\x99" + count.to_bytes(2, "big")
+    return b"\x9a" + count.to_bytes(4, "big")  # only Kafka's batches have so many records
 
 
 def decode_payload(buffer: bytes | memoryview) -> tuple[AnyRecord, ...]:

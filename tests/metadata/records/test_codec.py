@@ -16,7 +16,7 @@ from quorate.metadata.records import (
     PartitionRecord,
     RemoveTopicRecord,
 )
-from quorate.metadata.records.codec import MalformedRecord, decode_payload, encode_payload
+from quorate.metadata.records.codec import MalformedRecord, array_head, decode_payload, encode_payload
 
 TOPIC = uuid.UUID(int=1000)
 not_a_uuid: Any = TOPIC.bytes
@@ -171,3 +171,9 @@ def test_decoding_rejects_a_bool_as_version() -> None:
     with pytest.raises(MalformedRecord, match="begins with its type and version"):
         decode_payload(cbor2.dumps([[20, False]]))
     assert decode_payload(cbor2.dumps([[20, 0]])) == (NoOpRecord(),)
+
+
+@pytest.mark.parametrize("count", [0, 23, 24, 255, 256, 65_535, 65_536])
+def test_an_array_head_is_that_of_cbor_for_the_record_counts_of_kafkas_batches(count: int) -> None:
+    """A batch of 8 MB in one of Kafka's snapshots has about 67,000 partitions."""
+    assert array_head(count) + bytes(count) == cbor2.dumps([0] * count)
