@@ -5,7 +5,8 @@ Importing this module loads Kafka's protocol, which takes long. So `feed.py` imp
 
 import contextlib
 import math
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
+from functools import partial
 from typing import Final
 
 import trio
@@ -13,7 +14,7 @@ import trio
 from quorate.library.cluster.access import Access, ClientSettings
 from quorate.library.cluster.live_log import LeaderSilent
 from quorate.library.cluster.log_leader import LeaderMoved, find_leader
-from quorate.library.errors import InvalidArgument, Rejected, explained
+from quorate.library.errors import Error, InvalidArgument, Rejected, explained
 from quorate.library.feed.failures import READ_FAILURES, public_error, unreadable_log
 from quorate.library.feed.follower import Follower
 from quorate.library.feed.positions import Position
@@ -49,7 +50,8 @@ class Subscription:
         """The number of the last update. The first one has 1."""
         self._wanted = 0
         """The number for which the reader has last asked."""
-        self._failure: str | None = None
+        self._failure: Callable[[], Error] | None = None
+        """It makes a new exception. The traceback of the first one has the log's bytes, and so its secrets."""
         self._changed = trio.lowlevel.ParkingLot()
 
     def staleness_s(self) -> float:
@@ -58,14 +60,23 @@ class Subscription:
         return math.inf if complete_at is None else elapsed_s() - complete_at
 
     async def run(self, stored: Position | None) -> None:
-        """Follows the log. It ends only if the log cannot be replayed."""
+        """Follows the log. If that fails for good, the reader gets the error after the last update."""
+        try:
+            await self._follow(stored)
+        except Exception as bug:  # noqa: BLE001  otherwise the reader's loop would end as if the feed were closed
+            log.exception("The feed of metadata has failed.")
+            self._failure = partial(
+                Error, explained("The feed has failed; this is a bug in Quorate.", why=repr(bug))
+            )
+        self._changed.unpark_all()
+
+    async def _follow(self, stored: Position | None) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._source.watch_leader)
             try:
                 await Follower(self._source, self._offer).run(stored)
             except (CannotReplay, CorruptBatch, MalformedRecord, ReplayError) as failure:
-                self._failure = str(failure)  # its traceback would keep the log's bytes, and so its secrets
-                self._changed.unpark_all()
+                self._failure = partial(unreadable_log, str(failure))
                 nursery.cancel_scope.cancel()
 
     async def _offer(self, update: Update) -> None:
@@ -88,7 +99,7 @@ class Subscription:
             while self._offered < number and self._failure is None:
                 await self._changed.park()
         if self._offered < number and self._failure is not None:
-            raise unreadable_log(self._failure)
+            raise self._failure()
         return self._updates.get(number)
 
 

@@ -302,6 +302,16 @@ async def test_a_log_of_a_later_release_ends_the_feed_after_its_readable_changes
                 await read(feed)
 
 
+async def test_an_unexpected_error_does_not_end_the_loop_silently(kafka, monkeypatch):
+    async with feed_of(kafka) as feed:
+        await read(feed)
+        monkeypatch.setattr(follower, "has_changes", None)
+        kafka.append(NoOpRecord())
+
+        with pytest.raises(quorate.Error, match=r"(?s)a bug in Quorate.*TypeError"):
+            await read(feed)
+
+
 async def test_a_wait_that_is_cancelled_as_its_update_arrives_loses_nothing(kafka, monkeypatch):
     async def cancelled_too_late(future):
         await until(future.done)
