@@ -51,7 +51,7 @@ def test_the_demo_and_the_examples_pass_without_the_calls_of_linux(tmp_path):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("version", ["3.12", "3.13", "3.14"])
+@pytest.mark.parametrize("version", ["3.12", "3.13", "3.14", "3.15"])
 def test_the_demo_and_the_examples_pass_on_another_python(version, tmp_path):
     if shutil.which(f"python{version}") is None:
         pytest.skip(f"python{version} is not on the PATH")
