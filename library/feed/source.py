@@ -45,8 +45,7 @@ class Source:
         """In this round."""
         self._last_round_began_at: float | None = None
         """Of the last round that has ended."""
-        self._is_waiting = False
-        """False while the caller is busy with a piece, when the log stands still whatever the leader does."""
+        self._is_reading = False
         self.complete_at: float | None = None
         """When the leader last had no committed record besides those that were taken, by `elapsed_s`."""
 
@@ -72,10 +71,10 @@ class Source:
             self._round_began_at = elapsed_s()
             self._has_advanced = False
         began_at = self._round_began_at
-        self._is_waiting = True
+        self._is_reading = True
         piece = await self._read()
+        self._is_reading = False
         if piece is not None:
-            self._is_waiting = False
             self._has_advanced = True
             return piece
         if self._has_advanced:  # a deposed leader has nothing new either
@@ -99,8 +98,11 @@ class Source:
         """Leaves a leader that was deposed without noticing it. It responds as usual, but never commits again."""
         while True:
             before = self._log.position
+            round_before = self._last_round_began_at
             await trio.sleep(_SUSPECT_AFTER_S)
-            if self._is_waiting and self._log.position == before:
+            # While the reader is busy, the log stands still whatever the leader does.
+            has_asked = self._is_reading or self._last_round_began_at != round_before
+            if has_asked and self._log.position == before:
                 fetched_at = self._last_round_began_at
                 if await self.is_leader_confirmed() and self._log.position == before:
                     self.complete_at = fetched_at

@@ -83,16 +83,20 @@ def test_a_feed_follows_failovers_snapshots_and_a_restore(tmp_path):
 @pytest.mark.e2e
 @pytest.mark.slow
 def test_two_restores_of_one_backup_are_told_apart(tmp_path):
-    """They have the same recovery id, epochs and offsets."""
+    """With one list of voters they have the same recovery id, epochs and offsets."""
     with cluster(controllers=1, brokers=0) as running:
+        voters = ("--initial-controllers", f"1@{running.address(1)}:5H8kKMqZQbCqCk9d1uHbGg")
         asking(running.address(1))(f"snapshot save {tmp_path / 'backup'}")
-        restore(running, tmp_path / "backup")
+        restore(running, tmp_path / "backup", *voters)
         earlier = first_update(running.address(1), None)
         assert first_update(running.address(1), earlier.position).reason == "resume"
-        restore(running, tmp_path / "backup")
-        asking(running.address(1))("quotas alter --user other --add-config producer_byte_rate=100000")
+        restore(running, tmp_path / "backup", *voters)
+        later = parse_position(first_update(running.address(1), None).position)
+        # The worst case: the earlier history had a batch that ends at the same offset and epoch.
+        alike = Position(parse_position(earlier.position).log, later.end)
 
-        assert first_update(running.address(1), earlier.position).reason == "restored"
+        assert alike.log.recovery_id == later.log.recovery_id
+        assert first_update(running.address(1), alike.text()).reason == "restored"
 
 
 @pytest.mark.e2e
