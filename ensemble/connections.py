@@ -181,6 +181,9 @@ class Connections:
             connection.is_full = False
             connection.link.resume()
 
+    def on_probe(self, connection: Connection) -> None:
+        self.leases.on_probe(connection, self._now_ms())
+
     # ---- committed records ---------------------------------------------------------------------------
 
     def notify(self, watchers: Iterable[Connection], event: WatchEvent, acl: tuple[Acl, ...]) -> None:

@@ -24,7 +24,7 @@ before the leader may expire the session. Sending to a client never extends its 
 confirmation names the last committed zxid, and a read sees all that was committed one lease before it arrived. Say the
 signs of life at 2 s and 4 s are confirmed with the zxids 7 and 9. Once 7 is applied, the tree has *caught up* with 2 s,
 and reads that arrived until 2 s plus a lease are answered. Only when 9 is applied has it caught up with 4 s. One kind
-of read, the *lease probe* of `quorate zookeeper lock`, also waits until its own arrival is confirmed.
+of read, the *lease probe* of a lock's holder, also waits until its own arrival is confirmed.
 
 **Full connections.** The socket of a full connection is not read, so its pings cannot be heard. Its client counts as
 heard while its messages wait for the member. If they wait because the client takes no responses, it counts as heard
@@ -53,6 +53,8 @@ LINGER_MS: Final = 5000
 """A client whose session has ended, or has never begun, may take its last responses for so long."""
 _MAX_GRACE_MS: Final = 2000
 _MIN_PATIENCE_MS: Final = 1000
+_PROBE_DELAY_MS: Final = 20
+"""However many clients probe, they cause at most one round of touches in this time."""
 
 # ---- durations, from a session's timeout -------------------------------------------------------------
 
@@ -210,6 +212,11 @@ class Leases:
         due_ms = now_ms + delay_ms if can_wait else now_ms
         if self._touch_due_ms is None or due_ms < self._touch_due_ms:
             self._touch_due_ms = due_ms
+
+    def on_probe(self, connection: Connection, now_ms: int) -> None:
+        """Hurries the touch that a lease probe waits for, since the client's later requests wait behind the probe."""
+        if connection in self._unreported and self._touch_due_ms is not None:
+            self._touch_due_ms = min(self._touch_due_ms, now_ms + _PROBE_DELAY_MS)
 
     def on_full(self, connection: Connection, now_ms: int) -> None:
         """Begins to watch the socket of a connection that is no longer read."""

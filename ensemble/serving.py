@@ -38,6 +38,10 @@ class Owner(Output, Protocol):
         """Is called after a request has been answered, and removed from its queue."""
         ...
 
+    def on_probe(self, connection: Connection) -> None:
+        """Is called when a lease probe is the next request."""
+        ...
+
 
 class Serving:
     def __init__(
@@ -202,6 +206,8 @@ class Serving:
             return
         if not connection.is_closed:
             connection.requests.on_decoded(request, arrived_by_ms)
+            if is_lease_probe(request):
+                self._owner.on_probe(connection)
 
     def _answer(self, connection: Connection, decoded: Decoded) -> Steps[None]:
         yield from self._reads.answer(connection, decoded.request)

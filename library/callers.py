@@ -6,11 +6,15 @@ Everything else runs in a `LoopThread`, whatever the caller is.
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future
 from functools import partial
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 import trio
+
+from quorate.library.pending import Pending
+
+_CANCEL_AGAIN_S: Final = 1.0
+_OUR_CANCELLATION: Final = "the lock is lost"
 
 
 class Ending(Protocol):
@@ -25,11 +29,11 @@ class Ending(Protocol):
         ...
 
 
-async def until_done(future: Future[Any]) -> None:
-    """Waits without blocking the caller's event loop. A cancellation does not reach the future."""
+async def until_done(outcome: Pending[Any]) -> None:
+    """Waits without blocking the caller's event loop."""
     is_done = trio.Event() if _asyncio_task() is None else asyncio.Event()
     call_soon = _caller_of_this_loop()
-    future.add_done_callback(lambda _: call_soon(is_done.set))
+    outcome.when_done(lambda: call_soon(is_done.set))
     await is_done.wait()
 
 
@@ -91,47 +95,78 @@ def _cancelling_trio(ending: Ending) -> Iterator[None]:
 
 
 class _AsyncioWatch:
-    """Cancels a task once. `asyncio.timeout` cannot ask whether its deadline has moved before it cancels."""
+    """Cancels a task until it has left its block.
+
+    `asyncio.timeout` cannot ask whether its deadline has moved before it cancels. It also cancels only once, and a
+    `TaskGroup` replaces that cancellation by the error of a child, which the block may catch.
+    """
 
     def __init__(self, task: "asyncio.Task[Any]", ending: Ending) -> None:
         self._task = task
         self._ending = ending
         self._timer: asyncio.TimerHandle | None = None
         """None: it does not watch."""
-        self.has_cancelled = False
+        self._cancellations = 0
+        self._foreign_at_start = task.cancelling()
+        self._foreign_at_end = 0
+        """So many cancellations of others were open when it first cancelled."""
 
     def start(self) -> None:
-        self._timer = self._task.get_loop().call_later(self._ending.remaining_s(), self.look)
+        self._look_in(self._ending.remaining_s())
 
     def stop(self) -> None:
+        """Takes its cancellations back."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
+        for _ in range(self._cancellations):
+            self._task.uncancel()
 
-    def look(self) -> None:
-        if self._timer is None:
-            return
-        self.stop()
-        if self._ending.remaining_s():
-            self.start()
-        else:
-            self.has_cancelled = True
-            self._task.cancel()
+    def on_end(self) -> None:
+        if self._timer is not None and not self._cancellations:
+            self._timer.cancel()
+            self._look()
+
+    def _look_in(self, delay_s: float) -> None:
+        self._timer = self._task.get_loop().call_later(delay_s, self._look)
+
+    def _look(self) -> None:
+        remaining_s = self._ending.remaining_s()
+        if not remaining_s:
+            if not self._cancellations:
+                self._foreign_at_end = self._task.cancelling()
+            self._cancellations += 1
+            self._task.cancel(_OUR_CANCELLATION)
+        self._look_in(remaining_s or _CANCEL_AGAIN_S)
+
+    def has_caused(self, error: asyncio.CancelledError) -> bool:
+        """Tells whether nobody else wants the task to end."""
+        if not self._cancellations or self._task.cancelling() > self._foreign_at_end + self._cancellations:
+            return False
+        if self._foreign_at_end <= self._foreign_at_start:
+            return True
+        # Before Python 3.13, a TaskGroup whose child has failed can leave its own cancellation open.
+        return not _has_foreign_cancellation(error)
+
+
+def _has_foreign_cancellation(error: BaseException | None) -> bool:
+    """Tells whether this is another's cancellation, or has interrupted the cleanup after one."""
+    while error is not None:
+        if isinstance(error, asyncio.CancelledError) and error.args != (_OUR_CANCELLATION,):
+            return True
+        error = error.__context__
+    return False
 
 
 @contextlib.contextmanager
 def _cancelling_asyncio(task: "asyncio.Task[Any]", ending: Ending) -> Iterator[None]:
-    earlier_cancellations = task.cancelling()
     watch = _AsyncioWatch(task, ending)
     watch.start()
-    ending.on_end(partial(_caller_of_this_loop(), watch.look))
+    ending.on_end(partial(_caller_of_this_loop(), watch.on_end))
     try:
         yield
-    except asyncio.CancelledError:
-        is_only_ours = watch.has_cancelled and task.cancelling() <= earlier_cancellations + 1
-        if not is_only_ours:
+    except asyncio.CancelledError as error:
+        if not watch.has_caused(error):
             raise
     finally:
         watch.stop()
-        if watch.has_cancelled:
-            task.uncancel()

@@ -8,13 +8,13 @@ import contextlib
 import os
 import threading
 from collections.abc import Awaitable, Callable
-from concurrent.futures import Future
 from typing import Any, Final, Generic, TypeVar
 
 import trio
 
 from quorate.library.callers import until_done
 from quorate.library.errors import Closed, explained
+from quorate.library.pending import Pending
 
 T = TypeVar("T")
 Connection = TypeVar("Connection")
@@ -23,15 +23,15 @@ Connection = TypeVar("Connection")
 class Job(Generic[T]):
     """Work in a `LoopThread`. A caller that is interrupted or cancelled while it waits cancels the job."""
 
-    def __init__(self, future: Future[T], cancel: Callable[[], None]) -> None:
-        self.future: Final = future
+    def __init__(self, outcome: Pending[T], cancel: Callable[[], None]) -> None:
+        self.outcome: Final = outcome
         self.cancel: Final = cancel
         """Returns at once, and may be called anywhere, even by the garbage collector."""
 
     def result(self) -> T:
         """Waits, and blocks the calling thread meanwhile."""
         try:
-            return self.future.result()
+            return self.outcome.result()
         except BaseException:
             self.cancel()
             raise
@@ -39,11 +39,11 @@ class Job(Generic[T]):
     async def awaited(self) -> T:
         """Waits under asyncio or trio."""
         try:
-            await until_done(self.future)
+            await until_done(self.outcome)
         except BaseException:
             self.cancel()
             raise
-        return self.future.result()
+        return self.outcome.result()
 
 
 class LoopThread(Generic[Connection]):
@@ -61,8 +61,8 @@ class LoopThread(Generic[Connection]):
         self._serving: tuple[Connection, trio.Nursery] | None = None
         """Only the loop's thread uses it."""
         self._is_stopping = False
-        self._opened: Future[None] = Future()
-        self._closed: Future[None] = Future()
+        self._opened: Pending[None] = Pending()
+        self._closed: Pending[None] = Pending()
 
     @property
     def is_forked(self) -> bool:
@@ -80,24 +80,24 @@ class LoopThread(Generic[Connection]):
         if self._token is not None:
             raise RuntimeError(f"A {self._name} can be entered only once. Make a new one.")
         self._pid = os.getpid()
-        token: Future[trio.lowlevel.TrioToken] = Future()
+        token: Pending[trio.lowlevel.TrioToken] = Pending()
         threading.Thread(target=self._run, args=(token,), name=f"quorate {self._name}", daemon=True).start()
         self._token = token.result()
         return Job(self._opened, self._stop)
 
     def submit(self, work: Callable[[Connection], Awaitable[T]]) -> Job[T]:
         """Runs `work` in a task. If the connection is not open, or is closed meanwhile, the job ends with `Closed`."""
-        future: Future[T] = Future()
+        outcome: Pending[T] = Pending()
         scope = trio.CancelScope()
-        if not self._call_soon(self._start, work, future, scope):
-            future.set_exception(self._not_open())
-        return Job(future, lambda: self.cancel_soon(scope))
+        if not self._call_soon(self._start, work, outcome, scope):
+            outcome.set_exception(self._not_open())
+        return Job(outcome, lambda: self.cancel_soon(scope))
 
     def close(self) -> Job[None]:
         """Cancels all jobs. This job ends when the connection is closed."""
         self._stop()
         if self.is_forked:
-            nothing: Future[None] = Future()
+            nothing: Pending[None] = Pending()
             nothing.set_result(None)
             return Job(nothing, self._stop)
         return Job(self._closed, self._stop)
@@ -129,7 +129,7 @@ class LoopThread(Generic[Connection]):
 
     # -- in the loop's thread
 
-    def _run(self, token: Future[trio.lowlevel.TrioToken]) -> None:
+    def _run(self, token: Pending[trio.lowlevel.TrioToken]) -> None:
         try:
             trio.run(self._serve, token)
         except BaseException as error:  # noqa: BLE001  the first caller that waits gets it
@@ -139,7 +139,7 @@ class LoopThread(Generic[Connection]):
         if not self._closed.done():
             self._closed.set_result(None)
 
-    async def _serve(self, token: Future[trio.lowlevel.TrioToken]) -> None:
+    async def _serve(self, token: Pending[trio.lowlevel.TrioToken]) -> None:
         token.set_result(trio.lowlevel.current_trio_token())
         with self._whole:
             async with self._connect() as connection, trio.open_nursery() as nursery:
@@ -151,27 +151,27 @@ class LoopThread(Generic[Connection]):
                     self._serving = None
 
     def _start(
-        self, work: Callable[[Connection], Awaitable[T]], future: Future[T], scope: trio.CancelScope
+        self, work: Callable[[Connection], Awaitable[T]], outcome: Pending[T], scope: trio.CancelScope
     ) -> None:
         if self._serving is None:
-            future.set_exception(self._not_open())
+            outcome.set_exception(self._not_open())
             return
         connection, nursery = self._serving
 
         async def run() -> None:
             try:
                 with scope:
-                    future.set_result(await work(connection))
+                    outcome.set_result(await work(connection))
             except Exception as error:  # noqa: BLE001  the caller gets it
-                future.set_exception(error)
+                outcome.set_exception(error)
             finally:
-                _fail_first_pending(self._not_open(), future)
+                _fail_first_pending(self._not_open(), outcome)
 
         nursery.start_soon(run)
 
 
-def _fail_first_pending(error: BaseException, *futures: Future[Any]) -> None:
-    for future in futures:
-        if not future.done():
-            future.set_exception(error)
+def _fail_first_pending(error: BaseException, *outcomes: Pending[Any]) -> None:
+    for outcome in outcomes:
+        if not outcome.done():
+            outcome.set_exception(error)
             return

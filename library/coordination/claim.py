@@ -1,10 +1,7 @@
-"""One attempt on a lock: it queues, proves again and again that it holds the lock, and leaves (shell).
+"""One attempt on a lock: it queues, gets one proof after another that it holds the lock, and leaves (shell).
 
-A *proof* is the time at which a request was sent that a majority has confirmed. The session was alive then, so it
-cannot expire for a while. With a session timeout of T, a check is sent every T/12. If it waits T/8 longer than the one
-before, the client moves to another server.
-
-The create of the znode is the first proof. So a short wait in the queue needs no check before the lock is used.
+With a session timeout of T, it asks for a proof (`proofs.py`) every T/12. The create of its znode is the first one. So
+a short wait in the queue needs no check before the lock is used.
 """
 
 import math
@@ -12,25 +9,29 @@ from typing import Final
 
 import trio
 
-from quorate.library.coordination.lock_check import PlaceGone
-from quorate.library.coordination.session import SILENCE_SHARE, Session
+from quorate.library.coordination.proofs import Proofs, gone
 from quorate.metadata.zookeeper.lock_queue import Contender, Place
-from quorate.metadata.zookeeper.znodes import ZooKeeperError
+from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
 
-CHECK_SHARE: Final = 1 / 12
+_CHECK_SHARE: Final = 1 / 12
 """The time from one check to the next, as a share of the session timeout."""
 
 
 class Claim:
     """One task at a time uses it."""
 
-    def __init__(self, session: Session, path: str, name: str) -> None:
+    def __init__(self, proofs: Proofs, path: str, name: str) -> None:
+        session = proofs.session
         self._session: Final = session
-        self._contender: Final = Contender(session.alarms, path, name.encode(errors="replace"))
+        self._proofs: Final = proofs
+        self._contender: Final = Contender(
+            session.alarms, path, name.encode(errors="replace"), ensure_root=session.zookeeper.ensure_chroot
+        )
         self._proof = -math.inf
         """The newest proof, on the session's clock."""
-        self._took_s = 0.0
-        """How long the latest check has waited."""
+        self._is_long = False
+        """Whether it has held the lock through a check. Only then is a watch on its znode worth a request."""
+        self._is_watching = False
 
     @property
     def behind(self) -> str | None:
@@ -54,60 +55,51 @@ class Claim:
         return None
 
     async def _look(self) -> Place | None:
-        await self._session.ensure_chroot()
         began = self._session.clock()
         former_place = self._contender.place
         try:
             return await self._contender.look()
         finally:
             if self._contender.place is not former_place:
-                self._proof = began
+                self._proof = began if self._proofs.trusts_write(began) else -math.inf
 
     async def first_proof(self, place: Place) -> float:
         """Returns a proof with which the lock may be used. Raises as `next_proof`."""
-        if self._until_next_check_s() <= 0:
-            await self._check_until_confirmed(place, is_urgent=True)
+        outdated = self._session.clock() - _CHECK_SHARE * self._session.timeout_s
+        if self._proof <= outdated:
+            self._proof = await self._proofs.after(place, outdated, is_urgent=True)
         return self._proof
 
     async def next_proof(self, place: Place) -> float:
-        """Waits until the next check is due, or the connection changes, and then until a check succeeds.
+        """Waits until the next check is due, or its znode or the connection changes, and then until a check succeeds.
 
         Raises:
             PlaceGone: the lock is lost.
         """
-        alarm = self._session.alarms.new()
-        with trio.move_on_after(max(0.0, self._until_next_check_s())):
-            await alarm.rung.wait()
-        await self._check_until_confirmed(place, is_urgent=False)
+        if not self._is_watching:
+            self._contender.alarm = self._session.alarms.new()
+        due_in_s = self._proof + _CHECK_SHARE * self._session.timeout_s - self._session.clock()
+        with trio.move_on_after(max(0.0, due_in_s)):
+            if self._is_long and not self._is_watching:
+                await self._watch(place)
+            await self._contender.alarm.rung.wait()
+            self._is_watching = False
+            await self._watch(place)
+        self._proof = await self._proofs.after(place, self._proof)
+        self._is_long = True
         return self._proof
 
-    def _until_next_check_s(self) -> float:
-        return self._proof + CHECK_SHARE * self._session.timeout_s - self._session.clock()
-
-    async def _check_until_confirmed(self, place: Place, *, is_urgent: bool) -> None:
-        while not await self._check(place, is_urgent=is_urgent):
-            is_urgent = False  # the write may wait behind other clients' data
-            try:
-                await self._session.until_worth_retrying()
-            except ZooKeeperError:
-                raise PlaceGone("a server has refused the login") from None
-
-    async def _check(self, place: Place, *, is_urgent: bool) -> bool:
-        """Returns whether there is a new proof."""
-        session = self._session
-        usual_silence_s = SILENCE_SHARE * session.timeout_s
-        sent = session.clock()
+    async def _watch(self, place: Place) -> None:
+        """Another lock's check does not look at this znode, so a watch must tell of its deletion. Raises: PlaceGone."""
+        self._contender.alarm = self._session.alarms.new()
         try:
-            with session.zookeeper.leaving_silent_server(usual_silence_s + self._took_s):
-                await session.lock_check.run(place, is_urgent=is_urgent)
-        except ZooKeeperError:
-            waited_s = min(session.clock() - sent, usual_silence_s)
-            self._took_s = max(self._took_s, waited_s)  # all servers may be slow
-            return False
-        # A pause of this process is no reason to wait longer for a server.
-        self._took_s = min(session.clock() - sent, session.timeout_s / 2)
-        self._proof = sent
-        return True
+            if not await self._contender.watch_place():
+                raise ZooKeeperError(ErrorCode.NO_NODE, place.znode)
+        except ZooKeeperError as error:
+            if not error.outcome_unknown:
+                raise gone(place, error) from None
+        else:
+            self._is_watching = True
 
     async def leave(self) -> None:
         """Deletes its znode, however long that takes. Raises: ZooKeeperError: the ensemble refused."""

@@ -1,9 +1,10 @@
 """The time until which a holder may use its lock. Any thread may ask (shell)."""
 
 import os
-import threading
 from collections.abc import Callable
 from typing import Final
+
+from quorate.library.pending import Pending
 
 SHARE: Final = 2 / 5
 """How long a proof lasts, as a share of the session timeout T.
@@ -24,9 +25,8 @@ class Deadline:
         self._clock: Final = clock
         self._at = at
         self._pid: Final = os.getpid()
-        self._mutex: Final = threading.RLock()  # a signal handler may ask too
-        self._why_ended: str | None = None
-        self._callbacks: list[Callable[[], None]] = []
+        self._end: Final[Pending[str]] = Pending()
+        """Its result says why it has ended."""
 
     def why_ended(self) -> str | None:
         """Reads the clock. None: the lock may be used now."""
@@ -34,7 +34,7 @@ class Deadline:
             return "it belongs to the parent process, which can release it at any time"
         if self._clock() >= self._at:
             self.end(_NO_PROOF)
-        return self._why_ended
+        return self._end.result() if self._end.done() else None
 
     def remaining_s(self) -> float:
         """Reads the clock. 0: it has ended."""
@@ -48,19 +48,15 @@ class Deadline:
 
     def end(self, why: str) -> None:
         """Keeps the first reason."""
-        if os.getpid() != self._pid:
-            return  # the mutex may be held by a thread that this process does not have
-        with self._mutex:
-            if self._why_ended is not None:
-                return
-            self._why_ended = why
-        for callback in self._callbacks:
-            callback()
+        if os.getpid() == self._pid:
+            self._end.set_result(why)
+
+    def wait(self, timeout_s: float | None) -> bool:
+        """Blocks until it has ended, and returns whether it has. After a pause, no other thread may know that yet."""
+        if self.why_ended() is None:
+            self._end.wait(timeout_s)
+        return self.why_ended() is not None
 
     def on_end(self, callback: Callable[[], None]) -> None:
         """`callback` is called once, in the thread that notices the end; now, if it has ended."""
-        with self._mutex:
-            if self._why_ended is None:
-                self._callbacks.append(callback)
-                return
-        callback()
+        self._end.when_done(callback)

@@ -3,7 +3,6 @@
 import contextlib
 import math
 from collections.abc import AsyncIterator, Iterator
-from concurrent.futures import Future
 from typing import Final, NamedTuple
 
 import trio
@@ -11,9 +10,10 @@ import trio
 from quorate.library.coordination import deadline as deadlines
 from quorate.library.coordination.claim import Claim
 from quorate.library.coordination.deadline import Deadline
-from quorate.library.coordination.lock_check import PlaceGone
+from quorate.library.coordination.proofs import PlaceGone, Proofs
 from quorate.library.coordination.session import SILENCE_SHARE, Session
 from quorate.library.errors import InvalidArgument, LockTimeout, Rejected, Unreachable, explained
+from quorate.library.pending import Pending
 from quorate.library.settings import log
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.zookeeper.client import CannotConnect, Cause, connected
@@ -46,6 +46,9 @@ class Holder:
     def __init__(self, session: Session) -> None:
         self.session: Final = session
         self._deadlines: Final[set[Deadline]] = set()
+        self._proofs: Final = Proofs(session)
+        self.claims = 0
+        """So many attempts may have a znode."""
 
     async def watch_deadlines(self) -> None:
         """Ends each deadline when it passes, which tells its holder. Runs until it is cancelled."""
@@ -55,7 +58,8 @@ class Holder:
 
     async def contend(self, attempt: "Attempt") -> None:
         """Acquires the lock, keeps it until it is not wanted, and leaves the queue whatever has happened."""
-        claim = Claim(self.session, attempt.path, attempt.name)
+        claim = Claim(self._proofs, attempt.path, attempt.name)
+        self.claims += 1
         failure: Exception | None = None
         with attempt.wanted:
             try:
@@ -71,6 +75,7 @@ class Holder:
             with trio.move_on_after(SILENCE_SHARE * self.session.timeout_s):
                 await has_left.wait()
             attempt.finish(failure)
+        self.claims -= 1
 
     async def _acquire(self, claim: Claim, attempt: "Attempt") -> Held:
         give_up_at = trio.current_time() + attempt.timeout_s
@@ -109,7 +114,7 @@ class Holder:
 
 
 class Attempt:
-    """What a caller and `Holder.contend` share. The caller waits for the futures."""
+    """What a caller and `Holder.contend` share. The caller waits for the results."""
 
     def __init__(self, path: str, name: str, timeout_s: float = math.inf) -> None:
         self.path: Final = path
@@ -117,16 +122,15 @@ class Attempt:
         self.timeout_s: Final = timeout_s
         self.wanted: Final = trio.CancelScope()
         """Cancelling it releases the lock, or ends the wait."""
-        self.acquired: Final[Future[Held]] = Future()
-        self.released: Final[Future[None]] = Future()
+        self.acquired: Final[Pending[Held]] = Pending()
+        self.released: Final[Pending[None]] = Pending()
         """The znode is deleted, or the ensemble is slow and the deletion goes on in the background."""
 
     def finish(self, failure: BaseException | None) -> None:
         """Ends the caller's waits. `failure` is the reason why the lock was not acquired."""
-        if failure is not None and not self.acquired.done():
+        if failure is not None:
             self.acquired.set_exception(failure)
-        if not self.released.done():
-            self.released.set_result(None)
+        self.released.set_result(None)
 
 
 async def _leave(claim: Claim, path: str, has_left: trio.Event) -> None:
@@ -163,5 +167,6 @@ async def open_holder(settings: ConnectSettings) -> AsyncIterator[Holder]:
                 tasks.start_soon(holder.watch_deadlines)
                 yield holder
         finally:
-            with trio.CancelScope(shield=True):
-                await holder.session.prepare_closing()
+            if holder.claims:
+                with trio.CancelScope(shield=True):
+                    await holder.session.prepare_closing()

@@ -27,10 +27,10 @@ class Lock:
         self._async_exits = contextlib.AsyncExitStack()
 
     def __enter__(self) -> Tenure:
-        ticket = self._queue()
-        held = ticket.acquiring.result()
+        ticket = self._ticket()
+        held = ticket.queue().result()
         self._exits.enter_context(ticket.block(held))
-        return Tenure(ticket, held)
+        return Tenure(ticket, held, is_in_block=True)
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
@@ -38,17 +38,17 @@ class Lock:
         self._exits.__exit__(kind, error, traceback)
 
     async def __aenter__(self) -> Tenure:
-        ticket = self._queue()
-        held = await ticket.acquiring.awaited()
+        ticket = self._ticket()
+        held = await ticket.queue().awaited()
         await self._async_exits.enter_async_context(ticket.async_block(held))
-        return Tenure(ticket, held)
+        return Tenure(ticket, held, is_in_block=True)
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         await self._async_exits.__aexit__(kind, error, traceback)
 
-    def _queue(self) -> Ticket:
+    def _ticket(self) -> Ticket:
         try:
             attempt = self._unused.pop()  # in one step, since two threads may try
         except IndexError:
@@ -93,23 +93,23 @@ class _Tenures:
         return self
 
     def __next__(self) -> Tenure:
-        ticket = self._queue_again()
+        ticket = self._next_ticket()
         try:
-            return Tenure(ticket, ticket.acquiring.result())
+            return Tenure(ticket, ticket.queue().result())
         except Closed:
             raise StopIteration from None
 
     async def __anext__(self) -> Tenure:
-        ticket = self._queue_again()
+        ticket = self._next_ticket()
         try:
-            return Tenure(ticket, await ticket.acquiring.awaited(), needs_block=True)
+            return Tenure(ticket, await ticket.queue().awaited(), needs_block=True)
         except Closed:
             raise StopAsyncIteration from None
 
     def __del__(self) -> None:
         self._resign()
 
-    def _queue_again(self) -> Ticket:
+    def _next_ticket(self) -> Ticket:
         self._resign()
         self._ticket = Ticket(self._thread, Attempt(self._path, self._name))
         return self._ticket

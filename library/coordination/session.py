@@ -5,7 +5,6 @@ from typing import Final, TypeVar
 
 import trio
 
-from quorate.library.coordination.lock_check import LockCheck
 from quorate.metadata import system
 from quorate.metadata.zookeeper.client import KazooZooKeeper
 from quorate.metadata.zookeeper.lock_queue import Alarms
@@ -16,6 +15,8 @@ T = TypeVar("T")
 SILENCE_SHARE: Final = 1 / 8
 """A server that is silent for this share of the session timeout is left for another."""
 _RETRY_S: Final = 0.02
+_STEPS_AT_ONCE: Final = 16
+"""A connection's requests are answered in order. So a burst of contenders must not queue ahead of a holder's check."""
 
 
 class Session:
@@ -29,8 +30,7 @@ class Session:
         """How long a caller waits for the ensemble before it is told that nobody responds."""
         self.clock: Final = clock
         self.alarms: Final = Alarms(zookeeper)
-        self.lock_check: Final = LockCheck(zookeeper)
-        self._has_chroot = False
+        self._steps: Final = trio.CapacityLimiter(_STEPS_AT_ONCE)
 
     @property
     def timeout_s(self) -> float:
@@ -46,8 +46,9 @@ class Session:
         silence_s = min(SILENCE_SHARE * self.timeout_s, self.patience_s / 3)
         while True:
             try:
-                with self.zookeeper.leaving_silent_server(silence_s):
-                    return await step()
+                async with self._steps:
+                    with self.zookeeper.leaving_silent_server(silence_s):
+                        return await step()
             except ZooKeeperError as error:
                 if not error.outcome_unknown:
                     raise
@@ -66,14 +67,10 @@ class Session:
             if self.zookeeper.has_failed_login:
                 raise ZooKeeperError(ErrorCode.AUTH_FAILED)
             alarm = self.alarms.new()
-            with trio.move_on_after(self.timeout_s):  # a failed login need not change the state
+            with trio.move_on_after(self.timeout_s) as waiting:  # a failed login need not change the state
                 await alarm.rung.wait()
-
-    async def ensure_chroot(self) -> None:
-        """Creates the chroot if it is missing. Raises: ZooKeeperError."""
-        if not self._has_chroot:
-            await self.zookeeper.ensure_chroot()
-            self._has_chroot = True
+            if waiting.cancelled_caught:
+                self.zookeeper.forget_zxid()  # an ensemble that has begun afresh would refuse this client for ever
 
     async def prepare_closing(self) -> None:
         """Moves to a server that responds. Only there does closing the session release its locks at once."""

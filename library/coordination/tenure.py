@@ -18,18 +18,25 @@ _NOT_ENTERED: Final = explained(
 
 
 class _EndEvent(threading.Event):
-    """Reads the clock itself. After a pause of the process, the holder may run before the thread that sets it."""
+    """Shows a deadline as an event. It reads the clock itself, and cannot be changed."""
 
     def __init__(self, deadline: Deadline) -> None:
         super().__init__()
         self._deadline = deadline
-        deadline.on_end(self.set)
 
     def is_set(self) -> bool:
         return self._deadline.why_ended() is not None
 
+    def __bool__(self) -> bool:
+        return self.is_set()
+
     def wait(self, timeout: float | None = None) -> bool:
-        return self.is_set() or super().wait(timeout) or self.is_set()
+        return self._deadline.wait(timeout)
+
+    def set(self) -> None:
+        raise TypeError("`tenure.lost` cannot be changed. To resign, leave the block or the loop.")
+
+    clear = set
 
 
 class Tenure:
@@ -39,11 +46,14 @@ class Tenure:
     error, so that the loop queues again. They release the lock at the end of the block.
     """
 
-    def __init__(self, ticket: Ticket, held: Held, *, needs_block: bool = False) -> None:
+    def __init__(
+        self, ticket: Ticket, held: Held, *, is_in_block: bool = False, needs_block: bool = False
+    ) -> None:
         """Only `Lock` and `Election` make tenures."""
         self._ticket = ticket
         self._held = held
         self._lost = _EndEvent(held.deadline)
+        self._is_entered = is_in_block
         self._lacks_block = needs_block
         self._exits = contextlib.ExitStack()
         self._async_exits = contextlib.AsyncExitStack()
@@ -74,6 +84,7 @@ class Tenure:
         self._ticket.check(self._held)
 
     def __enter__(self) -> Self:
+        self._enter_once()
         self._exits.enter_context(self._ticket.ignoring_loss())
         self._exits.enter_context(self._ticket.block(self._held))
         return self
@@ -84,6 +95,7 @@ class Tenure:
         return bool(self._exits.__exit__(kind, error, traceback))
 
     async def __aenter__(self) -> Self:
+        self._enter_once()
         self._lacks_block = False
         self._async_exits.enter_context(self._ticket.ignoring_loss())
         await self._async_exits.enter_async_context(self._ticket.async_block(self._held))
@@ -96,6 +108,13 @@ class Tenure:
 
     def __repr__(self) -> str:
         return f"<Tenure of {self._ticket.path}, token {self._held.place.token}>"
+
+    def _enter_once(self) -> None:
+        if self._is_entered:
+            raise RuntimeError(
+                "A tenure has one block, whose end releases the lock. It cannot be entered again."
+            )
+        self._is_entered = True
 
     def _require_block(self) -> None:
         if self._lacks_block:

@@ -3,6 +3,7 @@
 import contextlib
 import weakref
 from collections.abc import AsyncIterator, Iterator
+from functools import partial
 from typing import Final
 
 from quorate.library.callers import cancelled_at
@@ -12,18 +13,29 @@ from quorate.library.loop_thread import Job, LoopThread
 
 
 class Ticket:
-    """Making one joins the queue. Giving up the wait for `acquiring` leaves it, even if the lock has just come."""
+    """Giving up the wait for the lock leaves the queue, even if the lock has just come."""
 
     def __init__(self, thread: LoopThread[Holder], attempt: Attempt) -> None:
+        self.release_soon: Final = partial(thread.cancel_soon, attempt.wanted)
+        """Returns at once, and may be called anywhere, even by the garbage collector."""
         self._thread: Final = thread
         self._attempt: Final = attempt
         self._losses: Final[weakref.WeakSet[LockLost]] = weakref.WeakSet()
         """The errors that `check` has raised."""
         self.path: Final = attempt.path
-        self.acquiring: Final = Job(attempt.acquired, self.release_soon)
         self._releasing: Final = Job(attempt.released, self.release_soon)
-        contending = thread.submit(lambda holder: holder.contend(attempt))
-        contending.future.add_done_callback(lambda future: attempt.finish(future.exception()))
+
+    def __del__(self) -> None:
+        """Ctrl-C can strike between the arrival of the lock and the block that would release it."""
+        if hasattr(self, "release_soon"):
+            self.release_soon()
+
+    def queue(self) -> Job[Held]:
+        """Joins the queue. The job ends when the lock is acquired."""
+        attempt = self._attempt
+        contending = self._thread.submit(lambda holder: holder.contend(attempt)).outcome
+        contending.when_done(lambda: attempt.finish(contending.exception()))
+        return Job(attempt.acquired, self.release_soon)
 
     def check(self, held: Held) -> None:
         """Raises: LockLost: the deadline has ended."""
@@ -32,10 +44,6 @@ class Ticket:
             loss = LockLost(explained(f"The lock {self.path} is not held any more.", why=why))
             self._losses.add(loss)
             raise loss
-
-    def release_soon(self) -> None:
-        """Returns at once, and may be called anywhere, even by the garbage collector."""
-        self._thread.cancel_soon(self._attempt.wanted)
 
     @contextlib.contextmanager
     def block(self, held: Held) -> Iterator[None]:

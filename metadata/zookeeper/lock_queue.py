@@ -15,7 +15,7 @@ import contextlib
 import re
 import uuid
 import weakref
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Final, NamedTuple
 
 import trio
@@ -97,9 +97,20 @@ class Contender:
     `look` or `leave` is safe, and removes what the failed call has left behind."""
 
     def __init__(
-        self, alarms: Alarms, path: str, data: bytes | None, naming: Naming = KAZOO, nonce: str | None = None
+        self,
+        alarms: Alarms,
+        path: str,
+        data: bytes | None,
+        naming: Naming = KAZOO,
+        nonce: str | None = None,
+        *,
+        ensure_root: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
     ) -> None:
-        """`nonce` is unique. It finds the own znode if the response to its creation was lost."""
+        """
+        nonce: is unique. It finds the own znode if the response to its creation was lost.
+        ensure_root: creates the client's chroot. It is called before a missing `path` is created.
+        """
+        self._ensure_root: Final = ensure_root
         self._alarms: Final = alarms
         self._zookeeper: Final = alarms.zookeeper
         self._path: Final = path
@@ -173,6 +184,7 @@ class Contender:
             if error.code is not ErrorCode.NO_NODE:
                 raise
             with unless_missing():  # a container is deleted when it is empty
+                await self._ensure_root()
                 await ensure_path(self._zookeeper, self._path)
             return None
         stat = await self._zookeeper.exists(znode)

@@ -24,7 +24,18 @@ class SlowZooKeeper(FaultyZooKeeper):
 
     granted_timeout_ms = TIMEOUT_S * 1000
     has_failed_login = False
+    silence_ended_s = -math.inf
     delay_s = 0.0
+
+    def reconnect(self):
+        """The library calls it to drop the connection, and tests to end a disconnection."""
+        if not self.is_disconnected:
+            self.disconnect()
+        self.silence_ended_s = -math.inf
+        super().reconnect()
+
+    def forget_zxid(self):
+        pass
 
     @contextlib.contextmanager
     def leaving_silent_server(self, patience_s):
@@ -57,8 +68,8 @@ class Client:
         )
         rig.nursery.start_soon(self.holder.watch_deadlines)
 
-    def begin(self, timeout_s=math.inf):
-        attempt = Attempt(PATH, "name", timeout_s)
+    def begin(self, timeout_s=math.inf, path=PATH):
+        attempt = Attempt(path, "name", timeout_s)
         self._nursery.start_soon(self.holder.contend, attempt)
         return attempt
 

@@ -1,6 +1,7 @@
 """How a passed deadline reaches blocking code, asyncio and trio. The deadline's clock is the test's."""
 
 import asyncio
+import contextlib
 import threading
 
 import pytest
@@ -137,4 +138,67 @@ def test_asyncios_timeout_works_after_a_loss(clock):
             await asyncio.sleep(3600)
 
     with pytest.raises(TimeoutError):
+        asyncio.run(main())
+
+
+def test_the_event_is_true_once_it_is_set_and_cannot_be_changed(clock):
+    event = _EndEvent(Deadline(clock, 5))
+    for change in (event.set, event.clear):
+        with pytest.raises(TypeError):
+            change()
+    assert not event
+
+    clock.now = 5
+
+    assert event
+
+
+async def _fail():
+    await asyncio.sleep(0)
+    raise KeyError
+
+
+def test_a_loss_after_a_handled_failure_in_a_task_group_ends_only_the_block(clock):
+    deadline = Deadline(clock, 3600)
+
+    async def main():
+        with cancelled_at(deadline):
+            with contextlib.suppress(ExceptionGroup):
+                async with asyncio.TaskGroup() as group:
+                    group.create_task(_fail())
+            deadline.end("lost")
+            await asyncio.sleep(3600)
+        return "went on"
+
+    assert asyncio.run(main()) == "went on"
+
+
+def test_a_block_that_swallows_its_cancellation_is_cancelled_again(clock, monkeypatch):
+    monkeypatch.setattr("quorate.library.callers._CANCEL_AGAIN_S", 0)
+    deadline = Deadline(clock, 3600)
+
+    async def main():
+        with cancelled_at(deadline):
+            deadline.end("lost")
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.sleep(3600)
+            await asyncio.sleep(3600)
+        return asyncio.current_task().cancelling()
+
+    assert asyncio.run(main()) == 0
+
+
+def test_a_loss_during_the_cleanup_after_a_cancellation_does_not_swallow_that(clock):
+    deadline = Deadline(clock, 3600)
+
+    async def main():
+        with cancelled_at(deadline):
+            try:
+                asyncio.current_task().cancel()
+                await asyncio.sleep(3600)
+            finally:
+                deadline.end("lost")
+                await asyncio.sleep(3600)
+
+    with pytest.raises(asyncio.CancelledError):
         asyncio.run(main())

@@ -2,6 +2,7 @@
 
 import asyncio
 import concurrent.futures
+import contextlib
 import gc
 import socket
 import subprocess
@@ -10,9 +11,13 @@ import threading
 
 import pytest
 import trio
+from kazoo.exceptions import ConnectionDropped
+from kazoo.protocol.serialization import SASL
 from kazoo.security import make_digest_acl
 
 import quorate
+from quorate.metadata.zookeeper.client import connected
+from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.testing import ensemble
 from tests.testing.kazoo_client import WITHIN_S
 from tests.waiting import wait_until
@@ -213,17 +218,49 @@ def test_an_election_does_not_hide_the_loss_of_another_lock(coordinator, path):
         other.check()
 
 
-def test_an_election_goes_on_after_a_failed_check_in_a_task_group(coordinator, path):
+def test_an_election_goes_on_after_a_failed_check_in_a_task_group(server, coordinator, path):
+    def fail_in_a_group(tenure, *other_errors):
+        with tenure:
+            expire(server, coordinator)
+            tenure.lost.wait(WITHIN_S)
+            with pytest.raises(quorate.LockLost) as loss:
+                tenure.check()
+            raise ExceptionGroup("tasks", [loss.value, *other_errors])
+
+    tenures = iter(coordinator.election(path))
+    fail_in_a_group(next(tenures))
+    with pytest.raises(ExceptionGroup):
+        fail_in_a_group(next(tenures), KeyError())
+
+
+def test_a_tenure_cannot_be_entered_after_its_release_or_inside_its_lock(coordinator, path):
     tenures = iter(coordinator.election(path))
     with next(tenures) as tenure:
         pass
-    with pytest.raises(quorate.LockLost) as loss:
-        tenure.check()
+    with pytest.raises(RuntimeError, match="one block"), tenure:
+        pass
+    with coordinator.lock(path) as tenure, pytest.raises(RuntimeError, match="one block"), tenure:
+        pass
 
-    with tenure:
-        raise ExceptionGroup("tasks", [loss.value])
-    with pytest.raises(ExceptionGroup), tenure:
-        raise ExceptionGroup("tasks", [loss.value, KeyError()])
+
+def test_a_lock_that_no_block_has_taken_over_is_released(coordinator, client, path, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("quorate.library.coordination.ticket.Ticket.block", interrupt)
+    with contextlib.suppress(KeyboardInterrupt), coordinator.lock(path):
+        pass
+
+    queue_has(client, path, 0)
+
+
+async def test_a_burst_of_contenders_is_not_taken_for_a_silent_server(server, path):
+    """Each response comes in time, but together they take longer than the patience."""
+    async with connected(ConnectSettings(hosts=server.hosts, session_timeout_ms=600_000)) as zookeeper:
+        with zookeeper.leaving_silent_server(WITHIN_S):
+            first_deadline = trio.current_effective_deadline()
+            await zookeeper.exists(path)
+            assert trio.current_effective_deadline() > first_deadline
 
 
 def test_a_cancelled_wait_leaves_the_queue_under_asyncio(server, client, path):
@@ -337,8 +374,10 @@ def test_a_forked_child_has_no_lock_and_does_not_release_its_parents(server, pat
 def test_a_lock_creates_its_chroot(server, client):
     with quorate.Coordinator(f"{server.hosts}/apps/one", session_timeout=600) as coordinator:
         assert next(coordinator.leaders("/lock")) is None
-        with coordinator.lock("/lock") as tenure:
-            assert client.exists(f"/apps/one{tenure.znode}")
+        for _ in ("missing", "deleted"):
+            with coordinator.lock("/lock", timeout=0) as tenure:
+                assert client.exists(f"/apps/one{tenure.znode}")
+            client.delete("/apps", recursive=True)
 
 
 def test_a_login_opens_a_protected_path(server, coordinator, client, path):
@@ -364,10 +403,11 @@ def test_no_server_is_unreachable():
 def test_an_unexpected_error_in_the_client_costs_only_a_connection(coordinator, path):
     async def misnumber_next_request(holder):
         connection = holder.session.zookeeper._client._connection
+        submit = connection._submit
 
         def submit_once(request, timeout, xid=None):
-            del connection._submit
-            connection._submit(request, timeout, xid + 1000)
+            connection._submit = submit
+            submit(request, timeout, xid + 1000)
 
         connection._submit = submit_once
 
@@ -393,3 +433,67 @@ def test_requests_are_numbered_on_across_connections(coordinator, path):
     before, after = coordinator._thread.submit(numbers).result()
 
     assert after > before
+
+
+def test_a_pause_of_the_client_is_noted_until_the_next_connection(coordinator):
+    async def silences(holder):
+        zookeeper = holder.session.zookeeper
+        noted = [zookeeper.silence_ended_s]
+        zookeeper._client._last_sent_s -= 0.36 * holder.session.timeout_s
+        await zookeeper.sync()
+        noted.append(zookeeper.silence_ended_s)
+        alarm = holder.session.alarms.new()
+        zookeeper.reconnect()
+        await alarm.rung.wait()
+        await holder.session.retrying(zookeeper.sync)
+        return [*noted, zookeeper.silence_ended_s]
+
+    assert [time > 0 for time in coordinator._thread.submit(silences).result()] == [False, True, False]
+
+
+def test_a_connection_that_drops_during_a_later_login_is_no_wrong_password(tmp_path):
+    jaas = tmp_path / "jaas.conf"
+    jaas.write_text(
+        'Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob="sesame"; };'
+    )
+    login = {"quorate.zookeeper.sasl.username": "bob", "quorate.zookeeper.sasl.password": "sesame"}
+
+    async def drop_now_and_in_the_next_login(holder):
+        client = holder.session.zookeeper._client
+        submit = client._connection._submit
+
+        def submit_and_drop(request, *arguments):
+            submit(request, *arguments)
+            if isinstance(request, SASL) and not request.challenge:
+                client._connection._submit = submit
+                client._connection._read_header = drop_once
+
+        def drop_once(_timeout):
+            del client._connection._read_header
+            raise ConnectionDropped
+
+        client._connection._submit = submit_and_drop
+        client.drop_connection()
+
+    with ensemble(members=1, config={"java.security.auth.login.config": str(jaas)}) as own:
+        wrong = connect(own, config=login | {"quorate.zookeeper.sasl.password": "wrong"})
+        with pytest.raises(quorate.Rejected), wrong:
+            pass
+        with connect(own, config=login) as coordinator:
+            coordinator._thread.submit(drop_now_and_in_the_next_login).result()
+            with coordinator.lock("/lock", timeout=WITHIN_S):
+                pass
+
+
+def test_an_ensemble_that_has_begun_afresh_is_joined_again(server, path):
+    async def pretend_a_longer_history(holder):
+        zookeeper = holder.session.zookeeper
+        alarm = holder.session.alarms.new()
+        zookeeper._client.last_zxid = 2**62
+        zookeeper.reconnect()
+        await alarm.rung.wait()
+
+    with quorate.Coordinator(server.hosts, session_timeout=4, timeout=WITHIN_S) as coordinator:
+        coordinator._thread.submit(pretend_a_longer_history).result()
+        with coordinator.lock(path, timeout=WITHIN_S):
+            pass

@@ -79,7 +79,58 @@ async def test_a_holder_keeps_its_lock_with_one_check_a_second_and_a_waiter_send
     await trio.sleep(30.5)
 
     assert holds(attempt)
-    assert calls == ["multi"] * 30
+    assert calls == ["multi", "get"] + ["multi"] * 29
+
+
+async def test_the_locks_of_a_session_share_one_check(rig, autojump_clock):
+    client = rig.client()
+    attempts = []
+    for number in range(20):
+        attempts.append(client.begin(path=f"/locks/{number}"))
+        await trio.sleep(0.13)
+    await trio.sleep(5)
+    calls = rig.record_calls()
+
+    await trio.sleep(10)
+
+    assert all(map(holds, attempts))
+    assert calls == ["multi"] * 10
+
+
+@pytest.mark.parametrize("deleted", [0, 1])
+async def test_a_deleted_znode_ends_only_its_own_tenure(rig, autojump_clock, deleted):
+    client = rig.client()
+    attempts = [client.begin(path=f"/locks/{number}") for number in range(2)]
+    await trio.sleep(1.5)
+    client.zookeeper.reconnect()  # which drops the watches
+    await trio.sleep(2)
+
+    await rig.server.connect().delete(attempts[deleted].acquired.result().place.znode)
+    await quiet()
+    assert not holds(attempts[deleted])
+
+    await trio.sleep(10)
+    assert holds(attempts[1 - deleted])
+
+
+@pytest.mark.parametrize("waits", [False, True], ids=["create", "check"])
+async def test_a_write_just_after_a_pause_is_no_proof(rig, autojump_clock, waits):
+    """Apache's leader may not have heard of the client for almost a timeout. It hears of a resumed session itself."""
+    first = await rig.client().contend()
+    client = rig.client()
+    waiter = await client.contend() if waits else None
+    await trio.sleep(11)
+    client.zookeeper.silence_ended_s = trio.current_time()
+    client.zookeeper.reconnect = lambda: None
+    first.wanted.cancel()
+    waiter = waiter or client.begin()
+    await trio.sleep(1)
+    assert not waiter.acquired.done()
+
+    del client.zookeeper.reconnect
+    await trio.sleep(0.1)
+
+    assert holds(waiter)
 
 
 async def test_the_deadline_counts_from_when_the_last_confirmed_check_was_sent(rig, autojump_clock):
@@ -262,8 +313,8 @@ async def test_a_timeout_names_the_holder_and_leaves_the_queue(rig, autojump_clo
     await trio.sleep(timeout_s)
     await quiet()
 
-    with pytest.raises(quorate.LockTimeout, match=f"{holder.acquired.result().place.znode} holds it"):
-        attempt.acquired.result(0)
+    assert isinstance(attempt.acquired.exception(), quorate.LockTimeout)
+    assert f"{holder.acquired.result().place.znode} holds it" in str(attempt.acquired.exception())
     assert len(rig.queue()) == 1
 
 
@@ -275,8 +326,7 @@ async def test_a_timeout_names_no_holder_if_the_server_fell_silent_during_the_wa
 
     await trio.sleep(5 + PATIENCE_S + 2)
 
-    with pytest.raises(quorate.Unreachable):
-        attempt.acquired.result(0)
+    assert isinstance(attempt.acquired.exception(), quorate.Unreachable)
 
 
 async def test_a_slow_ensemble_still_gives_the_lock(rig, autojump_clock):
@@ -296,8 +346,8 @@ async def test_a_missing_permission_is_rejected(rig, autojump_clock):
 
     attempt = await rig.client().contend()
 
-    with pytest.raises(quorate.Rejected, match="NO_AUTH"):
-        attempt.acquired.result(0)
+    assert isinstance(attempt.acquired.exception(), quorate.Rejected)
+    assert "NO_AUTH" in str(attempt.acquired.exception())
 
 
 async def test_a_login_that_fails_after_a_reconnection_ends_the_wait(rig, autojump_clock):
@@ -310,5 +360,5 @@ async def test_a_login_that_fails_after_a_reconnection_ends_the_wait(rig, autoju
     client.zookeeper.has_failed_login = True
     await trio.sleep(15)
 
-    with pytest.raises(quorate.Rejected, match="AUTH_FAILED"):
-        attempt.acquired.result(0)
+    assert isinstance(attempt.acquired.exception(), quorate.Rejected)
+    assert "AUTH_FAILED" in str(attempt.acquired.exception())

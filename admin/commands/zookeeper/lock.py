@@ -1,6 +1,6 @@
 """`quorate zookeeper lock`: runs a command while it holds a lock.
 
-The holder proves again and again that it has the lock (`library.coordination.claim`). If a check that was sent at time
+The holder proves again and again that it has the lock (`library.coordination.proofs`). If a check that was sent at time
 S succeeds, the session lives until S + 2T/3, where T is its timeout (`ensemble.leases`). The command must be gone by
 then:
 
@@ -29,7 +29,7 @@ from quorate.admin.commands.zookeeper.tree import ConnectTimeoutOption, ensemble
 from quorate.admin.errors import Refused, TimedOut, WrongUsage
 from quorate.library.coordination.claim import Claim
 from quorate.library.coordination.coordinator import default_name
-from quorate.library.coordination.lock_check import PlaceGone
+from quorate.library.coordination.proofs import PlaceGone, Proofs
 from quorate.library.coordination.session import Session
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.zookeeper.client import connected
@@ -146,7 +146,7 @@ class _LockedRun:
         with self._waiting:
             async with connected(self.settings) as zookeeper:
                 session = Session(zookeeper, self.settings.connect_timeout_ms / 1000)
-                claim = Claim(session, self.path, self.identifier)
+                claim = Claim(Proofs(session), self.path, self.identifier)
                 try:
                     place = await self._acquire(claim)
                 except _HeldByAnother:

@@ -133,6 +133,8 @@ class KazooZooKeeper:
         """Whether authentication failed. kazoo does not retry then."""
         self._multi_reads = False
         """Whether the ensemble supports them, and has rejected none."""
+        self._patience: dict[trio.CancelScope, float] = {}
+        """It has the blocks of `leaving_silent_server`."""
         self._handler = Handler(settings, tls)
         self._client = Client(
             hosts=settings.hosts,
@@ -230,20 +232,38 @@ class KazooZooKeeper:
 
     @contextlib.contextmanager
     def leaving_silent_server(self, patience_s: float) -> Iterator[None]:
-        """Moves the session to another server if the block takes longer. kazoo would wait for 2/3 of the timeout.
+        """Moves the session to another server if no request gets a response for that long while the block runs.
 
-        From now on, an attempt to connect gets no more time either.
+        kazoo would wait for 2/3 of the timeout, or for ever while it sends requests. From now on, an attempt to connect
+        gets no more time either.
 
         Raises:
             ZooKeeperError: OPERATION_TIMEOUT.
         """
         self._handler.longest_attempt_s = patience_s
         with trio.move_on_after(patience_s) as waiting:
-            yield
+            self._patience[waiting] = patience_s
+            try:
+                yield
+            finally:
+                del self._patience[waiting]
         if waiting.cancelled_caught:
-            if self._state is SessionState.CONNECTED:
-                self._client.drop_connection()
+            self.reconnect()
             raise ZooKeeperError(ErrorCode.OPERATION_TIMEOUT, "")
+
+    def reconnect(self) -> None:
+        """Drops the connection, if there is one. The session goes on at another server."""
+        if self._state is SessionState.CONNECTED:
+            self._client.drop_connection()
+
+    def forget_zxid(self) -> None:
+        """Lets the next connection be to a server that has not seen all that this client has."""
+        self._client.last_zxid = 0
+
+    @property
+    def silence_ended_s(self) -> float:
+        """When this connection last began to send again after it had missed a ping, on `system.elapsed_s`."""
+        return self._client.silence_ended_s
 
     async def confirm_session(self) -> int | None:
         """The id of the session, once the leader has extended it. None: this server cannot confirm that."""
@@ -385,6 +405,8 @@ class KazooZooKeeper:
             pending = start(*args, **kwargs)
         pending.rawlink(partial(self._run_in_loop, ended.set))
         await ended.wait()
+        for waiting, patience_s in self._patience.items():  # the server is busy, and not silent
+            waiting.deadline = trio.current_time() + patience_s
         with translated(path):
             return pending.get_nowait()
 

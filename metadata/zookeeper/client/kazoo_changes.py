@@ -10,6 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from kazoo.client import KazooClient, TransactionRequest
+from kazoo.exceptions import AuthFailedError, ConnectionDropped
 from kazoo.handlers.threading import SequentialThreadingHandler
 from kazoo.protocol.serialization import (
     CheckVersion,
@@ -20,6 +21,7 @@ from kazoo.protocol.serialization import SetData as KazooSetData
 from kazoo.protocol.states import KeeperState
 from kazoo.security import ACL
 
+from quorate.metadata import system
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.server_addresses import ServerAddresses
@@ -36,6 +38,8 @@ if TYPE_CHECKING:
 
 _SHORTEST_ATTEMPT_S: Final = 0.5
 _MAX_DOUBLINGS: Final = 16
+_MISSED_PING_SHARE: Final = 0.35
+"""An idle client pings within a third of its session timeout, unless its process is paused."""
 
 _logger = logging.getLogger("kazoo.client")
 _logger.addHandler(logging.NullHandler())  # silent unless logging is configured
@@ -124,7 +128,7 @@ class Transaction(TransactionRequest):  # type: ignore[misc]
 
 
 class Client(KazooClient):  # type: ignore[misc]
-    """Replaces four methods of kazoo's connection, which has no hooks. They run in its thread."""
+    """Replaces some methods of kazoo's connection, which has no hooks. They run in its thread."""
 
     def __init__(self, handler: Handler, **options: Any) -> None:
         super().__init__(handler=handler, logger=_logger, **options)
@@ -134,11 +138,16 @@ class Client(KazooClient):  # type: ignore[misc]
         self._latest: tuple[str, str, int] | None = None
         """The address of the latest attempt."""
         self._last_xid = 0
+        self._has_logged_in = False
+        self._last_sent_s = math.inf
+        self.silence_ended_s = -math.inf
         connection = self._connection
         connection._expand_client_hosts = self._addresses_in_turn
         connection._connect_attempt = partial(self._run_connection, connection._connect_attempt)
         connection._connect = partial(self._handshake, connection._connect)
         connection._invoke = partial(self._invoke_in_time, connection._invoke)
+        connection._authenticate_with_sasl = partial(self._log_in, connection._authenticate_with_sasl)
+        connection._submit = partial(self._note_silence, connection._submit)
 
     def _addresses_in_turn(self) -> Any:
         addresses = self.servers.expand(self.hosts or ())
@@ -161,6 +170,8 @@ class Client(KazooClient):  # type: ignore[misc]
         # number, so it would answer a new request with the result of a write from an earlier connection.
         self._connection._xid = self._last_xid
         self._latest = (host, hostip, port)
+        self._last_sent_s = math.inf
+        self.silence_ended_s = -math.inf
         read_ms, connect_ms = connect(host, hostip, port)
         self.granted_timeout_ms = round(read_ms * 3 / 2)
         self.handler.rounds = 0
@@ -171,6 +182,26 @@ class Client(KazooClient):  # type: ignore[misc]
     ) -> Any:
         is_handshake = xid is None
         return invoke(self.handler.limit_attempt(timeout) if is_handshake else timeout, request, xid)
+
+    def _log_in(self, log_in: Callable[..., None], *arguments: Any) -> None:
+        """Some servers refuse a login by closing the connection. But so does a network, and kazoo gives up for good."""
+        try:
+            log_in(*arguments)
+        except AuthFailedError as error:
+            if self._has_logged_in and isinstance(error.__cause__, ConnectionDropped):
+                raise error.__cause__ from None
+            raise
+        self._has_logged_in = True
+
+    def _note_silence(self, submit: Callable[..., None], *arguments: Any) -> None:
+        now_s = system.elapsed_s()
+        if (
+            self.granted_timeout_ms
+            and now_s - self._last_sent_s > _MISSED_PING_SHARE * self.granted_timeout_ms / 1000
+        ):
+            self.silence_ended_s = now_s
+        self._last_sent_s = now_s
+        submit(*arguments)
 
     def drop_connection(self) -> None:
         """kazoo's thread then reads the end of the stream. `SSLSocket.shutdown` would take its TLS state away."""

@@ -3,13 +3,13 @@
 import pytest
 from kazoo.protocol.serialization import Exists
 
-from quorate.ensemble.leases import grace_ms
-from quorate.library.coordination.lock_check import LockCheck, PlaceGone
+from quorate.library.coordination.proofs import PlaceGone, Proofs
+from quorate.library.coordination.session import Session
 from quorate.metadata.zookeeper import lease_probe
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.lock_queue import Place
-from tests.ensemble.memory_rig import TIMEOUT_MS, MemoryRig
+from tests.ensemble.memory_rig import MemoryRig
 
 
 def test_a_probe_waits_for_the_leader_although_the_lease_allows_reads():
@@ -18,7 +18,7 @@ def test_a_probe_waits_for_the_leader_although_the_lease_allows_reads():
     zxid = rig.state.last_zxid
 
     assert [one.xid for one in rig.client.ask(Exists("/", None), Exists(lease_probe.PATH, None))] == [1]
-    rig.wait(grace_ms(TIMEOUT_MS) // 4)
+    rig.wait(20)  # far less than other signs of life wait
 
     assert [(one.xid, one.error) for one in rig.client.replies()] == [(2, 0)]
     assert rig.state.last_zxid == zxid
@@ -31,7 +31,7 @@ def session_at(hosts):
 async def writes_of_a_check(zookeeper) -> int:
     znode = await zookeeper.create("/held-", ephemeral=True, sequential=True)
     before = await zookeeper.set(znode, b"")
-    await LockCheck(zookeeper).run(Place(znode, before.czxid, zookeeper.session_id))
+    await Proofs(Session(zookeeper, 600)).after(Place(znode, before.czxid, zookeeper.session_id), 0)
     after = await zookeeper.set(znode, b"")
     return after.mzxid - before.mzxid - 1
 
@@ -59,8 +59,8 @@ async def test_a_check_fails_for_a_missing_znode_and_for_that_of_another_session
 ):
     client.create(path, ephemeral=True, makepath=True)
     async with session_at(server.hosts) as zookeeper:
-        check = LockCheck(zookeeper)
+        proofs = Proofs(Session(zookeeper, 600))
         with pytest.raises(PlaceGone, match="is gone"):
-            await check.run(Place("/missing", 1, zookeeper.session_id), is_urgent=is_urgent)
+            await proofs.after(Place("/missing", 1, zookeeper.session_id), 0, is_urgent=is_urgent)
         with pytest.raises(PlaceGone, match="has expired"):
-            await check.run(Place(path, 1, client.client_id[0]), is_urgent=is_urgent)
+            await proofs.after(Place(path, 1, client.client_id[0]), 0, is_urgent=is_urgent)

@@ -1,0 +1,122 @@
+"""Proves again and again that a session lives, for all its locks together (shell).
+
+A *proof* is the time at which a request was sent that a majority has confirmed. The session was alive then, so it
+cannot expire for a while. A plain read proves nothing, because Apache's server answers it while it is cut off. A write
+does. Where a member confirms the session (`lease_probe`), no write is needed, so a check passes other clients' uploads.
+
+With a session timeout of T, a server that is silent for T/8 longer than the last check took is left for another.
+"""
+
+import math
+from typing import Final, NamedTuple
+
+import trio
+
+from quorate.library.coordination.session import SILENCE_SHARE, Session
+from quorate.metadata.zookeeper.lock_queue import Place, current_session
+from quorate.metadata.zookeeper.znodes import ANY_VERSION, Check, ErrorCode, SessionState, ZooKeeperError
+
+_REPORT_SHARE: Final = 1 / 4
+"""Apache's followers report their clients to the leader every half tick, which is up to this share of T."""
+
+
+class PlaceGone(Exception):
+    """The contender has no place in the queue any more. The text says why."""
+
+
+def gone(place: Place, error: ZooKeeperError) -> PlaceGone:
+    """Explains the refusal of a request for the contender's own znode."""
+    if error.code is ErrorCode.NO_NODE:
+        return PlaceGone(f"{place.znode} is gone: it was deleted, or the session has expired")
+    return PlaceGone(f"the check of its znode failed: {error}")
+
+
+class _Proof(NamedTuple):
+    session: int
+    sent: float
+
+
+class Proofs:
+    """One holder at a time sends a check, and the others use its result. So a thousand locks cost one check."""
+
+    def __init__(self, session: Session) -> None:
+        self.session: Final = session
+        self._zookeeper: Final = session.zookeeper
+        self._checking: Final = trio.Lock()
+        self._newest = _Proof(session=0, sent=-math.inf)
+        self._took_s = 0.0
+        """How long the latest check has waited."""
+        self._may_know_probe = True
+        """Whether the present server may. One that does not know it is asked only once."""
+        session.zookeeper.on_state(self._on_state)
+
+    async def after(self, place: Place, time: float, *, is_urgent: bool = False) -> float:
+        """Returns a proof for the session of `place` that is newer than `time`, however long that takes.
+
+        An urgent check is first tried as a write: a member keeps a probe waiting, so that many travel together.
+
+        Raises:
+            PlaceGone: the lock is lost.
+        """
+        async with self._checking:
+            while self._newest.session != place.session or self._newest.sent <= time:
+                try:
+                    if not await self._check(place, is_urgent=is_urgent):
+                        await self.session.until_worth_retrying()
+                except ZooKeeperError as error:
+                    raise gone(place, error) from None
+                is_urgent = False  # the write may wait behind other clients' data
+            return self._newest.sent
+
+    def trusts_write(self, sent: float) -> bool:
+        """Tells whether a confirmed write is a proof.
+
+        A write does not extend a session on Apache's leader; only a follower's next report does. If this process was
+        paused just before, the session may therefore expire a moment after the write.
+        """
+        return self._zookeeper.silence_ended_s < sent - _REPORT_SHARE * self.session.timeout_s
+
+    async def _check(self, place: Place, *, is_urgent: bool) -> bool:
+        """Returns whether there is a new proof. Raises: ZooKeeperError: the ensemble refused. PlaceGone."""
+        clock = self.session.clock
+        usual_silence_s = SILENCE_SHARE * self.session.timeout_s
+        sent = clock()
+        try:
+            with self._zookeeper.leaving_silent_server(usual_silence_s + self._took_s):
+                confirmed = await self._confirm(place, sent, is_urgent=is_urgent)
+        except ZooKeeperError as error:
+            if not error.outcome_unknown:
+                raise
+            waited_s = min(clock() - sent, usual_silence_s)
+            self._took_s = max(self._took_s, waited_s)  # all servers may be slow
+            return False
+        if confirmed is None:
+            return False
+        # A pause of this process is no reason to wait much longer for a server.
+        self._took_s = min(clock() - sent, self.session.timeout_s / 2)
+        self._newest = _Proof(confirmed, sent)
+        # kazoo replaces an expired session, and the life of the new one says nothing about the lock.
+        if confirmed != place.session:
+            raise PlaceGone(f"the session that created {place.znode} has expired")
+        return True
+
+    async def _confirm(self, place: Place, sent: float, *, is_urgent: bool) -> int | None:
+        """Returns the session that is proven to live. None: try again."""
+        zookeeper = self._zookeeper
+        if self._may_know_probe and not is_urgent:
+            confirmed = await zookeeper.confirm_session()
+            if confirmed is not None:
+                # A member that lags must not extend the lock, since it would not tell of a deleted znode.
+                if await zookeeper.exists(place.znode) is None:
+                    raise ZooKeeperError(ErrorCode.NO_NODE, place.znode)
+                return confirmed
+            self._may_know_probe = False
+        await zookeeper.multi([Check(place.znode, ANY_VERSION)])
+        if self.trusts_write(sent):
+            return current_session(zookeeper)
+        if not self._may_know_probe:
+            zookeeper.reconnect()  # the leader itself extends a session that is resumed
+        return None
+
+    def _on_state(self, _state: SessionState) -> None:
+        self._may_know_probe = True
