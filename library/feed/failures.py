@@ -37,9 +37,11 @@ def public_error(failure: Exception) -> Error:
     """Returns the exception that stands for one of `READ_FAILURES`."""
     remedy = _REMEDIES.get(type(failure))
     match failure:
+        case LeaderSilent():
+            return Unreachable(explained(f"{failure.what}.", why=_reasons(failure), remedy=remedy))
         case NoResponse():
-            why = "; ".join(f"{address}: {reason}" for address, reason in failure.reasons.items())
-            return Unreachable(explained(f"{failure.what}.", why=why, remedy=remedy))
+            what = "No leader of the cluster has responded in time."
+            return Unreachable(explained(what, why=_reasons(failure), remedy=remedy))
         case LogRefused():
             return Rejected(explained(failure.what, why=failure.why, remedy=remedy))
         case RequestRejected():
@@ -48,6 +50,14 @@ def public_error(failure: Exception) -> Error:
             return Rejected(failure.failure.text)
         case _:
             return Rejected(explained("The server's response cannot be read.", why=str(failure)))
+
+
+def _reasons(failure: NoResponse) -> str:
+    """Returns a line for each address. Most reasons name theirs already."""
+    return "\n    ".join(
+        reason if str(address) in reason else f"{address}: {reason}"
+        for address, reason in failure.reasons.items()
+    )
 
 
 def unreadable_log(why: str) -> Error:
