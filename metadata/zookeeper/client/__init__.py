@@ -167,11 +167,15 @@ class KazooZooKeeper:
             await self._authenticated()
             await self._detect_multi_reads()
             return
+        problems = [
+            f"no response within {self._settings.connect_timeout_ms} ms",
+            *self._client.servers.problems,
+        ]
+        if self._handler.tls_problem is not None:
+            problems.append(self._handler.tls_problem)
         raise CannotConnect(
             f"No ZooKeeper session at {self._settings.hosts}.",
-            why="; ".join(
-                [f"no response within {self._settings.connect_timeout_ms} ms", *self._client.servers.problems]
-            ),
+            why="; ".join(problems),
             remedy="check the addresses, that the servers run, and whether they require TLS or authentication",
             cause=Cause.SILENCE,
         )

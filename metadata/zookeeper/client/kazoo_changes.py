@@ -23,6 +23,7 @@ from kazoo.security import ACL
 
 from quorate.metadata import system
 from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.handshakes import explain_handshake
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.server_addresses import ServerAddresses
 from quorate.metadata.zookeeper.znodes import (
@@ -59,6 +60,8 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not
         """It doubles with each further round through the addresses, since all servers may be slow."""
         self.rounds = 0
         """Begun since the last connection."""
+        self.tls_problem: str | None = None
+        """Why the latest TLS handshake that has failed did so."""
 
     def limit_attempt(self, timeout_s: float) -> float:
         """kazoo tries the addresses in turn, and would give a silent one the time of all."""
@@ -96,8 +99,12 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not
             return super().create_connection(*args, **options)
         host, address = options["hostname"], options["address"]
         plain: socket.socket = super().create_connection(address=address, timeout=options["timeout"])
-        with plain:
-            secured = context.wrap_socket(plain, server_hostname=host.removesuffix("."))
+        try:
+            with plain:
+                secured = context.wrap_socket(plain, server_hostname=host.removesuffix("."))
+        except ssl.SSLError as error:
+            self.tls_problem = f"{Address(host, address[1])}: {explain_handshake(error)}"
+            raise
         if self._tls is not None:
             self._tls.reached(Address(host, address[1]))
         return secured
