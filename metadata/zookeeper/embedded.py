@@ -148,6 +148,11 @@ class EmbeddedZooKeeper:
         result = await self._write("create", Create(path, data, ephemeral, sequential))
         return _checked(result, str)
 
+    async def join_queue(self, prefix: str, data: bytes | None) -> Znode | None:
+        path = await self.create(prefix, data, ephemeral=True, sequential=True)
+        stat = await self.exists(path)
+        return None if stat is None else Znode(path, data, stat)
+
     async def set(self, path: str, data: bytes | None, version: int = ANY_VERSION) -> Stat:
         return _checked(await self._write("set", SetData(path, data, version)), Stat)
 

@@ -178,7 +178,7 @@ class Contender:
         current_session(self._zookeeper)  # without a connection nothing is sent, so no stray can result
         self._may_have_stray = True
         try:
-            znode = await self._zookeeper.create(self._prefix, self._data, ephemeral=True, sequential=True)
+            znode = await self._zookeeper.join_queue(self._prefix, self._data)
         except ZooKeeperError as error:
             self._may_have_stray = error.outcome_unknown
             if error.code is not ErrorCode.NO_NODE:
@@ -187,9 +187,8 @@ class Contender:
                 await self._ensure_root()
                 await ensure_path(self._zookeeper, self._path)
             return None
-        stat = await self._zookeeper.exists(znode)
         self._may_have_stray = False
-        return None if stat is None else Place(znode, stat.czxid, stat.ephemeral_owner)
+        return None if znode is None else Place(znode.path, znode.stat.czxid, znode.stat.ephemeral_owner)
 
     async def _delete_strays(self) -> None:
         if not self._may_have_stray:

@@ -342,6 +342,24 @@ class KazooZooKeeper:
         )
         return created
 
+    async def join_queue(self, prefix: str, data: bytes | None) -> Znode | None:
+        if not self._multi_reads:  # an old server, which may not know the create that returns a stat
+            path = await self.create(prefix, data, ephemeral=True, sequential=True)
+            stat = await self.exists(path)
+            return None if stat is None else Znode(path, data, stat)
+        [acl] = await self._acls([Create(prefix, data)])
+        path, numbers = await self._call(
+            prefix,
+            self._client.create_async,
+            prefix,
+            data,
+            acl,
+            ephemeral=True,
+            sequence=True,
+            include_data=True,
+        )
+        return Znode(path, data, Stat(*numbers))
+
     async def set(self, path: str, data: bytes | None, version: int = ANY_VERSION) -> Stat:
         return Stat(*await self._call(path, self._client.set_async, path, data, version))
 

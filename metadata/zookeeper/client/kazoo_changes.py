@@ -3,6 +3,7 @@
 import contextlib
 import logging
 import math
+import queue
 import socket
 import ssl
 from collections.abc import Callable
@@ -46,11 +47,22 @@ _logger = logging.getLogger("kazoo.client")
 _logger.addHandler(logging.NullHandler())  # silent unless logging is configured
 
 
+class _CallingQueue(queue.Queue[Any]):
+    """Calls a callback in the thread that puts it. Each of ours only wakes the event loop, so none needs a thread."""
+
+    def put(self, item: Any, block: bool = True, timeout: float | None = None) -> None:
+        if callable(item):
+            item()
+        else:  # it tells the idle worker to end
+            super().put(item, block, timeout)
+
+
 class Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not typed
     """Responses and events share one queue: with kazoo's two, a response can overtake an earlier event."""
 
     def __init__(self, settings: ConnectSettings, tls: "TlsContexts | None") -> None:
         super().__init__()
+        self.completion_queue = _CallingQueue()
         self._settings = settings
         self._tls = tls
         self._connect_s = min(settings.session_timeout_ms, settings.connect_timeout_ms) / 1000
