@@ -14,6 +14,7 @@ from quorate.admin.clusters.security_files import FOLDER, SecurityFiles
 from quorate.library.cluster.log_identity import LogIdentity
 from quorate.library.feed.positions import Position, parse_position
 from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.network.security import tls_contexts
 from quorate.testing import cluster, ensemble
 from tests.library.feed.model import WITHIN_S, Model
 from tests.library.feed.workload import (
@@ -128,7 +129,7 @@ def test_a_feed_survives_an_outage_and_a_later_one_repeats_its_changes(caplog):
 
 @pytest.mark.e2e
 @pytest.mark.slow
-def test_a_feed_logs_in_over_tls_and_needs_two_permissions(tmp_path, caplog, capsys):
+def test_a_feed_logs_in_over_tls_and_needs_two_permissions(tmp_path, caplog, capsys, monkeypatch):
     with cluster(controllers=1, brokers=1, secure=True) as running:
         security = SecurityFiles(running.directory / FOLDER)
         ask = asking(running.bootstrap_servers, "--command-config", security.command_config("admin"))
@@ -155,6 +156,7 @@ def test_a_feed_logs_in_over_tls_and_needs_two_permissions(tmp_path, caplog, cap
             assert "DESCRIBE and CLUSTER_ACTION" in refusal(login)
             ask(f"acls add --allow-principal User:app --cluster --operation {operation}")
         caplog.set_level(logging.INFO, "quorate")
+        monkeypatch.setattr(tls_contexts, "READ_EVERY_MS", 0)  # however soon the feed reconnects
         with quorate.Feed(running.address(1), config=login, timeout=WITHIN_S) as feed:
             assert {acl.operation for acl in next(feed).view.acls.values()} == {"DESCRIBE", "CLUSTER_ACTION"}
             authority.write_text("no certificate")
@@ -162,7 +164,7 @@ def test_a_feed_logs_in_over_tls_and_needs_two_permissions(tmp_path, caplog, cap
             running.start(1)
             ask("topics create --topic orders --replication-factor 1")
             assert any("orders" in update.topics.created for update in feed)
-            wait_until(lambda: "changed certificates cannot be used" in caplog.text)
+            assert "changed certificates cannot be used" in caplog.text
     assert "certificates" not in capsys.readouterr().out
 
 
