@@ -124,6 +124,8 @@ class LoopThread(Generic[Connection]):
         if self.is_forked:
             what = f"This {self._name} belongs to the parent process."
             return Closed(explained(what, remedy="make a new one after the fork"))
+        if self._is_stopping:
+            return Closed(f"This {self._name} was closed, so it is not open any more.")
         what = f"This {self._name} is not open."
         return Closed(explained(what, remedy="use it inside its `with` or `async with` block"))
 

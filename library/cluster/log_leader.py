@@ -176,6 +176,8 @@ async def find_leader(session: Access) -> Leader:
     if address is None:
         raise LeaderUnlisted(partition.leader_id)
     versions = await _call(session, address, API_VERSIONS)
+    voters = tuple(_address_of(session, response, voter.replica_id) for voter in partition.current_voters)
+    session.client.fall_back_on(filter(None, voters))
     return Leader(
         session=session,
         address=address,
@@ -184,7 +186,7 @@ async def find_leader(session: Access) -> Leader:
         is_kafka=versions.is_from_kafkas_controller,
         is_member=any(api.api_key == ForwardRequest.api_key for api in versions.api_keys),
         high_watermark=partition.high_watermark,
-        voters=tuple(_address_of(session, response, one.replica_id) for one in partition.current_voters),
+        voters=voters,
     )
 
 

@@ -11,7 +11,7 @@ and raise `OutcomeUnknown`: a second CreateTopics would fail because the topic e
 
 import random
 from collections import Counter
-from collections.abc import AsyncIterator, Collection, Iterator, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Any, Final
 
@@ -143,6 +143,7 @@ class ClusterClient:
         self._connections: dict[Address, Connection] = {}
         self._connecting: dict[Address, trio.Lock] = {}
         self._nodes: tuple[Node, ...] = ()
+        self._fallbacks: tuple[Address, ...] = ()
         self._controller: Node | None = None
         self._checked: Address | None = None
         self._preferred: Address | None = None  # the last address that responded
@@ -263,6 +264,10 @@ class ClusterClient:
         self._preferred = self._checked = address
         return response, leaderless
 
+    def fall_back_on(self, addresses: Iterable[Address]) -> None:
+        """Asks these nodes too, after the others. A broker lists no controllers, and may be the only known node."""
+        self._fallbacks = tuple(addresses)
+
     def ask_last(self, address: Address) -> None:
         """Asks other nodes first from now on: a paused node would delay every call until its deadline."""
         self._asked_last.add(address)
@@ -370,7 +375,8 @@ class ClusterClient:
     def _addresses(self) -> list[Address]:
         """All known addresses, without duplicates: the last one that responded first, unreliable ones last."""
         first = () if self._preferred is None else (self._preferred,)
-        known = list(dict.fromkeys((*first, *self._bootstrap, *(node.address for node in self._nodes))))
+        listed = (node.address for node in self._nodes)
+        known = list(dict.fromkeys((*first, *self._bootstrap, *listed, *self._fallbacks)))
         if self._asked_last.issuperset(known):
             self._asked_last.clear()
         return sorted(known, key=self._asked_last.__contains__)

@@ -4,6 +4,7 @@ import contextlib
 import uuid
 
 import attrs
+import trio
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import LOG_START, METADATA_TOPIC_ID
@@ -113,6 +114,9 @@ class ScriptedKafka(RecordedKafka):
             DescribeClusterResponse(cluster_id=self.cluster_id, controller_id=leader_id, brokers=nodes)
         )
 
+    def stop(self):
+        self._nursery.cancel_scope.cancel()
+
     def _id_of(self, voter):
         return LEADER_ID + self.voters.index(voter)
 
@@ -160,11 +164,38 @@ class ScriptedKafka(RecordedKafka):
         )
 
 
+class ScriptedBroker(ScriptedKafka):
+    """It lists only itself, and forwards DescribeQuorum, as a broker does."""
+
+    def __init__(self, leader):
+        super().__init__()
+        self._forwards_to = leader
+
+    def _quorum(self):
+        return self._forwards_to._quorum()
+
+
+@contextlib.asynccontextmanager
+async def running(*nodes):
+    """Serves each node in a task of its own, so that it can be stopped alone."""
+
+    async def serve(node, task_status):
+        async with node.serving():
+            task_status.started()
+            await trio.sleep_forever()
+
+    async with trio.open_nursery() as nursery:
+        for node in nodes:
+            await nursery.start(serve, node)
+        yield
+        nursery.cancel_scope.cancel()
+
+
 @contextlib.asynccontextmanager
 async def three_voters():
     """Yields three running controllers with equal logs. The first one leads."""
     voters = [ScriptedKafka() for _ in range(3)]
-    async with voters[0].serving(), voters[1].serving(), voters[2].serving():
+    async with running(*voters):
         for voter in voters:
             voter.voters = voters
         for voter in voters[1:]:

@@ -25,7 +25,14 @@ from quorate.metadata.records import (
     UserScramCredentialRecord,
 )
 from tests.library.feed.model import WITHIN_S, Model
-from tests.library.feed.scripted_kafka import BATCHES_IN_A_RESPONSE, ScriptedKafka, three_voters, topic
+from tests.library.feed.scripted_kafka import (
+    BATCHES_IN_A_RESPONSE,
+    ScriptedBroker,
+    ScriptedKafka,
+    running,
+    three_voters,
+    topic,
+)
 from tests.waiting import until
 
 
@@ -38,8 +45,8 @@ def short_pauses(monkeypatch):
 
 @pytest.fixture
 async def kafka():
-    async with ScriptedKafka().serving() as running:
-        yield running
+    async with ScriptedKafka().serving() as leader:
+        yield leader
 
 
 def feed_of(kafka, **options):
@@ -228,14 +235,30 @@ async def test_a_deposed_leader_that_still_responds_is_left():
     model = Model()
     async with three_voters() as (deposed, successor, third), feed_of(deposed) as feed:
         await read(feed, model)
-        successor.append(*topic("later"), epoch=2)
-        successor.follows = None
-        third.follows = successor
+        elect(successor, third)
         later = await read(feed, model)
         assert (later.reason, list(later.topics.created)) == ("change", ["later"])
 
         # A new feed reaches the deposed leader first, whose log ends before this position.
         assert (await first_update(deposed, later.position)).reason == "resume"
+
+
+def elect(successor, follower):
+    successor.append(*topic("later"), epoch=2)
+    successor.follows = None
+    follower.follows = successor
+
+
+async def test_a_feed_outlives_its_only_broker_and_the_leader():
+    async with three_voters() as (leader, successor, third):
+        broker = ScriptedBroker(leader)
+        async with running(broker), feed_of(broker) as feed:
+            await read(feed)
+            broker.stop()
+            leader.stop()
+            elect(successor, third)
+
+            assert list((await read(feed)).topics.created) == ["later"]
 
 
 async def test_an_idle_quorum_keeps_the_feed_fresh_only_while_it_confirms_its_leader():
@@ -346,5 +369,5 @@ async def test_close_ends_a_blocked_loop_and_a_second_reader_is_refused(kafka):
 
     assert updates == []
     assert feed.staleness == math.inf
-    with pytest.raises(quorate.Closed):
+    with pytest.raises(quorate.Closed, match="was closed"):
         feed.poll(0)
