@@ -46,6 +46,8 @@ class LiveLog:
         self._not_after = not_after
         self._at = LOG_START
         self._leader: Leader | None = None
+        self._reading = trio.CancelScope()
+        """It surrounds the requests in flight."""
         self._ready: deque[LoadedSnapshot | RecordBatch] = deque()
         self._declined = LOG_START
         """The newest snapshot, if the complete log is read in its place."""
@@ -72,8 +74,9 @@ class LiveLog:
         self._leader = None
 
     def follow(self, leader: Leader) -> None:
-        """Reads on from this leader. The former one may still respond, although it is deposed."""
+        """Reads on from this leader. The former one may still respond although it is deposed, or may hang."""
         self._leader = leader
+        self._reading.cancel()
 
     async def next(self, *, wait: bool) -> LoadedSnapshot | RecordBatch | None:
         """The next piece: a batch, or a snapshot that replaces the log before it.
@@ -89,7 +92,10 @@ class LiveLog:
                 self._end = None
                 return None
             before = self._at
-            await self._read_from_leader()
+            with trio.CancelScope() as self._reading:
+                await self._read_from_leader()
+            if self._reading.cancelled_caught:
+                continue
             if self._end is None and not wait:
                 self._end = self.high_watermark
             if self._at == before and (wait or not self._has_reached_end()):
@@ -107,7 +113,7 @@ class LiveLog:
                 self.is_kafka, self.is_ensemble = self._leader.is_kafka, self._leader.is_member
                 return await self._read(self._leader)
             except LeaderMoved as moved:
-                self._leader = None
+                self.leave_leader()
                 deadline = deadline or trio.current_time() + self._session.timeout_ms / 1000
                 if trio.current_time() >= deadline:
                     raise LeaderSilent(moved.reasons) from None

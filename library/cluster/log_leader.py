@@ -61,11 +61,14 @@ class Leader:
         """Whether most voters are still in this epoch. If so, no later leader was elected before this call."""
         majority = len(self.voters) // 2 + 1
         agreed: set[Address] = set()
+        possible = set(filter(None, self.voters))
 
         async def ask(address: Address) -> None:
             if await self._is_in_epoch(address):
                 agreed.add(address)
-            if len(agreed) >= majority:
+            else:
+                possible.discard(address)
+            if len(agreed) >= majority or len(possible) < majority:
                 nursery.cancel_scope.cancel()
 
         async with trio.open_nursery() as nursery:

@@ -5,9 +5,9 @@ Feed ── "update 7, please" ──▶ Subscription ◀─ Follower ◀─ Sou
 """
 
 import contextlib
+import itertools
 import math
-import threading
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, Self
 
@@ -29,7 +29,7 @@ class Feed:
 
     Entering it raises `InvalidArgument` for an unusable `config`, `Unreachable` if no leader responds in time, and
     `Rejected` if the login fails or may not read the log. From then on it reconnects by itself, for as long as it
-    takes. A wait that is cancelled or interrupted loses no update.
+    takes. A wait that is cancelled or times out loses no update. After Ctrl-C, resume from the stored position.
     """
 
     def __init__(
@@ -57,9 +57,9 @@ class Feed:
         self._config = config
         self._subscription: Subscription | None = None
         self._was_opened = False
-        self._reading = threading.Lock()
+        self._calls = itertools.count(1)
         self._taken = 0
-        """How many updates the reader has got."""
+        """How many updates the reader has got. It is raised last: Ctrl-C strikes at any call that would follow."""
         self._thread = LoopThread("Feed", self._connect)
 
     @contextlib.asynccontextmanager
@@ -87,12 +87,15 @@ class Feed:
         """Returns the next update, or None if there is none within `timeout` seconds. It blocks.
 
         Raises:
-            Closed: the feed is not open.
+            Closed: the feed is not open, or is closed meanwhile.
             Rejected: this release cannot replay the log.
         """
         check_seconds("timeout", timeout, least=0, most=math.inf)
-        with self._as_only_reader():
-            return self._counted(self._ask(timeout).result())
+        number = self._taken + 1
+        update = self._ask(number, timeout).result()
+        if update is not None:
+            self._taken = number
+        return update
 
     def close(self) -> None:
         """Ends the reader's loop. It returns at once, and any thread or signal handler may call it."""
@@ -105,49 +108,37 @@ class Feed:
         return self
 
     def __next__(self) -> Update:
-        update = None
-        with self._unless_closed():
-            update = self.poll(math.inf)
-        if update is None:
-            raise StopIteration
+        number = self._taken + 1
+        try:
+            update = self._ask(number, math.inf).result()
+        except Closed:
+            if self._is_misused():
+                raise
+            raise StopIteration from None
+        assert update is not None
+        self._taken = number
         return update
 
     async def __anext__(self) -> Update:
-        update = None
-        with self._unless_closed(), self._as_only_reader():
-            update = self._counted(await self._ask(math.inf).awaited())
-        if update is None:
-            raise StopAsyncIteration
-        return update
-
-    @contextlib.contextmanager
-    def _unless_closed(self) -> Iterator[None]:
-        """A loop over a feed that was never opened, or in a forked child, must not end as if all were well."""
-        try:
-            yield
-        except Closed:
-            if not self._was_opened or self._thread.is_forked:
-                raise
-
-    @contextlib.contextmanager
-    def _as_only_reader(self) -> Iterator[None]:
-        """Two readers would both get the next update, and the one after it would be lost."""
-        if not self._reading.acquire(blocking=False):
-            raise RuntimeError("Another thread or task is waiting for this Feed. Give each reader its own.")
-        try:
-            yield
-        finally:
-            self._reading.release()
-
-    def _ask(self, timeout_s: float) -> Job[Update | None]:
-        self._thread.require_open()
         number = self._taken + 1
-        return self._thread.submit(lambda subscription: subscription.take(number, timeout_s))
-
-    def _counted(self, update: Update | None) -> Update | None:
-        if update is not None:
-            self._taken += 1
+        try:
+            update = await self._ask(number, math.inf).awaited()
+        except Closed:
+            if self._is_misused():
+                raise
+            raise StopAsyncIteration from None
+        assert update is not None
+        self._taken = number
         return update
+
+    def _is_misused(self) -> bool:
+        """A loop over a feed that was never opened, or in a forked child, must not end as if all were well."""
+        return not self._was_opened or self._thread.is_forked
+
+    def _ask(self, number: int, timeout_s: float) -> Job[Update | None]:
+        self._thread.require_open()
+        call = next(self._calls)
+        return self._thread.submit(lambda subscription: subscription.take(number, timeout_s, call=call))
 
     def __enter__(self) -> Self:
         self._thread.open().result()

@@ -38,8 +38,10 @@ class Follower:
         self._source = source
         self._deliver = deliver
         self._replay = Replay()
-        self._shown = MetadataImage.EMPTY
+        self._shown: MetadataImage | None = None
         """The image of the last update."""
+        self.place = "the log"
+        """Names the piece that was read last, for an error."""
         self._progress_due_at = 0.0
         self._given_end = self._replay.end
 
@@ -126,8 +128,12 @@ class Follower:
     async def _next(self) -> RecordBatch | Literal["snapshot"] | None:
         """Returns the next batch, or None at the high watermark. It loads a snapshot itself, and says so."""
         piece = await self._source.next()
+        if piece is None:
+            return None
         if not isinstance(piece, LoadedSnapshot):
+            self.place = f"the batch at offset {piece.base_offset}"
             return piece
+        self.place = f"the snapshot that ends at offset {piece.id.offset}"
         steps = self._replay.load(piece)
         del piece  # so that each batch is freed once it is replayed
         for _ in steps:

@@ -1,5 +1,6 @@
 """One history of the log, read through failovers and outages of any length (shell)."""
 
+import contextlib
 from typing import Final, NoReturn
 
 import trio
@@ -8,6 +9,7 @@ from quorate.library.cluster.access import Access
 from quorate.library.cluster.live_log import LiveLog
 from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.library.cluster.log_identity import LogIdentity
+from quorate.library.cluster.log_leader import Leader, find_leader
 from quorate.library.cluster.refusals import LogDiverges
 from quorate.library.feed.failures import READ_FAILURES, public_error
 from quorate.library.feed.positions import Position
@@ -95,7 +97,7 @@ class Source:
         return False
 
     async def watch_leader(self) -> NoReturn:
-        """Leaves a leader that was deposed without noticing it. It responds as usual, but never commits again."""
+        """Leaves a leader that was deposed without noticing it. It hangs, or responds but never commits again."""
         while True:
             before = self._log.position
             round_before = self._last_round_began_at
@@ -104,8 +106,19 @@ class Source:
             has_asked = self._is_reading or self._last_round_began_at != round_before
             if has_asked and self._log.position == before:
                 fetched_at = self._last_round_began_at
-                if await self.is_leader_confirmed() and self._log.position == before:
-                    self.complete_at = fetched_at
+                leader = self._log.leader
+                if await self.is_leader_confirmed():
+                    if self._log.position == before:
+                        self.complete_at = fetched_at
+                elif leader is not None:
+                    await self._follow_successor(leader)
+
+    async def _follow_successor(self, former: Leader) -> None:
+        """Ends the request in flight only for a later leader: a long download must survive unreachable voters."""
+        with contextlib.suppress(*READ_FAILURES):  # the reader meets them too, and reports them
+            found = await find_leader(self._access)
+            if found.epoch > former.epoch and self._log.leader is None:
+                self._log.follow(found)
 
     async def _read(self) -> LoadedSnapshot | RecordBatch | None:
         await trio.lowlevel.checkpoint()  # a response may have thousands of batches

@@ -15,7 +15,7 @@ from quorate.library.cluster.access import Access, ClientSettings
 from quorate.library.cluster.live_log import LeaderSilent
 from quorate.library.cluster.log_leader import LeaderMoved, find_leader
 from quorate.library.errors import Error, InvalidArgument, Rejected, explained
-from quorate.library.feed.failures import READ_FAILURES, public_error, unreadable_log
+from quorate.library.feed.failures import READ_FAILURES, fault_in, public_error, trace_of, unreadable_log
 from quorate.library.feed.follower import Follower
 from quorate.library.feed.positions import Position
 from quorate.library.feed.source import Source
@@ -34,6 +34,7 @@ from quorate.metadata.system import elapsed_s
 
 _DEFAULT_TIMEOUT_MS: Final = 10_000
 _RETRY_INTERVAL_S: Final = 0.1
+_OTHER_READER: Final = "Another thread or task reads this Feed too. Give each reader its own."
 
 
 class Subscription:
@@ -41,6 +42,9 @@ class Subscription:
 
     The reader asks for an update by its number, and the update stays until it asks for a later one. So a reader that is
     cancelled just as its update arrives gets it again. The follower is at most one update ahead.
+
+    Only the latest call waits. To refuse it instead would lock out a reader whose earlier call was interrupted before
+    it could be cancelled.
     """
 
     def __init__(self, source: Source) -> None:
@@ -50,6 +54,7 @@ class Subscription:
         """The number of the last update. The first one has 1."""
         self._wanted = 0
         """The number for which the reader has last asked."""
+        self._latest_call = 0
         self._failure: Callable[[], Error] | None = None
         """It makes a new exception. The traceback of the first one has the log's bytes, and so its secrets."""
         self._changed = trio.lowlevel.ParkingLot()
@@ -64,19 +69,21 @@ class Subscription:
         try:
             await self._follow(stored)
         except Exception as bug:  # noqa: BLE001  otherwise the reader's loop would end as if the feed were closed
-            log.exception("The feed of metadata has failed.")
+            trace = trace_of(bug)
+            log.error("The feed of metadata has failed: %s", trace)
             self._failure = partial(
-                Error, explained("The feed has failed; this is a bug in Quorate.", why=repr(bug))
+                Error, explained("The feed has failed; this is a bug in Quorate.", why=trace)
             )
         self._changed.unpark_all()
 
     async def _follow(self, stored: Position | None) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._source.watch_leader)
+            follower = Follower(self._source, self._offer)
             try:
-                await Follower(self._source, self._offer).run(stored)
+                await follower.run(stored)
             except (CannotReplay, CorruptBatch, MalformedRecord, ReplayError) as failure:
-                self._failure = partial(unreadable_log, str(failure))
+                self._failure = partial(unreadable_log, fault_in(follower.place, failure))
                 nursery.cancel_scope.cancel()
 
     async def _offer(self, update: Update) -> None:
@@ -86,18 +93,24 @@ class Subscription:
         while self._wanted < self._offered:
             await self._changed.park()
 
-    async def take(self, number: int, timeout_s: float) -> Update | None:
-        """Returns the update of this number, or None after the timeout.
+    async def take(self, number: int, timeout_s: float, *, call: int) -> Update | None:
+        """Returns the update of this number, or None after the timeout. `call` rises with each call of the reader.
 
         Raises:
             Rejected: the log cannot be replayed.
+            RuntimeError: there is a later call.
         """
+        if call < self._latest_call or number < self._wanted:
+            raise RuntimeError(_OTHER_READER)
+        self._latest_call = call
         self._wanted = number
         self._updates.pop(number - 1, None)
         self._changed.unpark_all()
         with trio.move_on_after(timeout_s):
             while self._offered < number and self._failure is None:
                 await self._changed.park()
+                if call != self._latest_call:
+                    raise RuntimeError(_OTHER_READER)
         if self._offered < number and self._failure is not None:
             raise self._failure()
         return self._updates.get(number)

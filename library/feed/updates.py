@@ -43,14 +43,20 @@ class _Keys:
 
 
 def update_between(
-    before: MetadataImage,
+    before: MetadataImage | None,
     after: MetadataImage,
     *,
     reason: Reason,
     position: Position,
     deltas: Sequence[MetadataDelta] | None,
 ) -> Update:
-    """Returns the update that leads to `after`. Without the `deltas` that lie between, it compares everything."""
+    """Returns the update that leads to `after`. Without the `deltas` that lie between, it compares everything.
+
+    `before` is None if the feed does not know which view its reader has.
+    """
+    from_scratch = before is None
+    if before is None:
+        before = MetadataImage.EMPTY
     old = view_of(position.log.cluster_id, before)
     new = view_of(position.log.cluster_id, after)
     keys = _all_keys(old, new) if deltas is None else _written_keys(deltas, after)
@@ -59,6 +65,7 @@ def update_between(
         comparison.add(name, before.topics.by_name(name), after.topics.by_name(name))
     return Update(
         reason=reason,
+        from_scratch=from_scratch,
         offset=after.offset,
         position=position.text(),
         view=new,

@@ -101,10 +101,7 @@ class Changes(Generic[K, V]):
 
 @attrs.frozen(kw_only=True)
 class Update:
-    """A view, and how it differs from that of the previous update.
-
-    The first update of a feed lists everything as created, unless its reason is "resume": then it lists nothing.
-    """
+    """A view, and how it differs from that of the previous update."""
 
     reason: Reason
     """
@@ -115,6 +112,11 @@ class Update:
     compacted: the leader no longer has the next changes, so this is the present view.
     restored: the cluster has another history, after a restore or a recovery, so this is the present view.
     other_cluster: the servers belong to a cluster with another id, and this is its present view.
+    """
+    from_scratch: bool
+    """The changes lead from an empty view to this one, so a program that keeps a copy must clear it first.
+
+    This holds for the first update of a feed, unless its reason is "resume".
     """
     offset: int
     """Of the last record that the view contains."""

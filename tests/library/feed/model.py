@@ -21,6 +21,7 @@ class Model:
     def apply(self, update):
         if self.updates and update.reason == "change":
             assert update.offset > self.updates[-1].offset
+        assert update.from_scratch is (not self.updates and update.reason != "resume")
         has_changes = any(getattr(update, part) for part in PARTS)
         if update.reason not in NEW_VIEWS:
             assert has_changes is (update.reason == "change")

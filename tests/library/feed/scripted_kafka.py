@@ -71,6 +71,8 @@ class ScriptedKafka(RecordedKafka):
         self.log_start = 0
         self.voters = [self]
         self.follows = None
+        self.is_hung = False
+        self.ignored = []
         self.append(NoOpRecord(), epoch=epoch)  # in the place of the first LeaderChange
         self.append(FORMATTED)
 
@@ -102,6 +104,9 @@ class ScriptedKafka(RecordedKafka):
             self.log_start = self.end.offset
 
     def handle(self, call):
+        if self.is_hung:
+            self.ignored.append(call.request)
+            return
         if not isinstance(call.request, DescribeClusterRequest):
             super().handle(call)
             return

@@ -12,7 +12,6 @@ import pytest
 from quorate.testing import cluster
 from tests.library.feed.model import WITHIN_S
 from tests.library.feed.workload import asking
-from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
@@ -54,10 +53,12 @@ def test_the_programs_of_the_page_run_as_printed(tmp_path):
             assert "brokers: [102]" in lines
         with printed_lines(resuming, address, tmp_path) as lines:
             assert next(lines) == "start ['orders']"
-            wait_until((tmp_path / "position").exists)
         ask("topics create --topic payments --replication-factor 1")
         with printed_lines(resuming, address, tmp_path) as lines:
-            assert next(lines) == "resume []"
-            assert "change ['payments']" in lines
+            assert next(lines) == "resume ['orders']"
+            assert "change ['orders', 'payments']" in lines
+        (tmp_path / "copy.json").write_text('{"position": "v1:1:2:::other", "topics": ["gone"]}')
+        with printed_lines(resuming, address, tmp_path) as lines:
+            assert next(lines) == "other_cluster ['orders', 'payments']"
         with printed_lines(polling, address, tmp_path) as lines:
             assert next(lines) == "2 topics"

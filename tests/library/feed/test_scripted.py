@@ -1,7 +1,11 @@
 """The feed on logs that no healthy cluster writes on demand: transactions, deposed leaders, other histories."""
 
 import gc
+import itertools
 import math
+import re
+import sys
+import traceback
 import types
 import uuid
 
@@ -9,8 +13,16 @@ import pytest
 import trio
 
 import quorate
-from quorate.library.feed import follower, source
-from quorate.metadata.protocol.raft import FetchRequest
+from quorate.admin.client.session import open_session
+from quorate.library.cluster import log_leader
+from quorate.library.cluster.live_log import LiveLog
+from quorate.library.feed import follower, replay, source
+from quorate.library.feed.failures import public_error
+from quorate.metadata.image.replay import ReplayError
+from quorate.metadata.network import cluster_client
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.protocol.raft import DescribeQuorumRequest, FetchRequest
+from quorate.metadata.raft.log.snapshot_format import BadSnapshot
 from quorate.metadata.records import (
     AbortTransactionRecord,
     BeginTransactionRecord,
@@ -24,6 +36,7 @@ from quorate.metadata.records import (
     RemoveUserScramCredentialRecord,
     UserScramCredentialRecord,
 )
+from quorate.metadata.records.codec import MalformedRecord
 from tests.library.feed.model import WITHIN_S, Model
 from tests.library.feed.scripted_kafka import (
     BATCHES_IN_A_RESPONSE,
@@ -210,7 +223,7 @@ async def test_a_position_before_the_newest_snapshot_needs_the_log(kafka, delete
 
     async with feed_of(kafka, position=stored.position + "\n") as feed:
         first = await read(feed)
-        assert first.reason == reason
+        assert (first.reason, first.from_scratch) == (reason, deletes_log)
         if deletes_log:
             assert list(first.topics.created) == ["missed", "seen"]
         else:
@@ -261,6 +274,49 @@ async def test_a_feed_outlives_its_only_broker_and_the_leader():
             assert list((await read(feed)).topics.created) == ["later"]
 
 
+async def test_a_hung_leader_is_left_before_any_request_times_out(monkeypatch):
+    never_s = 10 * WITHIN_S
+    monkeypatch.setattr(cluster_client, "READ_MS", never_s * 1000)
+    async with (
+        three_voters() as (hung, successor, third),
+        quorate.Feed(hung.address, timeout=never_s) as feed,
+    ):
+        await read(feed)
+        hung.is_hung = True
+        await until(lambda: any(isinstance(request, FetchRequest) for request in hung.ignored))
+        elect(successor, third)
+
+        assert list((await read(feed)).topics.created) == ["later"]
+
+
+async def test_voters_in_a_later_epoch_decide_without_the_hung_leader(monkeypatch):
+    monkeypatch.setattr(cluster_client, "READ_MS", 10 * WITHIN_S * 1000)
+    monkeypatch.setattr(log_leader, "_VOTER_TIMEOUT_S", math.inf)
+    async with three_voters() as (hung, successor, third):
+        servers = [Address("127.0.0.1", hung.port)]
+        async with open_session(servers, reporter=None, timeout_ms=10 * WITHIN_S * 1000) as session:
+            leader = await log_leader.find_leader(session)
+            hung.is_hung = True
+            elect(successor, third)
+
+            with trio.fail_after(WITHIN_S):
+                assert not await leader.has_majority()
+
+
+async def test_a_leader_whose_fetch_has_failed_is_not_asked_for_its_successor():
+    async with three_voters() as (former, successor, third):
+        servers = [Address("127.0.0.1", former.port)]
+        async with open_session(servers, reporter=None, timeout_ms=WITHIN_S * 1000) as session:
+            log = LiveLog(session)
+            while await log.next(wait=False) is not None:
+                pass
+            elect(successor, third)
+            former.follows = successor
+
+            assert (await log.next(wait=False)).epoch == 2
+    assert len(former.received(DescribeQuorumRequest)) == 1
+
+
 async def test_an_idle_quorum_keeps_the_feed_fresh_only_while_it_confirms_its_leader():
     async with three_voters() as (leader, second, third), feed_of(leader) as feed:
         await read(feed)
@@ -295,7 +351,7 @@ async def test_another_log_at_the_same_address_gives_a_new_view(kafka, differenc
     )
     assert update.view.cluster_id == kafka.cluster_id
     resumed = await first_update(kafka, stored.position)
-    assert (resumed.reason, resumed.view) == (reason, update.view)
+    assert (resumed.reason, resumed.view, resumed.from_scratch) == (reason, update.view, True)
 
 
 async def test_a_batch_that_does_not_fit_the_view_gives_a_new_one(kafka):
@@ -321,7 +377,7 @@ async def test_a_log_of_a_later_release_ends_the_feed_after_its_readable_changes
 
         assert "readable" in (await read(feed)).topics.created
         for _ in range(2):
-            with pytest.raises(quorate.Rejected, match=r"(?s)metadata\.version.*upgrade Quorate"):
+            with pytest.raises(quorate.Rejected, match=r"(?s)offset 4 .*FeatureLevelRecord.*upgrade Quorate"):
                 await read(feed)
 
 
@@ -333,6 +389,32 @@ async def test_an_unexpected_error_does_not_end_the_loop_silently(kafka, monkeyp
 
         with pytest.raises(quorate.Error, match=r"(?s)a bug in Quorate.*TypeError"):
             await read(feed)
+
+
+@pytest.mark.parametrize("kind", [MalformedRecord, ReplayError, KeyError])
+@pytest.mark.parametrize("in_snapshot", [False, True])
+async def test_an_error_quotes_no_value_of_a_record(kafka, monkeypatch, caplog, kind, in_snapshot):
+    quotation = "ConfigRecord version 0: value is b'SECRET'"
+
+    def fail(_records):
+        raise kind(quotation)
+
+    monkeypatch.setattr(replay, "_without_secrets", fail)
+    if in_snapshot:
+        kafka.take_snapshot(deletes_log=True)
+    with pytest.raises(quorate.Error) as raised:
+        await first_update(kafka)
+
+    assert "SECRET" not in "".join(traceback.format_exception(raised.value)) + caplog.text
+    assert re.search("KeyError" if kind is KeyError else r"at offset \d .*ConfigRecord", str(raised.value))
+
+
+@pytest.mark.parametrize("kind", [BadSnapshot, MalformedRecord])
+def test_the_warning_of_an_unreadable_response_quotes_no_value(kind):
+    text = str(public_error(kind("unknown record: type 99 version 1, ('SECRET',)")))
+
+    assert "type 99 version 1" in text
+    assert "SECRET" not in text
 
 
 async def test_a_wait_that_is_cancelled_as_its_update_arrives_loses_nothing(kafka, monkeypatch):
@@ -356,18 +438,57 @@ async def test_a_wait_that_is_cancelled_as_its_update_arrives_loses_nothing(kafk
         assert list((await read(feed)).topics.created) == ["second"]
 
 
-async def test_close_ends_a_blocked_loop_and_a_second_reader_is_refused(kafka):
-    updates = []
+def next_unless_interrupted(feed, step):
+    """Returns None if Ctrl-C has struck, as it does when the library begins its function call of this number."""
+    calls = itertools.count()
+
+    def interrupt(frame, event, _argument):
+        is_ours = frame.f_globals["__name__"].startswith(("quorate.library", "contextlib"))
+        if event == "call" and is_ours and next(calls) == step:
+            raise KeyboardInterrupt
+
+    sys.setprofile(interrupt)
+    try:
+        return next(feed)
+    except KeyboardInterrupt:
+        return None
+    finally:
+        sys.setprofile(None)
+
+
+async def test_ctrl_c_inside_the_feed_loses_no_update_and_locks_out_no_reader(kafka):
+    interrupts = 0
+    async with feed_of(kafka) as feed:
+        await read(feed)
+        for step in range(30):
+            kafka.append(*topic(f"topic-{step}"))
+            update = await trio.to_thread.run_sync(next_unless_interrupted, feed, step)
+            if update is None:
+                interrupts += 1
+                update = await read(feed)
+            assert list(update.topics.created) == [f"topic-{step}"]
+
+    assert 5 < interrupts < 30
+
+
+async def test_a_second_reader_displaces_the_first_and_close_ends_its_loop(kafka):
+    outcomes = []
+
+    def read_all(feed):
+        try:
+            outcomes.append(list(feed))
+        except RuntimeError as error:
+            outcomes.append(str(error))
+
     async with feed_of(kafka) as feed, trio.open_nursery() as nursery:
         await read(feed)
         assert await trio.to_thread.run_sync(feed.poll, 0.01) is None
-        nursery.start_soon(trio.to_thread.run_sync, updates.extend, feed)
-        await until(feed._reading.locked)
-        with pytest.raises(RuntimeError, match="its own"):
-            await anext(feed)
+        for _ in range(2):
+            nursery.start_soon(trio.to_thread.run_sync, read_all, feed)
+        await until(lambda: outcomes)
         feed.close()
 
-    assert updates == []
+    assert outcomes == ["Another thread or task reads this Feed too. Give each reader its own.", []]
     assert feed.staleness == math.inf
     with pytest.raises(quorate.Closed, match="was closed"):
         feed.poll(0)
