@@ -151,6 +151,7 @@ class Client(KazooClient):  # type: ignore[misc]
 
     def __init__(self, handler: Handler, **options: Any) -> None:
         super().__init__(handler=handler, logger=_logger, **options)
+        self._own_handler = handler
         self.servers = ServerAddresses()
         self.granted_timeout_ms = 0
         """kazoo does not keep it, but derives its read timeout from it."""
@@ -160,7 +161,7 @@ class Client(KazooClient):  # type: ignore[misc]
         self._has_logged_in = False
         self._last_sent_s = math.inf
         self.silence_ended_s = -math.inf
-        connection = self._connection
+        connection: Any = self._connection
         connection._expand_client_hosts = self._addresses_in_turn
         connection._connect_attempt = partial(self._run_connection, connection._connect_attempt)
         connection._connect = partial(self._handshake, connection._connect)
@@ -170,8 +171,8 @@ class Client(KazooClient):  # type: ignore[misc]
 
     def _addresses_in_turn(self) -> Any:
         addresses = self.servers.expand(self.hosts or ())
-        self.handler.address_count = len(addresses)
-        self.handler.rounds += 1
+        self._own_handler.address_count = len(addresses)
+        self._own_handler.rounds += 1
         return sorted(addresses, key=lambda address: address == self._latest)  # it has just failed
 
     def _run_connection(self, run: Callable[..., Any], *arguments: Any) -> Any:
@@ -193,14 +194,14 @@ class Client(KazooClient):  # type: ignore[misc]
         self.silence_ended_s = -math.inf
         read_ms, connect_ms = connect(host, hostip, port)
         self.granted_timeout_ms = round(read_ms * 3 / 2)
-        self.handler.rounds = 0
+        self._own_handler.rounds = 0
         return read_ms, connect_ms
 
     def _invoke_in_time(
         self, invoke: Callable[..., Any], timeout: float, request: Any, xid: int | None = None
     ) -> Any:
         is_handshake = xid is None
-        return invoke(self.handler.limit_attempt(timeout) if is_handshake else timeout, request, xid)
+        return invoke(self._own_handler.limit_attempt(timeout) if is_handshake else timeout, request, xid)
 
     def _log_in(self, log_in: Callable[..., None], *arguments: Any) -> None:
         """Some servers refuse a login by closing the connection. But so does a network, and kazoo gives up for good."""
