@@ -206,6 +206,18 @@ class Connections:
             else:
                 self.send(connection, data)
 
+    def owed_reads(self, entry: Entry) -> Connection | None:
+        """Returns the connection of this record's write, if that has passed reads which are not answered yet."""
+        connection = self._by_session.get(entry.transaction.session)
+        if (
+            connection is None
+            or not connection.requests.passed_count
+            or connection.attachment != entry.origin
+        ):
+            return None
+        write = connection.requests.forwarded[0]
+        return connection if write.number == entry.number and write.passed.frames else None
+
     def on_applied(self, entry: Entry, results: list[Applied]) -> Steps[None]:
         """Tells the record's client of its outcome, if that client is connected to this member."""
         self._event_count = 0

@@ -19,7 +19,7 @@ from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.zookeeper.acls import Identity
 from quorate.metadata.zookeeper.jute import Reader, Writer
-from quorate.metadata.zookeeper.messages import Kind, Request
+from quorate.metadata.zookeeper.messages import Kind, Multi, Request
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
 
 MAX_ITEMS: Final = 10_000
@@ -43,6 +43,13 @@ def work_of(frame: bytes) -> int:
     """Returns what a write costs, counted in short writes, as far as that is known without decoding it."""
     bytes_per_unit = _OP_BYTES if frame[_TYPE] == _MULTI else _DATA_BYTES
     return 1 + len(frame) // bytes_per_unit
+
+
+def decoded_work_of(request: Request, frame: bytes) -> int:
+    """Returns what a write costs, now that the ops of a multi can be counted. It is at most `work_of`."""
+    if not isinstance(request.body, Multi):
+        return work_of(frame)
+    return min(1 + len(request.body.kinds) + len(frame) // _DATA_BYTES, work_of(frame))
 
 
 class Handshake(NamedTuple):

@@ -107,9 +107,18 @@ def request_bytes_are_counted(connection: Connection) -> None:
     """The limits on a client's memory rest on this count."""
     queue = connection.requests
     size_bytes = sum(map(len, queue.waiting)) + sum([len(write.frame) for write in queue.forwarded])
+    size_bytes += sum([len(frame) for write in queue.forwarded for frame in write.passed.frames])
     if queue.next is not None:
         size_bytes += len(queue.next.frame)
     check(queue.size_bytes == size_bytes, "the bytes of unanswered requests are miscounted")
+
+
+def passed_reads_are_counted(connection: Connection) -> None:
+    """Otherwise they would not be answered before their write, or would not be bounded."""
+    queue = connection.requests
+    count = sum([len(write.passed.frames) for write in queue.forwarded])
+    owed_bytes = sum([write.passed.response_bytes for write in queue.forwarded])
+    check((queue.passed_count, queue.owed_bytes) == (count, owed_bytes), "passed reads are miscounted")
 
 
 def full_connection_has_requests(connection: Connection) -> None:
@@ -129,5 +138,6 @@ LAWS_OF_A_CONNECTION: Final = (
     forwarded_writes_have_consecutive_numbers,
     only_numbered_writes_are_sent,
     request_bytes_are_counted,
+    passed_reads_are_counted,
     full_connection_has_requests,
 )

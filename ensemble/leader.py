@@ -20,7 +20,16 @@ from typing import Any, Final, NamedTuple, Protocol
 
 import attrs
 
-from quorate.ensemble.forward import MAX_ITEMS, Forward, Handshake, NotTaken, OnResult, Taken, Touch
+from quorate.ensemble.forward import (
+    MAX_ITEMS,
+    Forward,
+    Handshake,
+    NotTaken,
+    OnResult,
+    Taken,
+    Touch,
+    decoded_work_of,
+)
 from quorate.ensemble.intake import Intake, Queued
 from quorate.ensemble.live_sessions import LiveSessions
 from quorate.ensemble.overlay import Overlay
@@ -94,10 +103,11 @@ class LeaderHost(Protocol):
     def note(self, text: str) -> None: ...
 
 
-class _Job(NamedTuple):
+@attrs.define
+class _Job:
     steps: Steps[None]
     work: int = 1
-    """Its last step costs as much as so many short writes."""
+    """Its last step costs as much as so many short writes. A write corrects this once it is decoded."""
 
 
 class _Appended(NamedTuple):
@@ -374,6 +384,8 @@ class Leader:
         pending = self._pending_client_write(session_id, queued.writes.identities)
         try:
             request = yield from _decode(queued)
+            assert self._job is not None
+            self._job.work = decoded_work_of(request, queued.frame)
             changes = yield from _validate(request, pending)
             if len(queued.frame) > JUTE_MAXBUFFER:
                 yield from self._require_readable_by_all(changes, pending)

@@ -366,6 +366,9 @@ class Member(StateMachine):
         serving = self.connections.serving
         transaction = entry.transaction
         yield from serving.pause()
+        reader = self.connections.owed_reads(entry)
+        if reader is not None:
+            yield from serving.answer_passed_reads(reader)
         steps = self.state.apply(transaction, self.connections.notify)
         was_long = False
         while True:

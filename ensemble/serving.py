@@ -6,6 +6,7 @@ turn is under way, and no transaction is applied during it. So each request sees
 A turn ends early if the connection's next request must wait. Whatever ends that wait calls `wake`.
 """
 
+import math
 from collections import deque
 from collections.abc import Callable
 from typing import Final, Protocol
@@ -17,17 +18,24 @@ from quorate.ensemble.leases import is_confirmed, may_read, may_send
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.logins import Output
 from quorate.ensemble.reads import Reads, is_lease_probe
+from quorate.ensemble.reads.passing import passable_reads
+from quorate.ensemble.reads.short import is_short_read
 from quorate.ensemble.turns import Share, Turns
 from quorate.metadata.errors import FatalError, RemoteProtocolError
-from quorate.metadata.steps import Steps
+from quorate.metadata.steps import Steps, finish
 from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.messages import THROUGH_LOG, InvalidRequest, Request
 
 _TURN_REQUESTS: Final = 32
 """A connection's turn has at most so many short requests. One step of a long request takes about as long."""
+_SHORT_READS_PER_REQUEST: Final = 4
+"""So many reads by `reads/short.py` take as long as one other short request."""
 _FORGOTTEN_AT_ONCE: Final = 32
 """One step removes the watches of at most so many connections."""
 _INVALID_INPUT: Final = "a connection was closed after invalid input"
+_OWED_TOO_MUCH: Final = (
+    "a connection was closed, because the responses between its writes exceed the limit in bytes"
+)
 _UNEXPECTED_ERROR: Final = "a connection was closed after an unexpected error"
 
 
@@ -135,7 +143,7 @@ class Serving:
         connection = self._ready.pop()
         if connection is not None:
             self.share.on_turn_begun()
-            self._turn = self._serve_or_close(connection)
+            self._turn = self._closing_at_bug(connection, self._serve(connection))
 
     def _finish_turn(self) -> Steps[None]:
         while self._turn is not None:
@@ -152,10 +160,10 @@ class Serving:
 
     # ---- one turn ------------------------------------------------------------------------------------
 
-    def _serve_or_close(self, connection: Connection) -> Steps[None]:
+    def _closing_at_bug(self, connection: Connection, steps: Steps[None]) -> Steps[None]:
         """No request changes the tree here, so a bug in serving one costs only its connection."""
         try:
-            yield from self._serve(connection)
+            yield from steps
         except FatalError:
             raise
         except Exception as error:  # noqa: BLE001  it is logged with its stack
@@ -170,27 +178,115 @@ class Serving:
         first_step = self.share.steps
         room = _TURN_REQUESTS
         while room > 0:
-            if queue.next is None and queue.waiting:
-                yield from self._decode_next(connection)
-            decoded = queue.next
-            if decoded is None:
-                return  # The queue is empty. Closing a connection empties it too.
-            request = decoded.request
-            if isinstance(request, Request) and self._goes_to_leader(connection, request):
-                if self._must_hold_write(connection):
-                    return
-                room -= queue.forward_next(request, decoded.frame, self._now_ms()).work
-                self._forwarder.add_write(connection)
-            else:
-                if self._must_hold_read(connection, decoded):
-                    return
-                room -= 1
-                yield from self._answer(connection, decoded)
+            work = 0
+            if queue.next is None and queue.waiting and is_short_read(queue.waiting[0]):
+                if queue.forwarded:
+                    work = self._pass_reads(connection)
+                    if not work:
+                        return  # The reads wait for the writes before them.
+                else:
+                    work = self._answer_short_reads(connection, room)
+            if not work:
+                work = yield from self._serve_next(connection)
+            if not work:
+                return
+            room -= work
             was_long = connection.outbox.is_large or self.share.steps != first_step
             connection.had_long_turn = was_long or room <= 0
             if was_long:
                 break
         self.wake(connection)
+
+    def _serve_next(self, connection: Connection) -> Steps[int]:
+        """Forwards or answers one request of any kind. Returns its work, or 0 if it must wait or there is none."""
+        queue = connection.requests
+        if queue.next is None and queue.waiting:
+            yield from self._decode_next(connection)
+        decoded = queue.next
+        if decoded is None:
+            return 0  # The queue is empty. Closing a connection empties it too.
+        request = decoded.request
+        if isinstance(request, Request) and self._goes_to_leader(connection, request):
+            if self._must_hold_write(connection):
+                return 0
+            write = queue.forward_next(request, decoded.frame, self._now_ms())
+            self._forwarder.add_write(connection)
+            return write.work
+        if self._must_hold_read(connection, decoded):
+            return 0
+        yield from self._answer(connection, decoded)
+        return 1
+
+    def _answer_short_reads(self, connection: Connection, room: int) -> int:
+        """Answers the short reads at the head of the queue. Returns their work, or 0 if `_serve_next` must decide."""
+        if connection.is_gone or not self._reads.logins.admits(connection):
+            return 0
+        if not self._may_answer(connection, connection.lease.heard_ms):
+            return 0
+        queue = connection.requests
+        respond = self._reads.short.respond
+        count = 0
+        answered = b""
+        while count < room * _SHORT_READS_PER_REQUEST:
+            response = respond(connection, queue.waiting[0])
+            if response is None:
+                break
+            answered = queue.waiting[0]
+            queue.remove_first_waiting()
+            self._owner.send(connection, response)
+            count += 1
+            if connection.outbox.is_large or not queue.waiting or not is_short_read(queue.waiting[0]):
+                break
+        if count:
+            self._owner.on_answered(connection, answered)
+        return math.ceil(count / _SHORT_READS_PER_REQUEST)
+
+    def _pass_reads(self, connection: Connection) -> int:
+        """Forwards the write that follows the short reads at the head of the queue. Returns its work, or 0."""
+        if self._must_hold_write(connection):
+            return 0
+        queue = connection.requests
+        reads = passable_reads(queue, self._reads.short, self._limits)
+        if not reads.frames:
+            return 0
+        try:
+            request = finish(messages.read_request(queue.waiting[len(reads.frames)]))
+        except (InvalidRequest, RemoteProtocolError):
+            return 0  # It is answered in its turn.
+        if not self._goes_to_leader(connection, request):
+            return 0
+        write = queue.forward_past(reads, request, self._now_ms())
+        self._forwarder.add_write(connection)
+        return write.work + len(reads.frames) // _SHORT_READS_PER_REQUEST
+
+    def answer_passed_reads(self, connection: Connection) -> Steps[None]:
+        """Answers the reads that the connection's oldest write has passed. The caller has called `pause`.
+
+        Safety rule: this comes before that write is applied. Otherwise a read would see a later write of its session.
+        """
+        return self._closing_at_bug(connection, self._answer_passed_reads(connection))
+
+    def _answer_passed_reads(self, connection: Connection) -> Steps[None]:
+        limits = self._limits
+        frames = connection.requests.forwarded[0].passed.frames
+        for frame in frames:
+            if connection.is_gone:
+                break
+            if connection.outbox.size_bytes > limits.client_queue_bytes + limits.response_bytes:
+                self._owner.warn(_OWED_TOO_MUCH, connection, limit=limits.client_queue_bytes)
+                self._owner.close(connection)
+                return
+            response = self._reads.short.respond(connection, frame)
+            if response is None:
+                yield from self._reads.answer(connection, finish(messages.read_request(frame)))
+            else:
+                self._owner.send(connection, response)
+            if response is None or connection.outbox.is_large:
+                yield
+            if connection.is_closed:
+                return
+        connection.requests.remove_passed_reads()
+        self._owner.on_answered(connection, frames[-1])
 
     def _decode_next(self, connection: Connection) -> Steps[None]:
         arrived_by_ms = connection.lease.heard_ms
@@ -237,9 +333,11 @@ class Serving:
             return False  # The request is dropped, and the writes behind it go on.
         if is_lease_probe(decoded.request) and not is_confirmed(connection, decoded.arrived_by_ms):
             return True
-        if connection.is_congested:
-            return True
-        if not may_read(connection, decoded.arrived_by_ms):
-            return True
+        return not self._may_answer(connection, decoded.arrived_by_ms)
+
+    def _may_answer(self, connection: Connection, arrived_by_ms: int) -> bool:
+        """Tells whether the tree is recent enough for a read, and its response could leave."""
+        if connection.is_congested or not may_read(connection, arrived_by_ms):
+            return False
         # Without a lease the response would wait in the outbox, and grow stale.
-        return not may_send(connection, self._now_ms())
+        return may_send(connection, self._now_ms())

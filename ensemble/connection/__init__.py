@@ -3,7 +3,8 @@
     socket ─▶ waiting ─▶ next ─┬─ a write ─▶ forwarded ── its record is applied ─┐
                                └─ a read, once `forwarded` is empty ─────────────┴─▶ outbox ── lease ─▶ socket
 
-Requests leave `waiting` in order. So a read sees the client's earlier writes, and none of its later ones.
+Requests leave `waiting` in order. So a read sees the client's earlier writes, and none of its later ones. A write may
+take the short reads before it along to `forwarded`; they are answered just before its record is applied.
 
 Each part of a connection has one owner, and every other module only reads it:
 

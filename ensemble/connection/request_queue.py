@@ -1,15 +1,15 @@
 """The unanswered requests of one connection, in the order in which the client has sent them (pure).
 
 From the oldest to the newest, they are in `forwarded`, in `next` and in `waiting`. Each is in exactly one of these
-until it is answered.
+until it is answered. A forwarded write carries the reads that it has passed (`reads/passing.py`).
 """
 
 from collections import deque
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import attrs
 
-from quorate.ensemble.forward import work_of
+from quorate.ensemble.forward import decoded_work_of
 from quorate.metadata.zookeeper.messages import InvalidRequest, Multi, Request
 
 
@@ -25,6 +25,17 @@ class Decoded(NamedTuple):
     """
 
 
+class PassedReads(NamedTuple):
+    """The reads between a write and the one before it."""
+
+    frames: tuple[bytes, ...]
+    response_bytes: int
+    """Their responses were expected to have this size."""
+
+
+NO_READS: Final = PassedReads((), 0)
+
+
 class Forwarded(NamedTuple):
     """A write that waits for its record."""
 
@@ -35,6 +46,8 @@ class Forwarded(NamedTuple):
     since_ms: int
     work: int
     """It costs as much as so many short writes."""
+    passed: PassedReads = NO_READS
+    """They must be answered just before its record is applied."""
 
 
 @attrs.define
@@ -48,11 +61,16 @@ class RequestQueue:
     last_number: int = 0
     size_bytes: int = 0
     """It counts the frames of all three places."""
+    passed_count: int = 0
+    owed_bytes: int = 0
+    """These two sum up the passed reads of `forwarded`."""
+    largest_write_bytes: int = 0
+    """No write in `forwarded` is larger."""
 
     @property
     def count(self) -> int:
         decoded = 0 if self.next is None else 1
-        return len(self.waiting) + decoded + len(self.forwarded)
+        return len(self.waiting) + decoded + len(self.forwarded) + self.passed_count
 
     @property
     def needs_turn(self) -> bool:
@@ -69,14 +87,40 @@ class RequestQueue:
 
     def forward_next(self, request: Request, frame: bytes, now_ms: int) -> Forwarded:
         """Moves the write in `next` to `forwarded`, and gives it its number."""
+        self.next = None
+        return self._forward(request, frame, now_ms, NO_READS)
+
+    def forward_past(self, reads: PassedReads, request: Request, now_ms: int) -> Forwarded:
+        """Moves the first waiting requests to `forwarded`: these reads, and the write that follows them."""
+        for _ in reads.frames:
+            self.waiting.popleft()
+        self.passed_count += len(reads.frames)
+        self.owed_bytes += reads.response_bytes
+        return self._forward(request, self.waiting.popleft(), now_ms, reads)
+
+    def _forward(self, request: Request, frame: bytes, now_ms: int, passed: PassedReads) -> Forwarded:
+        work = decoded_work_of(request, frame)
         if isinstance(request.body, Multi):
             # Decoded ops take many times the memory of the frame, and the response needs only their kinds.
             request = attrs.evolve(request, body=Multi([], request.body.kinds))
-        self.next = None
+        if not self.forwarded or len(frame) > self.largest_write_bytes:
+            self.largest_write_bytes = len(frame)
         self.last_number += 1
-        write = Forwarded(self.last_number, request, frame, now_ms, work_of(frame))
+        write = Forwarded(self.last_number, request, frame, now_ms, work, passed)
         self.forwarded.append(write)
         return write
+
+    def remove_first_waiting(self) -> None:
+        """Forgets the first waiting request, which the member has answered without decoding it."""
+        self.size_bytes -= len(self.waiting.popleft())
+
+    def remove_passed_reads(self) -> None:
+        """Forgets the reads that the oldest forwarded write has passed, which are answered."""
+        write = self.forwarded[0]
+        self.forwarded[0] = write._replace(passed=NO_READS)
+        self.passed_count -= len(write.passed.frames)
+        self.owed_bytes -= write.passed.response_bytes
+        self.size_bytes -= sum(map(len, write.passed.frames))
 
     def remove_next(self) -> None:
         """Forgets the request in `next`, which the member has answered by itself."""
@@ -93,3 +137,5 @@ class RequestQueue:
         self.next = None
         self.forwarded.clear()
         self.size_bytes = 0
+        self.passed_count = 0
+        self.owed_bytes = 0

@@ -13,7 +13,7 @@ from quorate.metadata.zookeeper.znodes import ErrorCode, Stat, ZooKeeperError
 
 _INT: Final = struct.Struct("!i")
 _LONG: Final = struct.Struct("!q")
-_STAT: Final = struct.Struct("!qqqqiiiqiiq")
+STAT: Final = struct.Struct("!qqqqiiiqiiq")
 _NULL: Final = _INT.pack(-1)
 _OPEN_ACL: Final = _INT.pack(1) + _INT.pack(31) + _INT.pack(5) + b"world" + _INT.pack(6) + b"anyone"
 
@@ -94,7 +94,7 @@ class Reader:
         return tuple(Acl(self.i32(), self.text(), self.text()) for _ in range(count))
 
     def stat(self) -> Stat:
-        return Stat(*_STAT.unpack_from(self._data, self._take(_STAT.size)))
+        return Stat(*STAT.unpack_from(self._data, self._take(STAT.size)))
 
     def count(self) -> int:
         """The length of the list that follows."""
@@ -174,7 +174,7 @@ class Writer:
         return self
 
     def stat(self, s: Stat) -> "Writer":
-        self._parts += _STAT.pack(
+        self._parts += STAT.pack(
             s.czxid,
             s.mzxid,
             s.ctime,

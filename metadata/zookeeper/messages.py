@@ -98,7 +98,7 @@ _PING: Final = Writer().i32(PING_XID).i32(Kind.PING).done()
 _STEP_BYTES: Final = 8 * 1024
 """Of a multi that is decoded, and of a response that is encoded."""
 _SHORT_BYTES: Final = 1024
-_WITH_LISTS: Final = frozenset({Kind.MULTI, Kind.MULTI_READ, Kind.SET_WATCHES, Kind.SET_WATCHES_2})
+_WITH_LISTS: Final = frozenset({Kind.MULTI_READ, Kind.SET_WATCHES, Kind.SET_WATCHES_2})
 
 
 @attrs.frozen
@@ -212,16 +212,23 @@ def read_request(data: bytes) -> Steps[Request]:
     kind = _KINDS.get(number)
     if kind is None:
         raise InvalidRequest(xid, ErrorCode.UNIMPLEMENTED, f"requests of type {number} are not supported")
-    if len(data) > _SHORT_BYTES and kind in _WITH_LISTS:
-        yield  # many requests that are each just below a step must not share one
+    # Many requests that are each just below a step must not share one. A valid multi is weighed by its ops instead.
+    is_long = len(data) > _SHORT_BYTES
+    if is_long and kind in _WITH_LISTS:
+        yield
     try:
         return Request(xid, kind, (yield from _body(kind, reader)))
     except RemoteProtocolError as e:
         if kind in LOGINS:
             raise
-        raise InvalidRequest(xid, ErrorCode.MARSHALLING_ERROR, f"{kind.name}: {e}") from None
+        code = ErrorCode.MARSHALLING_ERROR
+        why = str(e)
     except ZooKeeperError as e:
-        raise InvalidRequest(xid, e.code, f"{kind.name}: {e}") from None
+        code = e.code
+        why = str(e)
+    if is_long and kind is Kind.MULTI:
+        yield
+    raise InvalidRequest(xid, code, f"{kind.name}: {why}")
 
 
 def _body(kind: Kind, reader: RequestReader) -> Steps[Body]:
@@ -466,6 +473,16 @@ def write_children(xid: int, zxid: int, kind: Kind, parent: Node, max_bytes: int
     if kind is Kind.GET_CHILDREN_2:
         response.writer.stat(parent.stat())
     return response.pieces()
+
+
+def write_listing(xid: int, zxid: int, kind: Kind, parent: Node, listing: bytes, max_bytes: int) -> bytes:
+    """Returns what `write_children` would, from the encoded count and names. Raises ResponseTooLarge."""
+    writer = _header(xid, zxid).raw(listing)
+    if kind is Kind.GET_CHILDREN_2:
+        writer.stat(parent.stat())
+    if len(writer) > max_bytes:
+        raise ResponseTooLarge
+    return framed(writer)
 
 
 def write_paths(xid: int, zxid: int, paths: Collection[str], max_bytes: int) -> Steps[list[bytes]]:

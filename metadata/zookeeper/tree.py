@@ -52,8 +52,12 @@ class Node:
         """Names, oldest first; None while there are none."""
 
     def stat(self) -> Stat:
+        return Stat(*self.stat_numbers())
+
+    def stat_numbers(self) -> tuple[int, int, int, int, int, int, int, int, int, int, int]:
+        """Returns the fields of its `Stat`, in their order."""
         count = 0 if self.children is None else len(self.children)
-        return Stat(
+        return (
             self.czxid,
             self.mzxid,
             self.ctime,

@@ -181,9 +181,11 @@ def test_long_reads_of_one_connection_delay_a_write_by_one_or_two_of_them() -> N
 
 def test_turn_serves_and_forwards_only_so_many_requests() -> None:
     rig = Rig(turn_requests=32, forward_requests=5)
-    rig.client.send(*[kazoo.Exists("/", None)] * 100)
-    assert len(rig.client.replies()) == 32
-    rig.host.run()
+    for read, count in ((kazoo.GetACL("/"), 32), (kazoo.Exists("/", None), 4 * 32)):
+        rig.client.replies()
+        rig.client.send(*[read] * 200)
+        assert len(rig.client.replies()) == count
+        rig.host.run()
 
     rig.client.send(*map(create, PATHS[:20]))
     assert rig.client.connection.delivery.sent_number == 1 + 5

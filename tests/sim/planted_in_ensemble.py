@@ -188,7 +188,30 @@ def resent_write_repeated():
 
 @planted("a read overtakes the earlier writes of its own connection", within=5, worlds=options.draw_ensemble)
 def read_overtakes_write():
-    with patch.object(Serving, "_must_hold_read", lambda self, connection, decoded: False):
+    with (
+        patch.object(Serving, "_must_hold_read", lambda self, connection, decoded: False),
+        patch.object(serving, "is_short_read", lambda frame: False),
+    ):
+        yield
+
+
+@planted(
+    "a read that a write has passed is answered after that write is applied", within=5, worlds=busy_ensembles
+)
+def read_sees_later_write():
+    honest_reads = Connections.owed_reads
+    honest_answer = Connections.on_applied
+
+    def on_applied(self, entry, results):
+        reader = honest_reads(self, entry)
+        if reader is not None:
+            yield from self.serving.answer_passed_reads(reader)
+        yield from honest_answer(self, entry, results)
+
+    with (
+        patch.object(Connections, "owed_reads", lambda self, entry: None),
+        patch.object(Connections, "on_applied", on_applied),
+    ):
         yield
 
 

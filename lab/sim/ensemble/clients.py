@@ -38,6 +38,7 @@ class _Pending(NamedTuple):
     xid: int
     op: Op
     number: int
+    """The connection had sent so many writes, this one included."""
     seen_zxid: int
     """The highest that any client had seen when it was sent."""
     sent_ms: int
@@ -263,6 +264,8 @@ class Client:
 
     def _on_response(self, pipe: Pipe, pending: _Pending, zxid: int, error: ErrorCode, body: Reader) -> None:
         laws, op = self._laws, pending.op
+        if op.kind not in THROUGH_LOG:
+            laws.on_read(self._name, pipe.connection.attachment, pending.number, zxid)
         check(zxid >= self._last_zxid, f"{self._name} sees zxid {zxid:#x} after {self._last_zxid:#x}")
         if op.kind is Kind.SYNC:
             check(zxid >= pending.seen_zxid, f"{self._name} reads stale data after a sync")

@@ -54,6 +54,8 @@ class EnsembleLaws:
         self.on_apply: Callable[[str, int], None] = lambda name, zxid: None
         self._sessions: Final = {0: _sessions_of(self.reference)}
         self._changed_at: Final[dict[tuple[WatchKind, str], list[int]]] = defaultdict(list)
+        self._write_zxids: Final[dict[int, list[int]]] = defaultdict(list)
+        """The records of each attachment's writes."""
         self._marks = marks
 
     def on_entry(self, name: str, entry: Entry) -> None:
@@ -68,6 +70,7 @@ class EnsembleLaws:
             return
         if entry.number:
             self._check_write(entry)
+            self._write_zxids[entry.origin].append(transaction.zxid)
         elif not entry.origin:
             self._check_own_record(entry)
         self._note_changes(entry)
@@ -83,6 +86,12 @@ class EnsembleLaws:
         zxid = state.last_zxid
         is_equal = self.views.get(zxid) == view_of(state) and self._sessions[zxid] == _sessions_of(state)
         check(is_equal, f"{name} has another tree or other sessions at zxid {zxid:#x} than the log gives")
+
+    def on_read(self, name: str, attachment: int, writes_before: int, zxid: int) -> None:
+        """The order of a session: a read sees all earlier writes of its connection, and none of its later ones."""
+        writes_seen = bisect_right(self._write_zxids[attachment], zxid)
+        check(writes_seen >= writes_before, f"a read of {name} misses an earlier write of its session")
+        check(writes_seen <= writes_before, f"a read of {name} sees a later write of its session")
 
     def has_changed(self, kind: WatchKind, path: str, after: int, up_to: int) -> bool:
         """Whether a record between these zxids fires such a watch."""

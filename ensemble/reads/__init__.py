@@ -1,6 +1,9 @@
 """The requests that a member answers from its own state: reads and watches, and through `logins.py` logins (pure).
 
 A request has the tree to itself from its first step to its last: `serving.py` sees to that.
+
+`Reads` can answer every such request. `short.py` answers the common ones faster, `listings.py` keeps encoded lists of
+children, and `passing.py` lets a write go to the leader before the reads that precede it are answered.
 """
 
 import random
@@ -8,6 +11,8 @@ from typing import Final
 
 from quorate.ensemble.connection import Connection
 from quorate.ensemble.logins import Logins, Output
+from quorate.ensemble.reads.listings import Listings
+from quorate.ensemble.reads.short import ShortReads
 from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.steps import STEP_ZNODES, Steps, is_step_end
 from quorate.metadata.zookeeper import lease_probe, messages
@@ -49,6 +54,8 @@ class Reads:
         self._state = state
         self._limits = settings.limits
         self._output = output
+        self._listings: Final = Listings()
+        self.short: Final = ShortReads(state, settings.limits, self._listings)
 
     def answer(self, connection: Connection, request: Request | InvalidRequest) -> Steps[None]:
         """Answers a request that is not forwarded to the leader. One whose client is gone is dropped."""
@@ -147,9 +154,12 @@ class Reads:
                 raise ZooKeeperError(ErrorCode.NO_NODE, read.path)
             return [messages.write_stat(xid, state.last_zxid, stat)]
         parent = state.readable(read.path, identities)
-        pieces = yield from messages.write_children(
-            xid, state.last_zxid, kind, parent, self._limits.response_bytes
-        )
+        limit = self._limits.response_bytes
+        listing = yield from self._listings.encode(read.path, parent)
+        if listing is None:
+            pieces = yield from messages.write_children(xid, state.last_zxid, kind, parent, limit)
+        else:
+            pieces = [messages.write_listing(xid, state.last_zxid, kind, parent, listing, limit)]
         if read.watch and not connection.is_closed:  # It can be closed between two steps of a long list.
             state.watches.add(WatchKind.CHILDREN, read.path, connection)
         return pieces

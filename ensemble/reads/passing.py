@@ -1,0 +1,51 @@
+"""Decides which reads a write may pass on its way to the leader (pure).
+
+A session's requests take effect in order. That binds when a write is *applied*, not when it is sent. So a write need
+not wait for the reads before it, as long as its member answers them just before it applies that write:
+
+    requests    W1  R1  R2  W2  R3  W3
+    sent        W1          W2      W3       at once, and so in one commit
+    applied     W1  R1  R2  W2  R3  W3
+
+Otherwise each read between two writes would cost a commit. A passed read is recent without a lease, because the tree
+then has every record before a write that was sent after it.
+
+Such a read cannot wait for a client that takes no responses, since the log must go on. So the responses that a
+connection is owed in this way have a bound. Beyond it, the write waits for its reads.
+"""
+
+from typing import Final
+
+from quorate.ensemble.connection.request_queue import NO_READS, PassedReads, RequestQueue
+from quorate.ensemble.limits import MESSAGE_OVERHEAD, ServerLimits
+from quorate.ensemble.reads.short import ShortReads, is_short_read
+
+MAX_READS: Final = 64
+_MAX_BYTES: Final = 256 * 1024
+"""One write passes at most so many reads, with so many bytes of responses. They delay the member's log."""
+_MAX_WRITE_BYTES: Final = 4096
+"""A write that turns out to be invalid passes nothing, and is decoded again in each turn until it is the next."""
+_QUEUE_SHARE: Final = 4
+"""All passed reads of a connection may fill a quarter of its queue of responses."""
+
+
+def passable_reads(queue: RequestQueue, short_reads: ShortReads, limits: ServerLimits) -> PassedReads:
+    """Returns the short reads at the head of `waiting`, if a short request follows them, and may pass if it writes."""
+    frames: list[bytes] = []
+    for frame in queue.waiting:
+        if not is_short_read(frame):
+            break
+        if len(frames) == MAX_READS:
+            return NO_READS
+        frames.append(frame)
+    else:
+        return NO_READS
+    if len(frame) > _MAX_WRITE_BYTES:
+        return NO_READS
+    # An earlier write of this connection may make a znode as large as its own request.
+    extra_bytes = MESSAGE_OVERHEAD + queue.largest_write_bytes
+    response_bytes = sum(map(short_reads.expected_bytes, frames)) + extra_bytes * len(frames)
+    room_bytes = limits.client_queue_bytes // _QUEUE_SHARE - queue.owed_bytes
+    if response_bytes > min(_MAX_BYTES, room_bytes):
+        return NO_READS
+    return PassedReads(tuple(frames), response_bytes)
