@@ -146,7 +146,7 @@ def test_client_is_heard_while_a_long_request_arrives() -> None:
 def test_ping_waits_for_no_slice_of_a_backlog() -> None:
     rig = MemoryRig(turn_requests=32)
     reader = rig.connect()
-    reader.send(*[kazoo.Exists("/", None)] * 100)
+    reader.send(*[kazoo.GetACL("/")] * 100)
     rig.client.send(PING)
 
     assert ([one.xid for one in rig.client.replies()], len(reader.replies())) == ([PING_XID], 32)

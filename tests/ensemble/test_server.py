@@ -12,6 +12,7 @@ from kazoo.protocol import serialization as kazoo
 
 from quorate.ensemble.main import running_server
 from quorate.ensemble.reads import Reads
+from quorate.ensemble.reads.short import ShortReads
 from quorate.ensemble.snapshot import SnapshotEncoder
 from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.zookeeper.messages import PING_XID, WATCH_XID
@@ -291,11 +292,17 @@ async def test_snapshot_that_cannot_be_written_is_tried_again(rig: ServerRig, mo
     assert rig.member.state.tree.before_change is None
 
 
-async def test_bug_in_a_read_closes_only_its_connection(rig: ServerRig, monkeypatch) -> None:
+@pytest.mark.parametrize(
+    "requests",
+    [[kazoo.GetACL("/a")], [kazoo.Exists("/a", None)], [kazoo.Exists("/a", None), create("/c")]],
+    ids=["any read", "a short read", "a passed read"],
+)
+async def test_bug_in_a_read_closes_only_its_connection(rig: ServerRig, monkeypatch, requests) -> None:
     unlucky, other = await rig.connected(), await rig.connected()
     with monkeypatch.context() as patch:
         patch.setattr(Reads, "answer", lambda *_: 1 / 0)
-        await unlucky.pipeline([encoded(1, create("/a")), encoded(2, kazoo.Exists("/a", None))])
+        patch.setattr(ShortReads, "respond", lambda *_: 1 / 0)
+        await unlucky.pipeline([encoded(xid, one) for xid, one in enumerate([create("/a"), *requests], 1)])
         assert (await unlucky.response())[0] == 1
         assert await unlucky.receive() is None
 

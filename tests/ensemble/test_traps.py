@@ -108,14 +108,14 @@ def test_read_is_answered_before_its_watch_fires() -> None:
     """ClickHouse 28197: a client registers its watcher with the answer, and drops an event that comes earlier."""
     rig = MemoryRig()
     writer = rig.connect()
-    writer.write_all([create("/a"), *(create(f"/a/{index:0200}") for index in range(1000))])
+    writer.write_all([create("/a"), *(create(f"/a/{index}") for index in range(7000))])
     writer.send(create("/a/new"))
     rig.client.send(kazoo.GetChildren("/a", True))  # its answer takes several turns
     assert rig.client.replies() == []
 
     replies = rig.client.ask()
     assert [one.xid for one in replies] == [1, WATCH_XID]
-    assert len(replies[0].read().texts()) == 1000
+    assert len(replies[0].read().texts()) == 7000
 
 
 def test_event_overtakes_no_earlier_answer() -> None:
@@ -199,9 +199,9 @@ BUGS = {
         "node.exists = False",
     ),
     test_read_waits_only_in_its_own_queue: (
-        Serving._must_hold_read,
-        "if connection.requests.forwarded:",
-        "if any(other.requests.forwarded for other in self._owner.all()):",
+        Serving._may_answer,
+        "if connection.is_congested",
+        "if any(other.requests.forwarded for other in self._owner.all())",
     ),
     test_read_is_answered_before_its_watch_fires: (
         Serving._finish_turn,

@@ -283,6 +283,7 @@ CLASSES: Final = (
             "writes_have_gaps",
             "resent_write_repeated",
             "read_overtakes_write",
+            "read_sees_later_write",
             "sync_answered_locally",
             "answer_before_events",
         ),
