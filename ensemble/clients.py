@@ -2,7 +2,7 @@
 
 Each connection has one task, which takes these steps:
 
-    1. TLS, on the secure port
+    1. TLS, on the secure port; with client.portUnification also on the plain one, if the client begins with it
     2. the first message: a four letter word is answered here, and a connect request goes to the member
     3. every later frame goes to the member, until the connection has so many requests that it must wait
 
@@ -18,11 +18,12 @@ from typing import Final, NamedTuple
 
 import trio
 
-from quorate.ensemble import four_letter_words
 from quorate.ensemble.agreement import Rivals
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.connection import Connection
-from quorate.ensemble.four_letter_words import Mode, NotServing, Status
+from quorate.ensemble.inspection import admin_commands, four_letter_words
+from quorate.ensemble.inspection.directory_sizes import DirectorySizes
+from quorate.ensemble.inspection.status import Mode, NotServing, Status
 from quorate.ensemble.leases import LINGER_MS
 from quorate.ensemble.member import Member
 from quorate.ensemble.sockets import BufferBudget, ClientSocket
@@ -49,6 +50,9 @@ _CONNECT_BYTES: Final = 1024
 """The size limit of that message, which usually has 45 bytes."""
 _PREFIX_BYTES: Final = 4
 """A connection begins with the length of its first message, or with a four letter word in the length's place."""
+_TRACE_MASK_BYTES: Final = 8
+_TLS_HANDSHAKE: Final = b"\x16"
+"""The first byte of TLS. No word begins with it, and no connect request is that long."""
 _ACCEPTED_AT_ONCE: Final = 64
 """After accepting this many waiting connections, the task lets the others run."""
 _BUFFERS_FULL: Final = (
@@ -93,6 +97,8 @@ class ClientPorts:
         """The sockets that have not sent their first message, the oldest first. The dictionary is an ordered set."""
         self._by_host: Counter[str] = Counter()
         """The number of `_sockets` from each client address."""
+        self._directory_sizes = DirectorySizes(config.data_dir or config.directory, config.directory)
+        self._trace_mask = four_letter_words.DEFAULT_TRACE_MASK
         self._max_per_host = config.max_connections_per_host
         self._max_connections = max(1, connection_budget().connections - reserved)
         if config.max_connections > 0:
@@ -223,6 +229,10 @@ class ClientPorts:
         """Takes steps 1 and 2. Returns the member that has got the connect request, or None to close the connection."""
         message = None
         with trio.move_on_after(_CONNECT_S):
+            if tls is None and self._config.unifies_client_port:
+                first_byte = await socket.peek()
+                if first_byte == _TLS_HANDSHAKE:
+                    tls = self._config.client_tls
             if tls is not None:
                 stream = TlsStream(socket.stream, tls(), server_side=True)
                 socket.use(stream)
@@ -237,14 +247,14 @@ class ClientPorts:
     async def _first_message(self, socket: ClientSocket) -> bytes | None:
         """Returns the connect request. It returns None after a disconnect, or after answering a four letter word."""
         frames = socket.frames
-        while frames.size < _PREFIX_BYTES:
-            is_open = await _receive(socket)
-            if not is_open:
-                return None
+        is_open = await _receive_at_least(socket, _PREFIX_BYTES)
+        if not is_open:
+            return None
         data = frames.rest()  # this empties the buffer
         prefix = data[:_PREFIX_BYTES]
         if prefix in four_letter_words.WORDS:
-            socket.send(self._answer_word(prefix.decode()).encode())
+            frames.feed(data[_PREFIX_BYTES:])
+            await self._answer_word(socket, prefix.decode())
             return None
         if int.from_bytes(prefix, "big") > _CONNECT_BYTES:
             raise RemoteProtocolError(f"{prefix!r} begins neither a connect request nor a four letter word")
@@ -257,9 +267,25 @@ class ClientPorts:
             if not is_open:
                 return None
 
-    def _answer_word(self, word: str) -> str:
-        environment = {"host.name": platform.node(), "python.version": platform.python_version()}
-        return four_letter_words.response_to(word, self._config.whitelist, environment, self._status())
+    async def _answer_word(self, socket: ClientSocket, word: str) -> None:
+        whitelist = self._config.whitelist
+        if word == "stmk" and word in whitelist:
+            is_open = await _receive_at_least(socket, _TRACE_MASK_BYTES)
+            if not is_open:
+                return
+            self._trace_mask = int.from_bytes(socket.frames.rest()[:_TRACE_MASK_BYTES], "big", signed=True)
+        if word == "dirs" and word in whitelist:
+            await self._directory_sizes.measure()
+        text = four_letter_words.response_to(
+            word, whitelist, _environment(), self._status(), self._trace_mask
+        )
+        socket.send(text.encode(errors="replace"))
+
+    async def run_admin_command(self, name: str) -> admin_commands.Fields:
+        """Returns the AdminServer's response. As in ZooKeeper, the whitelist does not apply to it."""
+        if admin_commands.shows_disk_usage(name):
+            await self._directory_sizes.measure()
+        return admin_commands.response_to(name, _environment(), self._status())
 
     def _status(self) -> Status | NotServing:
         if self._started is None:
@@ -273,6 +299,8 @@ class ClientPorts:
             member=self._started.member,
             mode=mode,
             connections=self._sockets.keys(),
+            is_secure=lambda connection: isinstance(self._sockets[connection].stream, TlsStream),
+            disk_usage=self._directory_sizes.last,
             flush_overdue_ms=node.flush_overdue_ms,
             configuration={**self._ports, **_configuration(config, mode)},
             quorum=node.quorum_status(),
@@ -283,6 +311,10 @@ class ClientPorts:
     def _closed_for_buffers(self, socket: ClientSocket) -> None:
         limit = self._config.settings.limits.buffer_bytes
         self._warnings.warn(_BUFFERS_FULL, client=socket.connection.address, limit=limit)
+
+
+def _environment() -> dict[str, str]:
+    return {"host.name": platform.node(), "python.version": platform.python_version()}
 
 
 def _mode(config: MemberConfig, node: RaftNode) -> Mode | None:
@@ -365,6 +397,15 @@ async def _handshake(stream: TlsStream) -> tuple[Identity, ...]:
     except ValueError as error:
         raise RemoteProtocolError(f"the subject of the certificate cannot be read: {error}") from None
     return () if name is None else (Identity("x509", name.text),)
+
+
+async def _receive_at_least(socket: ClientSocket, size_bytes: int) -> bool:
+    """Reads until the buffer has so many bytes. Returns False if the client disconnects before."""
+    while socket.frames.size < size_bytes:
+        is_open = await _receive(socket)
+        if not is_open:
+            return False
+    return True
 
 
 async def _receive(socket: ClientSocket) -> bool:

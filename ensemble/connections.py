@@ -117,6 +117,7 @@ class Connections:
             timeout_ms=connection.timeout_ms,
             last_zxid=request.last_zxid,
         )
+        connection.skips_acls = self._settings.skips_acls
         self._logins.grant_super(connection)
         self._by_ticket[connection.ticket] = connection
         self.leases.add(connection)
@@ -194,7 +195,7 @@ class Connections:
         limits = self._limits
         data = messages.write_event(event)
         for connection in watchers:
-            if connection.is_closed or not permits(acl, Permission.READ, connection.identities):
+            if connection.is_closed or not permits(acl, Permission.READ, connection.read_identities):
                 continue
             self._event_count += 1
             if self._event_count > limits.transaction_events:

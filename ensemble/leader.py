@@ -41,7 +41,7 @@ from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
 from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import MAX_STORED_BATCH_BYTES, RecordBatch
 from quorate.metadata.steps import Steps, is_step_end
-from quorate.metadata.zookeeper.acls import Identity, acl_bytes
+from quorate.metadata.zookeeper.acls import SUPER, Identity, acl_bytes
 from quorate.metadata.zookeeper.messages import InvalidRequest, Kind, Multi, Request, read_request
 from quorate.metadata.zookeeper.paths import CONFIG
 from quorate.metadata.zookeeper.pending_write import PendingWrite, Write
@@ -403,6 +403,8 @@ class Leader:
     def _pending_client_write(self, session_id: int, identities: tuple[Identity, ...]) -> PendingWrite:
         tree = self._state.tree
         is_full = tree.size_bytes > self._limits.tree_bytes or self._host.disk_low
+        if self._settings.skips_acls:
+            identities = (*identities, SUPER)
         return PendingWrite(
             tree, session_id, identities, self.overlay.nodes, is_full=is_full, schemes=self._settings.schemes
         )

@@ -3,7 +3,7 @@
 `running_member` starts them in this order:
 
     1. prepare and lock the directory      `storage` converts or refuses data that the member did not write
-    2. open the client and metrics ports   so that probes get an answer while the member waits
+    2. open the client and HTTP ports      so that probes get an answer while the member waits
     3. wait for the peers, if need be      `founding`: without a log, or while a successor has replaced the ensemble
     4. open the log                        it is formatted first, if it is new
     5. start the Raft node and the member
@@ -188,6 +188,7 @@ async def running_member(config: MemberConfig, *, files: Files | None = None) ->
                 await _refuse_duplicate(config, security)
                 address = await _serve_clients(stack, nursery, config, ports)
                 metrics_sources = await _bind(stack, config.metrics_address, "metricsProvider.httpPort")
+                await _serve_admin_commands(stack, nursery, config, ports)
                 if cluster_id:
                     await _yield_to_successor(stack, config, cluster_id, security, ports, metrics_sources)
                 else:
@@ -413,6 +414,23 @@ async def _serve_clients(
     configured = config.client_address or config.secure_client_address
     host = "" if configured is None else configured.host
     return Address(host, _bound_address(plain or secure).port)  # the configured port may be 0
+
+
+async def _serve_admin_commands(
+    stack: contextlib.AsyncExitStack, nursery: trio.Nursery, config: MemberConfig, ports: ClientPorts
+) -> None:
+    """Opens the AdminServer, if it is configured. Members on one host often share its port, so a failure only warns."""
+    if config.admin is None:
+        return
+    from quorate.ensemble.inspection.admin_server import AdminServer
+
+    try:
+        sources = await _bind(stack, config.admin.address, "admin.serverPort")
+    except CannotListen as error:
+        _log.warning("the AdminServer stays closed", why=" ".join(str(error).split()))
+        return
+    await nursery.start(AdminServer(config.admin.command_url, ports.run_admin_command).serve, sources)
+    _log.info("the AdminServer listens", address=str(_bound_address(sources)))
 
 
 def _bound_address(sources: Sequence[trio.SocketListener]) -> Address:

@@ -60,6 +60,8 @@ class MemberSettings:
     """The authentication schemes that a new ACL may name."""
     required_schemes: frozenset[str] = frozenset()
     """A client needs an identity of one of these schemes (enforce.auth.schemes). If the set is empty, it needs none."""
+    skips_acls: bool = False
+    """No ACL is checked for the reads of this member's clients, nor for any write while it leads (skipACL)."""
     limits: ServerLimits = attrs.Factory(ServerLimits)
 
     @property

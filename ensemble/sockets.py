@@ -4,7 +4,7 @@ import contextlib
 import struct
 from collections import deque
 from collections.abc import Callable
-from socket import SO_LINGER, SOL_SOCKET
+from socket import MSG_PEEK, SO_LINGER, SOL_SOCKET
 from typing import Final
 
 import trio
@@ -114,6 +114,13 @@ class ClientSocket:
         """Reads and writes through this stream from now on. It is the TCP stream, or TLS over it."""
         self.stream = stream
         self.direct = DirectSocket(stream)
+
+    async def peek(self) -> bytes:
+        """Waits for the client's next byte, and leaves it in the socket. It is empty after a disconnect."""
+        try:
+            return await self._tcp.socket.recv(1, MSG_PEEK)
+        except OSError:
+            return b""
 
     @property
     def is_congested(self) -> bool:

@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import Final
 
-from quorate.ensemble import four_letter_words
 from quorate.ensemble.config.key_reader import KeyReader, NumberKey, read_named_file
 from quorate.ensemble.config.values import parse_host, parse_java_number, parse_super_digest, parse_words
+from quorate.ensemble.inspection import four_letter_words
 from quorate.ensemble.limits import MAX_REQUEST_BYTES, ServerLimits
 from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.ids import NodeId
@@ -16,6 +16,7 @@ from quorate.metadata.zookeeper.sessions import MAX_TIMEOUT_TICKS, MIN_TIMEOUT_T
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
 
 JAAS_FILE: Final = "java.security.auth.login.config"
+PORT_UNIFICATION: Final = "client.portUnification"
 LIMIT_KEYS: Final = {
     "quorate.tree.max.bytes": NumberKey("tree_bytes", lowest=1024),
     "quorate.watches.max.bytes": NumberKey("watch_bytes", lowest=1024),
@@ -77,6 +78,16 @@ def _read_address(keys: KeyReader, port_key: str) -> Address | None:
     return None
 
 
+def read_port_unification(keys: KeyReader) -> bool:
+    """Tells whether the plain client port takes TLS too. It cannot without a certificate."""
+    return keys.read_switch(PORT_UNIFICATION) and keys.is_given("ssl.keyStore.location")
+
+
+def check_port_unification(keys: KeyReader) -> None:
+    if keys.read_switch(PORT_UNIFICATION) and not read_port_unification(keys):
+        keys.refuse(PORT_UNIFICATION, "It needs a certificate. Set ssl.keyStore.location.")
+
+
 def read_whitelist(keys: KeyReader) -> frozenset[str]:
     """Returns the four letter words that the member answers. `srvr` is always among them, as in ZooKeeper."""
     key = "4lw.commands.whitelist"
@@ -107,6 +118,7 @@ def read_settings(keys: KeyReader, servers: Mapping[NodeId, Server], tick_ms: in
         sasl_users=sasl_users,
         schemes=_read_schemes(keys, has_users=bool(sasl_users)),
         required_schemes=_read_required_schemes(keys, has_users=bool(sasl_users)),
+        skips_acls=_read_skip_acl(keys),
         limits=ServerLimits(request_bytes=_read_request_bytes(keys), **keys.read_fields(LIMIT_KEYS)),
     )
 
@@ -173,7 +185,7 @@ def _read_schemes(keys: KeyReader, *, has_users: bool) -> frozenset[str]:
     schemes = {"digest", "ip"}
     if has_users:
         schemes.add("sasl")
-    if keys.is_given("secureClientPort"):
+    if keys.is_given("secureClientPort") or read_port_unification(keys):
         schemes.add("x509")
     for key in keys.matching(r"authProvider\..*"):
         class_name = keys.read(key, str, None)
@@ -181,19 +193,17 @@ def _read_schemes(keys: KeyReader, *, has_users: bool) -> frozenset[str]:
             schemes.add(_AUTH_PROVIDERS[class_name])
         elif class_name is not None:
             keys.refuse(key, f"Java classes cannot be loaded. The schemes {_SCHEME_NAMES} are built in.")
-    _check_acls_are_not_skipped(keys)
     return frozenset(schemes)
 
 
-def _check_acls_are_not_skipped(keys: KeyReader) -> None:
-    value = keys.read("skipACL", str, "no")
+def _read_skip_acl(keys: KeyReader) -> bool:
+    key = "skipACL"
+    value: str = keys.read(key, str, "no")
     if value == "yes":
-        why = "ACLs are always checked. Use DigestAuthenticationProvider.superDigest for an administrator."
-        keys.refuse("skipACL", why)
+        keys.warn(key, "ACLs are not checked, so every client can read, change and delete every znode")
     elif value.lower() not in ("no", "false"):
-        keys.ignore(
-            "skipACL", "ACLs are always checked, and Apache's server skips them only for the value yes"
-        )
+        keys.ignore(key, "only the value yes turns off the checks of ACLs, as in Apache's server")
+    return value == "yes"
 
 
 def _read_required_schemes(keys: KeyReader, *, has_users: bool) -> frozenset[str]:

@@ -7,7 +7,7 @@ from typing import Final
 
 import attrs
 
-from quorate.ensemble import four_letter_words
+from quorate.ensemble.inspection import four_letter_words
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.settings import LISTENER, MemberSettings
 from quorate.metadata.ids import Endpoint, NodeId
@@ -21,6 +21,14 @@ STANDALONE_ID: Final = NodeId(1)
 """The id of a server that has neither server lines nor a file myid."""
 NO_ENDPOINT: Final = Endpoint(LISTENER, "standalone.invalid", 2888)
 """Stands in the log for a voter without a known address, such as a standalone server. Nothing connects to it."""
+
+
+@attrs.frozen(kw_only=True)
+class AdminSettings:
+    """Where the AdminServer listens, and the path below which it has its commands."""
+
+    address: Address
+    command_url: str
 
 
 @attrs.frozen(kw_only=True)
@@ -41,14 +49,17 @@ class MemberConfig:
     """Where the member listens for its peers. None stands for the address in its server line."""
     client_tls: Callable[[], ssl.SSLContext] | None = None
     """Returns the current TLS context for a connection to the secure client port."""
+    unifies_client_port: bool = False
+    """The plain client port also takes connections with `client_tls`."""
     metrics_address: Address | None = None
+    admin: AdminSettings | None = None
     certificates: Mapping[str, TlsContexts] = attrs.Factory(dict)
     """The certificates by the name of their listener. If `LISTENER` is among them, members use mutual TLS."""
     max_connections_per_host: int = 0
     """The limit of connections from one client address, or 0 for none."""
     max_connections: int = 0
     """The limit of all clients' connections. With 0 or less, only the limit of open files applies."""
-    whitelist: frozenset[str] = four_letter_words.OFFERED
+    whitelist: frozenset[str] = four_letter_words.HARMLESS
     """The four letter words that the member answers."""
 
     election_timeout_ms: int = 1000

@@ -29,9 +29,9 @@ _TLS_KEYS: Final = (
 """Matches the keys of either port, without their prefix."""
 
 
-def read_client_tls(keys: KeyReader, *, has_secure_port: bool) -> TlsSettings | None:
-    """Returns the settings of the secure client port, or None if there is none."""
-    if not has_secure_port:
+def read_client_tls(keys: KeyReader, *, is_offered: bool) -> TlsSettings | None:
+    """Returns the settings of TLS for clients, or None if no port offers it."""
+    if not is_offered:
         _ignore_all(keys, "ssl.", needs="secureClientPort")
         return None
     return _read_settings(keys, "ssl.", needs="secureClientPort")

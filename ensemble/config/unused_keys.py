@@ -14,7 +14,8 @@ _TUNING: Final = "it tunes Apache's server"
 IGNORED: Final[Mapping[str, str]] = {
     r"(init|sync|connectToLearnerMaster)Limit|cnxTimeout|quorumCnxnTimeoutMs|electionAlg|fastleader\..*": _RAFT,
     r"autopurge\..*|snapCount|snapSizeLimitInKb|preAllocSize|snapshot(SizeFactor|\..*)|txnLogSizeLimitInKb": _SNAPSHOTS,
-    r"admin\..*": "there is no AdminServer; metricsProvider.httpPort serves /metrics, /livez and /readyz",
+    r"admin\..*": "the AdminServer opens only with admin.enableServer=true or admin.serverPort, and only reports, "
+    "in plain HTTP",
     r"forceSync|syncEnabled": "every write is flushed to disk before it is acknowledged",
     r"ssl\.(hostnameVerification|allowReverseDnsLookup)": "clients verify the member's name, and the member does not "
     "verify theirs",
@@ -46,14 +47,13 @@ IGNORED_IF_ON: Final[Mapping[str, str]] = {
 """Switches that are always off here. That is safe: a client gets an error, or more than it has asked for."""
 
 _MUTUAL_TLS: Final = "Members authenticate each other by certificates only. Set sslQuorum=true instead."
-_ONE_PROTOCOL: Final = "A port takes either TLS or plain connections."
+_ONE_PROTOCOL: Final = "The quorum port takes either TLS or plain connections."
 _NO_REVOCATION: Final = "Revocation is not checked. Use certificates with a short life."
 REFUSED_IF_ON: Final[Mapping[str, str]] = {
     "quorum.auth.enableSasl": _MUTUAL_TLS,
     "quorum.auth.learnerRequireSasl": _MUTUAL_TLS,
     "quorum.auth.serverRequireSasl": _MUTUAL_TLS,
     "portUnification": f"{_ONE_PROTOCOL} Stop all members to change sslQuorum.",
-    "client.portUnification": f"{_ONE_PROTOCOL} Use clientPort beside secureClientPort.",
     "multiAddress.enabled": "A member has one address.",
     "enforceQuota": "Quotas are not offered.",
     "audit.enable": "There is no audit log.",

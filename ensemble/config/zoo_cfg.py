@@ -11,7 +11,9 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from quorate.ensemble.config import client_keys, member_keys, tls_keys
+import attrs
+
+from quorate.ensemble.config import admin_keys, client_keys, member_keys, tls_keys
 from quorate.ensemble.config.key_reader import KeyReader, NumberKey
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.config.values import MAX_INT, parse_host
@@ -54,7 +56,9 @@ def read_zoo_cfg(
     tick_ms = keys.read_number("tickTime", TICK_MS, lowest=10, highest=600_000)
     settings = client_keys.read_settings(keys, servers, tick_ms)
     plain, secure = client_keys.read_addresses(keys, member_id, client_addresses.get(member_id))
-    client_tls = tls_keys.read_client_tls(keys, has_secure_port=secure is not None)
+    client_keys.check_port_unification(keys)
+    is_unified = client_keys.read_port_unification(keys)
+    client_tls = tls_keys.read_client_tls(keys, is_offered=secure is not None or is_unified)
     peer_tls = tls_keys.read_peer_tls(keys)
     config = MemberConfig(
         directory=_read_directory(keys, data_dir or path),  # without a dataDir, the result is discarded below
@@ -65,7 +69,9 @@ def read_zoo_cfg(
         client_address=plain,
         secure_client_address=secure,
         quorum_listen_address=member_keys.read_listen_address(keys, servers.get(member_id)),
+        unifies_client_port=is_unified,
         metrics_address=_read_metrics_address(keys),
+        admin=admin_keys.read_admin_server(keys),
         max_connections_per_host=keys.read_number("maxClientCnxns", 60, lowest=0),
         max_connections=keys.read_number("maxCnxns", 0, lowest=-MAX_INT),
         whitelist=client_keys.read_whitelist(keys),
@@ -73,6 +79,7 @@ def read_zoo_cfg(
     )
     member_keys.check_server_lines(keys, config)
     _check_ports_differ(keys, config)
+    config = _without_colliding_admin_server(keys, config)
     member_keys.warn_of_quorum_port(keys, config, has_tls=peer_tls is not None)
     keys.judge_unused_keys()
     if keys.problems:
@@ -106,8 +113,8 @@ def _read_metrics_address(keys: KeyReader) -> Address | None:
     return None
 
 
-def _check_ports_differ(keys: KeyReader, config: MemberConfig) -> None:
-    """Notes a problem for two listeners that could not both be opened. Port 0 is any free one, and never collides."""
+def _needed_addresses(config: MemberConfig) -> dict[str, Address]:
+    """Returns the listeners without which the member does not start, by key. Port 0 never collides, and is left out."""
     quorum_address = None
     if config.member_id in config.settings.servers:  # its line may be missing, or may have been rejected
         quorum_address = config.quorum_listen_address or config.address(config.member_id)
@@ -117,7 +124,24 @@ def _check_ports_differ(keys: KeyReader, config: MemberConfig) -> None:
         "secureClientPort": config.secure_client_address,
         "metricsProvider.httpPort": config.metrics_address,
     }
-    addresses = {key: address for key, address in configured.items() if address is not None and address.port}
+    return {key: address for key, address in configured.items() if address is not None and address.port}
+
+
+def _without_colliding_admin_server(keys: KeyReader, config: MemberConfig) -> MemberConfig:
+    """Leaves the AdminServer closed if it would take the port of a listener that the member needs."""
+    if config.admin is None:
+        return config
+    own_key = admin_keys.PORT if keys.is_given(admin_keys.PORT) else admin_keys.ENABLE
+    for key, address in _needed_addresses(config).items():
+        if _collide(address, config.admin.address):
+            keys.warn(own_key, f"{admin_keys.STAYS_CLOSED}, because {key} has its port")
+            return attrs.evolve(config, admin=None)
+    return config
+
+
+def _check_ports_differ(keys: KeyReader, config: MemberConfig) -> None:
+    """Notes a problem for two listeners that could not both be opened."""
+    addresses = _needed_addresses(config)
     for first_key, second_key in itertools.combinations(addresses, 2):
         if _collide(addresses[first_key], addresses[second_key]):
             keys.problem(second_key, f"{first_key} has this port too. Each needs its own.")

@@ -30,7 +30,7 @@ from quorate.ensemble.connection.request_queue import RequestQueue
 from quorate.ensemble.connection.traffic import Traffic
 from quorate.ensemble.digest_md5 import DigestLogin
 from quorate.ensemble.forward import Handshake
-from quorate.metadata.zookeeper.acls import Identity
+from quorate.metadata.zookeeper.acls import SUPER, Identity
 
 
 class Link(Protocol):
@@ -81,6 +81,8 @@ class Connection:
     address: str
     identities: tuple[Identity, ...]
     """ACLs are checked against these."""
+    skips_acls: bool = False
+    """The member has skipACL=yes. That concerns only reads and events, because the leader checks writes."""
     login: DigestLogin | None = None
     """It is set while a SASL login is under way."""
 
@@ -113,6 +115,11 @@ class Connection:
     lease: Lease = attrs.Factory(Lease)
     delivery: Delivery = attrs.Factory(Delivery)
     traffic: Traffic = attrs.Factory(Traffic)
+
+    @property
+    def read_identities(self) -> tuple[Identity, ...]:
+        """The identities against which this member checks a read or a watch event."""
+        return (SUPER,) if self.skips_acls else self.identities
 
     @property
     def is_congested(self) -> bool:

@@ -23,6 +23,16 @@ class Traffic:
     highest_write_ms: int = 0
     all_writes_ms: int = 0
 
+    def reset(self) -> None:
+        """Sets the counts and the latencies to zero. What describes the last answer stays."""
+        self.received = 0
+        self.sent = 0
+        self.writes = 0
+        self.last_write_ms = 0
+        self.lowest_write_ms = 0
+        self.highest_write_ms = 0
+        self.all_writes_ms = 0
+
     def add_answer(self, header: bytes, zxid: int, now_ms: int) -> None:
         self.last_header = header
         self.last_zxid = zxid

@@ -124,12 +124,12 @@ class Reads:
             case bytes(token):
                 return self.logins.continue_sasl(connection, xid, token)
             case str(path) if kind is Kind.GET_ACL:
-                return [messages.write_acl(xid, zxid, *state.acl(path, connection.identities))]
+                return [messages.write_acl(xid, zxid, *state.acl(path, connection.read_identities))]
             case str(prefix) if kind is Kind.GET_EPHEMERALS:
                 paths = yield from self._ephemerals(connection, prefix)
                 return (yield from messages.write_paths(xid, zxid, paths, limit))
             case str(path):  # The request is getAllChildrenNumber.
-                state.readable(path, connection.identities)
+                state.readable(path, connection.read_identities)
                 count = yield from self._count_descendants(path)
                 return [messages.write_number(xid, zxid, count)]
             case _ if kind is Kind.WHO_AM_I:
@@ -142,7 +142,7 @@ class Reads:
     def _read(self, connection: Connection, kind: Kind, xid: int, read: Read) -> Steps[list[bytes]]:
         """Answers getData, exists or getChildren, and sets its watch."""
         state = self._state
-        identities = connection.identities
+        identities = connection.read_identities
         if read.watch:
             self._require_room_for_watch(connection, read.path)
         watcher = connection if read.watch else None
@@ -166,7 +166,7 @@ class Reads:
 
     def _node_or_error(self, connection: Connection, path: str) -> Node | ErrorCode:
         try:
-            return self._state.readable(path, connection.identities)
+            return self._state.readable(path, connection.read_identities)
         except ZooKeeperError as error:
             return error.code
 

@@ -124,4 +124,4 @@ class ShortReads:
 def _is_plainly_readable(node: Node, connection: Connection) -> bool:
     """A long ACL takes as long to check as many short reads."""
     acl = node.stored_acl
-    return len(acl) <= _MAX_ACL_ENTRIES and permits(acl, Permission.READ, connection.identities)
+    return len(acl) <= _MAX_ACL_ENTRIES and permits(acl, Permission.READ, connection.read_identities)

@@ -92,6 +92,13 @@ class WatchTable(Generic[W]):
         """A path counts once for each kind of its watches."""
         return sum(map(len, self._tables.values()))
 
+    def data_watches(self) -> Iterator[tuple[str, W]]:
+        """Yields the path and the watcher of each watch, except those that are only for children."""
+        for kind in (WatchKind.DATA, WatchKind.PERSISTENT, WatchKind.RECURSIVE):
+            for path, watchers in self._tables[kind].items():
+                for watcher in watchers:
+                    yield path, watcher
+
     def watchers_of(self, what: EventType, path: str) -> list[W]:
         """Those to be told of this event."""
         told: dict[W, None] = {}

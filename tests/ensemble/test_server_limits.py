@@ -8,7 +8,7 @@ import structlog.testing
 import trio
 from kazoo.protocol import serialization as kazoo
 
-from quorate.ensemble import four_letter_words
+from quorate.ensemble.inspection import four_letter_words
 from quorate.metadata.raft import node
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings

@@ -90,3 +90,24 @@ async def test_member_refuses_a_peer_whose_certificate_is_for_another_host(tmp_p
             m.start(2, {**lines, **elsewhere})
             await until(lambda: "a peer calls from 127.0.0.1" in str(logs), every_s=0.02)
         assert not m.is_formatted(2)
+
+
+async def test_a_unified_port_takes_tls_and_plain_connections(tmp_path):
+    async with members(tmp_path) as m:
+        await m.start_all({"client.portUnification": "true", **stores(tmp_path, "ssl.", "zk")}, 1)
+        port = m.running[1].address.port
+        alice = await client_of(tmp_path, port, "alice")
+        await alice.do(create("/hers", acl=CREATOR_ALL_ACL), kazoo.GetData("/hers", None))
+
+        assert (await (await m.client(1)).call(kazoo.GetData("/hers", None))).error == ErrorCode.NO_AUTH
+        assert "Mode: standalone" in await m.port(1).four_letter_word(b"srvr")
+        assert await client_of(tmp_path, port, "alice", authority("another")) is None
+        await trio.aclose_forcefully(alice.stream)
+
+
+async def test_a_unified_port_closes_a_silent_connection(tmp_path, monkeypatch):
+    monkeypatch.setattr("quorate.ensemble.clients._CONNECT_S", 0.05)
+    async with members(tmp_path) as m:
+        await m.start_all({"client.portUnification": "true", **stores(tmp_path, "ssl.", "zk")}, 1)
+
+        assert await (await m.port(1).open()).receive() is None

@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from quorate.ensemble import four_letter_words
 from quorate.ensemble.config.client_keys import JAAS_FILE, LIMIT_KEYS
 from quorate.ensemble.config.zoo_cfg import OWN_KEYS, read_zoo_cfg
+from quorate.ensemble.inspection import four_letter_words
 from quorate.ensemble.limits import ServerLimits
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.server.config.settings import InvalidSettings
@@ -110,7 +110,7 @@ def test_system_properties_are_keys_and_the_command_line_overrides_them(read, tm
     [
         "initLimit=10",
         "autopurge.purgeInterval=1",
-        "admin.enableServer=false",
+        "admin.idleTimeout=1000",
         "forceSync=no",
         "reconfigEnabled=true",
         "skipACL=true",
@@ -124,7 +124,7 @@ def test_system_properties_are_keys_and_the_command_line_overrides_them(read, tm
         "db.autocreate=false",
         "ssl.keyStore.location=unused",
         "enforce.auth.schemes=digest",
-        "4lw.commands.whitelist=ruok, dump",
+        "4lw.commands.whitelist=ruok, hash",
         "metricsProvider.httpHost=localhost",
         "quorum.auth.learner.saslLoginContext=QuorumLearner",
         "something.of.a.vendor=1",
@@ -155,7 +155,7 @@ def test_a_key_without_effect_gets_a_warning_with_its_line(read, line):
         ("peerType=observer", "contradicts server.2"),
         ("metricsProvider.httpPort=2181", "clientPort has this port too"),
         ("weight.1=2", "one vote"),
-        ("skipACL=yes", "always checked"),
+        ("client.portUnification=true", "needs a certificate"),
         ("quorum.auth.enableSasl=true", "sslQuorum"),
         ("ssl.crl=true", "Revocation"),
         ("ssl.something=1", "no such key"),
@@ -368,7 +368,7 @@ def test_flags_in_a_script_beside_the_file_are_keys(read, tmp_path, name, script
         "[ -r more ] && . more",
         "A=sesame\n" + 'A="$A$A"\n' * 60,
         "\0",
-        "JVMFLAGS=-Dzookeeper.skipACL=yes",
+        "JVMFLAGS=-Dzookeeper.client.portUnification=true",
         "JVMFLAGS=-Dzookeeper.ssl.crl=true",
         f"JVMFLAGS=-D{JAAS_FILE}=zoo.cfg",  # it has no section Server
         "JVMFLAGS=-Dzookeeper.ssl.secret=sesame",

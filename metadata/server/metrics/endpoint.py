@@ -6,10 +6,11 @@ before it is read, and the page is created at most twice a second, however often
 the page returns 500 and is logged; the node continues.
 """
 
+import abc
 import email.utils
 import http
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
@@ -63,17 +64,19 @@ def _route(request: h11.Request) -> re.Match[str] | HttpResponse:
     """The parts of the request's target, or an error response."""
     target = _TARGET.fullmatch(request.target.decode("latin-1"))
     if target is None:
-        return _error_response(http.HTTPStatus.NOT_FOUND, "The paths are /metrics, /livez and /readyz.")
-    if request.method not in (b"GET", b"HEAD"):
-        return _error_response(
-            http.HTTPStatus.METHOD_NOT_ALLOWED,
-            "This path supports only GET and HEAD.",
-            ("Allow", "GET, HEAD"),
-        )
-    return target
+        return error_response(http.HTTPStatus.NOT_FOUND, "The paths are /metrics, /livez and /readyz.")
+    return refuse_method(request) or target
 
 
-def _error_response(status: int, why: str, *headers: tuple[str, str]) -> HttpResponse:
+def refuse_method(request: h11.Request) -> HttpResponse | None:
+    """Returns the error response for any method but GET and HEAD."""
+    if request.method in (b"GET", b"HEAD"):
+        return None
+    why = "This path supports only GET and HEAD."
+    return error_response(http.HTTPStatus.METHOD_NOT_ALLOWED, why, ("Allow", "GET, HEAD"))
+
+
+def error_response(status: int, why: str, *headers: tuple[str, str]) -> HttpResponse:
     return HttpResponse(status=http.HTTPStatus(status), body=f"{why}\n".encode(), headers=headers)
 
 
@@ -85,30 +88,18 @@ class _Rejected(Exception):
         self.response = response
 
 
-class Endpoint:
-    """The HTTP server. It has the same connection counters as the other listeners."""
+class HttpServer(abc.ABC):
+    """Serves HTTP within `HttpLimits`. It has the same connection counters as the other listeners."""
 
-    def __init__(
-        self,
-        render: Callable[[], bytes],
-        *,
-        readiness: Callable[[], health.Checks],
-        content_type: str,
-        limits: HttpLimits | None = None,
-    ) -> None:
-        self.name = "METRICS"
+    def __init__(self, name: str, limits: HttpLimits | None = None) -> None:
+        self.name = name
         self.refused = 0
         """Connections closed because there were too many."""
         self.cut = 0
         """Connections closed because of what their client sent, or did not send in time."""
-        self._render = render
-        self._readiness = readiness
         self._open: list[trio.CancelScope] = []
         """One for each connection, the oldest first."""
-        self._content_type = content_type
         self._limits = HttpLimits() if limits is None else limits
-        self._page: HttpResponse | None = None
-        self._page_at = 0.0
         self._warnings = RateLimitedWarnings(self.name)
 
     @property
@@ -146,7 +137,7 @@ class Endpoint:
         client = host_of(stream)
         try:
             with scope:
-                await _HttpConnection(stream, self._respond, self._limits).run()
+                await _HttpConnection(stream, self._respond, self._refusal, self._limits).run()
         except RemoteProtocolError as error:
             self.cut += 1
             self._warnings.connection_closed(client, str(error))
@@ -159,7 +150,38 @@ class Endpoint:
                 self._open.remove(scope)
             await trio.aclose_forcefully(stream)
 
-    def _respond(self, request: h11.Request) -> HttpResponse:
+    @abc.abstractmethod
+    def _refusal(self, request: h11.Request) -> HttpResponse | None:
+        """Returns the error response for a path or a method that is not served."""
+
+    @abc.abstractmethod
+    async def _respond(self, request: h11.Request) -> HttpResponse:
+        """Returns the response to any request without a body."""
+
+
+class Endpoint(HttpServer):
+    """The server of the metrics and the probes."""
+
+    def __init__(
+        self,
+        render: Callable[[], bytes],
+        *,
+        readiness: Callable[[], health.Checks],
+        content_type: str,
+        limits: HttpLimits | None = None,
+    ) -> None:
+        super().__init__("METRICS", limits)
+        self._render = render
+        self._readiness = readiness
+        self._content_type = content_type
+        self._page: HttpResponse | None = None
+        self._page_at = 0.0
+
+    def _refusal(self, request: h11.Request) -> HttpResponse | None:
+        target = _route(request)
+        return target if isinstance(target, HttpResponse) else None
+
+    async def _respond(self, request: h11.Request) -> HttpResponse:
         target = _route(request)
         if isinstance(target, HttpResponse):
             return target
@@ -181,7 +203,7 @@ class Endpoint:
             body = self._render()
         except Exception as error:  # noqa: BLE001  a bug in one metric must not end the node
             _log.error("unexpected error", operation="collecting metrics", exc_info=error)
-            return _error_response(
+            return error_response(
                 http.HTTPStatus.INTERNAL_SERVER_ERROR,
                 "The metrics could not be collected; see this node's log.",
             )
@@ -192,10 +214,15 @@ class _HttpConnection:
     """Serves the requests of one connection in order."""
 
     def __init__(
-        self, stream: trio.abc.Stream, respond: Callable[[h11.Request], HttpResponse], limits: HttpLimits
+        self,
+        stream: trio.abc.Stream,
+        respond: Callable[[h11.Request], Awaitable[HttpResponse]],
+        refusal: Callable[[h11.Request], HttpResponse | None],
+        limits: HttpLimits,
     ) -> None:
         self._stream = stream
         self._respond = respond
+        self._refusal = refusal
         self._limits = limits
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=limits.header_bytes)
         self._method = b""
@@ -218,7 +245,7 @@ class _HttpConnection:
     async def _serve(self) -> None:
         timeout_s = self._limits.request_s
         while (request := await self._next_request(timeout_s)) is not None:
-            await self._send(self._respond(request))
+            await self._send(await self._respond(request))
             if self._http.our_state is not h11.DONE:
                 await self._close_gracefully()
                 return
@@ -237,12 +264,12 @@ class _HttpConnection:
                     event = self._http.next_event()
                 except h11.RemoteProtocolError as error:
                     what = str(error).partition(":")[0]  # what follows is whatever the client sent
-                    rejection = _error_response(error.error_status_hint, f"This is not HTTP/1.1: {what}")
+                    rejection = error_response(error.error_status_hint, f"This is not HTTP/1.1: {what}")
                     raise _Rejected(rejection) from error
                 if isinstance(event, h11.Request):
                     request = event
                     self._method = request.method
-                    _check_has_no_body(request)
+                    _check_has_no_body(request, self._refusal)
                 elif isinstance(event, h11.EndOfMessage):
                     return request
                 elif isinstance(event, h11.ConnectionClosed):
@@ -255,7 +282,7 @@ class _HttpConnection:
                     self._http.receive_data(bytes(data))
         if begun:
             raise _Rejected(
-                _error_response(http.HTTPStatus.REQUEST_TIMEOUT, "The request did not arrive in time.")
+                error_response(http.HTTPStatus.REQUEST_TIMEOUT, "The request did not arrive in time.")
             )
         return None
 
@@ -289,11 +316,10 @@ class _HttpConnection:
                 pass
 
 
-def _check_has_no_body(request: h11.Request) -> None:
+def _check_has_no_body(request: h11.Request, refusal: Callable[[h11.Request], HttpResponse | None]) -> None:
     for name, value in request.headers:
         if name == b"transfer-encoding" or (name == b"content-length" and value.strip(b"0")):
-            too_large = _error_response(
+            too_large = error_response(
                 http.HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "A request to this endpoint must not have a body."
             )
-            routed = _route(request)
-            raise _Rejected(routed if isinstance(routed, HttpResponse) else too_large)
+            raise _Rejected(refusal(request) or too_large)
