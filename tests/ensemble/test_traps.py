@@ -215,7 +215,7 @@ BUGS = {
     ),
     test_each_event_needs_the_permission_to_read: (
         Connections.notify,
-        " or not permits(acl, Permission.READ, connection.identities)",
+        " or not permits(acl, Permission.READ, connection.read_identities)",
         "",
     ),
     test_recursive_watch_gets_no_child_events: (
