@@ -3,7 +3,7 @@
 Paths, listening addresses and certificates concern only the process, and are in `config.member_config`.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 import attrs
@@ -11,6 +11,8 @@ import attrs
 from quorate.ensemble.limits import ServerLimits
 from quorate.metadata.ids import NodeId
 from quorate.metadata.zookeeper.acls import SCHEMES
+from quorate.metadata.zookeeper.kerberos.names import NameMapping
+from quorate.metadata.zookeeper.kerberos.sasl import SecurityContext
 from quorate.metadata.zookeeper.sessions import MAX_TIMEOUT_TICKS, MIN_TIMEOUT_TICKS, TICK_MS
 
 LISTENER: Final = "QUORUM"
@@ -40,6 +42,15 @@ class Server:
 
 
 @attrs.frozen(kw_only=True)
+class KerberosSettings:
+    """What a member needs to accept logins by Kerberos."""
+
+    new_context: Callable[[], SecurityContext]
+    """Begins a login. The shell provides it, because a context reads the keytab."""
+    names: NameMapping
+
+
+@attrs.frozen(kw_only=True)
 class MemberSettings:
     """The part of a member's configuration that its state machine reads."""
 
@@ -56,6 +67,8 @@ class MemberSettings:
     """The scheme and the id of each other identity that has all permissions."""
     sasl_users: Mapping[str, str] = attrs.field(factory=dict, repr=False)
     """The password of each user that may log in with DIGEST-MD5."""
+    kerberos: KerberosSettings | None = None
+    """If it is set, SASL has the mechanism GSSAPI in place of DIGEST-MD5."""
     schemes: frozenset[str] = SCHEMES
     """The authentication schemes that a new ACL may name."""
     required_schemes: frozenset[str] = frozenset()

@@ -1,9 +1,10 @@
 """The configuration of a member's process, and how it is read from the zoo.cfg of Apache's server.
 
 member_config.py   the result: `MemberConfig`
-zoo_cfg.py         reads the file, with the help of the three modules below; read it first
+zoo_cfg.py         reads the file, with the help of the modules below; read it first
 member_keys.py     the server lines, myid and the quorum port
 client_keys.py     the client ports, session timeouts, authentication and limits
+sasl_keys.py       the JAAS file, and the keys of Kerberos
 tls_keys.py        the keystores of both kinds of ports
 key_reader.py      gives those modules the keys, and collects their problems and warnings
 unused_keys.py     the keys of Apache's server that are ignored or refused here, each with the reason

@@ -3,19 +3,18 @@
 from collections.abc import Mapping
 from typing import Final
 
-from quorate.ensemble.config.key_reader import KeyReader, NumberKey, read_named_file
+from quorate.ensemble.config.key_reader import KeyReader, NumberKey
+from quorate.ensemble.config.sasl_keys import JAAS_FILE, read_sasl_logins
 from quorate.ensemble.config.values import parse_host, parse_java_number, parse_super_digest, parse_words
 from quorate.ensemble.inspection import four_letter_words
 from quorate.ensemble.limits import MAX_REQUEST_BYTES, ServerLimits
 from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.ids import NodeId
 from quorate.metadata.network.addresses import Address, is_wildcard
-from quorate.metadata.network.security import jaas
 from quorate.metadata.zookeeper.acls import SCHEMES
 from quorate.metadata.zookeeper.sessions import MAX_TIMEOUT_TICKS, MIN_TIMEOUT_TICKS
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
 
-JAAS_FILE: Final = "java.security.auth.login.config"
 PORT_UNIFICATION: Final = "client.portUnification"
 LIMIT_KEYS: Final = {
     "quorate.tree.max.bytes": NumberKey("tree_bytes", lowest=1024),
@@ -106,7 +105,7 @@ def read_whitelist(keys: KeyReader) -> frozenset[str]:
 def read_settings(keys: KeyReader, servers: Mapping[NodeId, Server], tick_ms: int) -> MemberSettings:
     """Returns all that the member's state machine needs. The server lines were read before."""
     min_timeout_ms, max_timeout_ms = _read_timeouts(keys, tick_ms)
-    sasl_users = keys.read(JAAS_FILE, _sasl_users, {}, on_error=keys.refuse)
+    sasl_logins = read_sasl_logins(keys)
     super_users = _read_super_users(keys)
     return MemberSettings(
         servers=servers,
@@ -115,9 +114,10 @@ def read_settings(keys: KeyReader, servers: Mapping[NodeId, Server], tick_ms: in
         lifetime_check_ms=keys.read_number("znode.container.checkIntervalMs", 60_000, lowest=1),
         super_digest=keys.read("DigestAuthenticationProvider.superDigest", parse_super_digest, None),
         super_users=super_users,
-        sasl_users=sasl_users,
-        schemes=_read_schemes(keys, has_users=bool(sasl_users)),
-        required_schemes=_read_required_schemes(keys, has_users=bool(sasl_users)),
+        sasl_users=sasl_logins.users,
+        kerberos=sasl_logins.kerberos,
+        schemes=_read_schemes(keys, has_users=sasl_logins.are_offered),
+        required_schemes=_read_required_schemes(keys, has_users=sasl_logins.are_offered),
         skips_acls=_read_skip_acl(keys),
         limits=ServerLimits(request_bytes=_read_request_bytes(keys), **keys.read_fields(LIMIT_KEYS)),
     )
@@ -163,11 +163,6 @@ def _read_request_bytes(keys: KeyReader) -> int:
 
 
 # ---- authentication ----------------------------------------------------------------------------------
-
-
-def _sasl_users(value: str) -> Mapping[str, str]:
-    """Returns the password of each user in the JAAS file that the value names."""
-    return jaas.digest_users(read_named_file(value))
 
 
 def _read_super_users(keys: KeyReader) -> frozenset[tuple[str, str]]:

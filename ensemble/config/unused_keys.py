@@ -20,6 +20,7 @@ IGNORED: Final[Mapping[str, str]] = {
     r"ssl\.(hostnameVerification|allowReverseDnsLookup)": "clients verify the member's name, and the member does not "
     "verify theirs",
     r"client\.secure|sasl\.client(config|\..*)?": "only clients read it",
+    r"kerberos\.canonicalizeHostNames": "members do not log in to each other by Kerberos",
     r"leaderServes": "the leader serves clients too",
     r"jute\.maxbuffer\.extrasize": "the record of every request within jute.maxbuffer can be read",
     r"(db|datadir)\.autocreate": "an empty member fetches the log before it votes, and only empty ones found an "
@@ -69,7 +70,8 @@ REFUSED_IF_ON: Final[Mapping[str, str]] = {
 REFUSED: Final[Mapping[str, str]] = {
     r"(group|weight)\..*|oraclePath": "Every voter has one vote, and a majority decides. Remove this key.",
     r"metricsProvider\.(ssl\..*|httpsPort)": "Metrics are served without TLS. Remove this key.",
-    r"kerberos\..*|java\.security\.krb5\..*": "Kerberos is not offered. Use DIGEST-MD5 or certificates.",
+    r"java\.security\.krb5\..*": "Kerberos reads /etc/krb5.conf, or the file that the variable KRB5_CONFIG names. "
+    "Remove this key.",
     r"ssl\.(quorum\.)?ciphersuites": "OpenSSL chooses the cipher suites. Remove this key, and restrict them in the "
     "system-wide policy of OpenSSL.",
     r"ssl\.(quorum\.)?context\.supplier\.class": "Java classes cannot be loaded. Remove this key.",
@@ -81,7 +83,6 @@ ONLY_VALUE: Final[Mapping[str, str]] = {
     "DigestAuthenticationProvider.enabled": "true",
     "DigestAuthenticationProvider.digestAlg": "SHA1",
     "ssl.authProvider": "x509",
-    "sasl.serverconfig": "Server",
 }
 """The keys that are accepted only with Apache's default, and that value."""
 

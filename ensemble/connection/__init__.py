@@ -14,7 +14,7 @@ Each part of a connection has one owner, and every other module only reads it:
     `lease`                     `leases.py`         the times that say whether they may leave (`lease.py`)
     `delivery`                  `forwarder.py`      what the present leader has been sent
     `had_long_turn`             `serving.py`        the connection's place in the turns
-    `identities`, `login`       `logins.py`         who the client is; the socket adds its address and certificate
+    `identities`, `login`       `logins/`           who the client is; the socket adds its address and certificate
     all other fields            `connections.py`    the handshake, the session, and whether the connection is open
 
 `ensemble/invariants.py` checks how the parts relate.
@@ -28,9 +28,19 @@ from quorate.ensemble.connection.lease import Lease
 from quorate.ensemble.connection.outbox import Outbox
 from quorate.ensemble.connection.request_queue import RequestQueue
 from quorate.ensemble.connection.traffic import Traffic
-from quorate.ensemble.digest_md5 import DigestLogin
 from quorate.ensemble.forward import Handshake
 from quorate.metadata.zookeeper.acls import SUPER, Identity
+
+
+class SaslLogin(Protocol):
+    """One attempt to log in by SASL, with either mechanism."""
+
+    user: str | None
+    """It is set once the client has proved who it is."""
+
+    def respond(self, token: bytes) -> bytes | None:
+        """Returns the token for the client, or raises the mechanism's error if the login has failed."""
+        ...
 
 
 class Link(Protocol):
@@ -83,7 +93,7 @@ class Connection:
     """ACLs are checked against these."""
     skips_acls: bool = False
     """The member has skipACL=yes. That concerns only reads and events, because the leader checks writes."""
-    login: DigestLogin | None = None
+    login: SaslLogin | None = None
     """It is set while a SASL login is under way."""
 
     opened_ms: int = 0

@@ -1,7 +1,8 @@
 """Connection settings for an ensemble, from Kafka's configs such as `zookeeper.ssl.client.enable` (pure).
 
 Stores are PKCS12 or PEM files. Credentials that Kafka takes from a JAAS file have their own configs here:
-`quorate.zookeeper.digest`, and `quorate.zookeeper.sasl.` with `mechanism`, `username` and `password`.
+`quorate.zookeeper.digest`, and `quorate.zookeeper.sasl.` with `mechanism`, `username` and `password`. The
+mechanism GSSAPI is Kerberos, and has `keytab`, `principal` and `server.principal` instead.
 """
 
 from collections.abc import Callable, Mapping
@@ -9,8 +10,11 @@ from typing import Final
 
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
+from quorate.metadata.zookeeper.kerberos.sasl import MECHANISM as KERBEROS
 
-_SASL: Final = ("mechanism", "username", "password")
+_OF_PASSWORDS: Final = ("username", "password")
+_OF_KERBEROS: Final = ("keytab", "principal", "server.principal")
+_SASL: Final = ("mechanism", *_OF_PASSWORDS, *_OF_KERBEROS)
 _SASL_PREFIX: Final = "quorate.zookeeper.sasl."
 DIGEST: Final = "quorate.zookeeper.digest"
 SET_ACL: Final = "zookeeper.set.acl"
@@ -78,6 +82,7 @@ def connect_settings(
             report(key, "revocation is not checked, so a revoked server would be accepted; remove this key")
     if hosts and warn is not None:
         _warn_of_unused_stores(settings, texts, warn)
+        _warn_of_unused_password(texts, warn)
     return settings
 
 
@@ -93,6 +98,14 @@ def _warn_of_unused_stores(settings: ConnectSettings, texts: Mapping[str, str], 
             )
         elif texts.get(password) and not texts.get(location) and settings.tls:
             warn(password, f"it has no effect: {location} is not set, so {without}")
+
+
+def _warn_of_unused_password(texts: Mapping[str, str], warn: ReportProblem) -> None:
+    if texts.get(_SASL_PREFIX + "mechanism") != KERBEROS:
+        return
+    for name in _OF_PASSWORDS:
+        if _SASL_PREFIX + name in texts:
+            warn(_SASL_PREFIX + name, "it has no effect: Kerberos uses a keytab, or the tickets of kinit")
 
 
 def _authenticates(settings: ConnectSettings) -> bool:
@@ -121,7 +134,14 @@ def _sasl(texts: Mapping[str, str], report: ReportProblem) -> Mapping[str, str] 
     found = {name: texts[_SASL_PREFIX + name] for name in _SASL if _SASL_PREFIX + name in texts}
     if not found:
         return None
-    for name in ("username", "password"):
+    if found.get("mechanism") == KERBEROS:
+        if found.get("keytab") and not found.get("principal"):
+            report(_SASL_PREFIX + "principal", "a login with a keytab requires it")
+        return {name: found[name] for name in ("mechanism", *_OF_KERBEROS) if found.get(name)}
+    if not found.keys().isdisjoint(_OF_KERBEROS):
+        report(_SASL_PREFIX + "mechanism", f"it must be {KERBEROS} for a keytab or a principal")
+        return None
+    for name in _OF_PASSWORDS:
         if name not in found:
             report(_SASL_PREFIX + name, "SASL authentication requires it")
     return {"mechanism": "DIGEST-MD5", "service": "zookeeper", **found}

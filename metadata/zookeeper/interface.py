@@ -35,7 +35,9 @@ class ConnectSettings:
     digest: str | None = attrs.field(default=None, repr=False)
     """`name:password` for znodes with `digest` in their ACL."""
     sasl: Mapping[str, str] | None = attrs.field(default=None, repr=False)
-    """kazoo's `sasl_options`: mechanism, username, password, service. Needs the package pure-sasl."""
+    """kazoo's `sasl_options`: mechanism, username, password, service. Needs the package pure-sasl.
+
+    The mechanism GSSAPI has keytab, principal and server.principal instead, and needs the package gssapi."""
     tls: bool = False
     ca_file: str | None = None
     ca_password: str | None = attrs.field(default=None, repr=False)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.ensemble.digest_md5 import DigestLogin, LoginFailed
+from quorate.ensemble.logins.digest_md5 import DigestLogin, LoginFailed
 from quorate.ensemble.settings import MemberSettings
 from tests.ensemble.memory_rig import MemoryRig
 from tests.ensemble.requests import sasl

@@ -4,7 +4,8 @@ import re
 
 import pytest
 
-from quorate.ensemble.config.client_keys import JAAS_FILE, LIMIT_KEYS
+from quorate.ensemble.config.client_keys import LIMIT_KEYS
+from quorate.ensemble.config.sasl_keys import JAAS_FILE
 from quorate.ensemble.config.zoo_cfg import OWN_KEYS, read_zoo_cfg
 from quorate.ensemble.inspection import four_letter_words
 from quorate.ensemble.limits import ServerLimits

@@ -158,10 +158,31 @@ _OF_ZOOKEEPER: Final = (
         "`NAME:PASSWORD` for digest authentication; Kafka has a JAAS file for it.",
     ),
     _own(
-        "quorate.zookeeper.sasl.mechanism", _TEXT, None, "The SASL mechanism; `DIGEST-MD5` if it is not set."
+        "quorate.zookeeper.sasl.keytab",
+        _TEXT,
+        None,
+        "The keytab for Kerberos; without it, the tickets of `kinit`.",
+    ),
+    _own(
+        "quorate.zookeeper.sasl.mechanism",
+        _TEXT,
+        None,
+        "`DIGEST-MD5` if it is not set, or `GSSAPI` for Kerberos.",
     ),
     _own(
         "quorate.zookeeper.sasl.password", _PASSWORD, None, "Password for SASL; Kafka has a JAAS file for it."
+    ),
+    _own(
+        "quorate.zookeeper.sasl.principal",
+        _TEXT,
+        None,
+        "The client's principal for Kerberos; a keytab requires it.",
+    ),
+    _own(
+        "quorate.zookeeper.sasl.server.principal",
+        _TEXT,
+        None,
+        "The servers' principal for Kerberos; `zookeeper/_HOST` if it is not set.",
     ),
     _own("quorate.zookeeper.sasl.username", _TEXT, None, "User name for SASL."),
     _own(

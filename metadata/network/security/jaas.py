@@ -12,6 +12,7 @@ import attrs
 PLAIN: Final = "org.apache.kafka.common.security.plain.PlainLoginModule"
 SCRAM: Final = "org.apache.kafka.common.security.scram.ScramLoginModule"
 DIGEST: Final = "org.apache.zookeeper.server.auth.DigestLoginModule"
+KERBEROS: Final = "com.sun.security.auth.module.Krb5LoginModule"
 MODULES: Final = (PLAIN, SCRAM)
 _FLAGS: Final = frozenset({"required", "requisite", "sufficient", "optional"})
 
@@ -81,30 +82,29 @@ def parse_login(text: str) -> LoginEntry:
     return LoginEntry(module, _options(rest))
 
 
-def digest_users(text: str) -> Mapping[str, str]:
-    """The passwords in the section `Server` of a JAAS file, for ZooKeeper's DIGEST-MD5. An empty file has none.
+def server_entry(text: str, name: str) -> LoginEntry | None:
+    """Returns the login entry of a ZooKeeper server, from the section `name` of a JAAS file. An empty file has none.
 
     Raises:
         ValueError: with the reason.
     """
     tokens = _tokens(_FILE_TOKEN.sub(lambda match: match[1] or f" {match[2] or ''} ", text))
     if not tokens:
-        return {}
-    begin = next(
-        (at for at in range(len(tokens)) if [one for one, _ in tokens[at : at + 2]] == ["Server", "{"]), None
-    )
+        return None
+    words = [word for word, _is_sign in tokens]
+    begin = next((index for index in range(len(words)) if words[index : index + 2] == [name, "{"]), None)
     if begin is None or ("}", False) not in tokens[begin:]:
-        raise ValueError('It has no section Server { MODULE required user_NAME="PASSWORD"; };')
+        raise ValueError(f'It has no section {name} {{ MODULE required user_NAME="PASSWORD"; }};')
     section = tokens[begin + 2 : tokens.index(("}", False), begin)]
     if len(section) < 3 or section[-1] != (";", True) or section.count((";", True)) > 1:
-        raise ValueError("The section Server must have one login entry, which ends with a semicolon")
+        raise ValueError(f"The section {name} must have one login entry, which ends with a semicolon")
     (module, _), (flag, _), *rest = section[:-1]
-    if module not in (DIGEST, PLAIN) or flag.lower() not in _FLAGS:
-        raise ValueError(f"The section Server must begin with {DIGEST} required; Kerberos is not offered")
-    users = LoginEntry(module, _options(rest)).users
-    if not users:
-        raise ValueError('The section Server has no user; add user_NAME="PASSWORD"')
-    return users
+    if module not in (DIGEST, PLAIN, KERBEROS) or flag.lower() not in _FLAGS:
+        raise ValueError(f"The section {name} must begin with {DIGEST} required, or with {KERBEROS} required")
+    entry = LoginEntry(module, _options(rest))
+    if module != KERBEROS and not entry.users:
+        raise ValueError(f'The section {name} has no user; add user_NAME="PASSWORD"')
+    return entry
 
 
 def _options(rest: list[tuple[str, bool]]) -> dict[str, str]:

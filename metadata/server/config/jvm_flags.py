@@ -31,7 +31,7 @@ _MAX_CHARACTERS: Final = 256 * 1024
 """Of a script, and of all that it assigns."""
 _PROPERTY: Final = re.compile(r"-D(zookeeper\.|jute\.maxbuffer|java\.security\.auth\.login\.config)")
 _SAFEGUARD: Final = re.compile(
-    r"-D(?P<key>(?:zookeeper\.|jute\.maxbuffer|java\.security\.(?:auth\.login\.config|properties|manager|policy)"
+    r"-D(?P<key>(?:zookeeper\.|jute\.maxbuffer|java\.security\.(?:auth\.login\.config|krb5|properties|manager|policy)"
     r"|javax\.net\.ssl\.|jdk\.tls\.|com\.sun\.net\.ssl\.|org\.apache\.kafka\.)[\w.-]*)=?(?P<value>\S*)"
 )
 """Besides ZooKeeper's properties, it matches those that restrict Java's code, its TLS and Kafka's plugins."""

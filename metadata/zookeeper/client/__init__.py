@@ -33,6 +33,8 @@ from quorate.metadata.zookeeper.acls import OPEN, Acl
 from quorate.metadata.zookeeper.client.kazoo_changes import Client, Handler, Transaction
 from quorate.metadata.zookeeper.interface import ConnectSettings, Watcher
 from quorate.metadata.zookeeper.kazoo_errors import known_code, raise_first_error, reading, translated
+from quorate.metadata.zookeeper.kerberos.library import ClientKey
+from quorate.metadata.zookeeper.kerberos.sasl import KerberosError
 from quorate.metadata.zookeeper.multi_read import MultiRead, batches, paths_to_measure, split_by_response_size
 from quorate.metadata.zookeeper.paths import CONFIG, parent_of
 from quorate.metadata.zookeeper.tree_loading import ensure_path
@@ -152,7 +154,9 @@ class KazooZooKeeper:
     async def start(self) -> None:
         """Raises CannotConnect; call `close` even then."""
         timeout_s = self._settings.connect_timeout_ms / 1000
-        if self._settings.sasl is not None and not PURESASL_AVAILABLE:
+        if self._client.kerberos_key is not None:
+            await self._check_kerberos(self._client.kerberos_key)
+        elif self._settings.sasl is not None and not PURESASL_AVAILABLE:
             await trio.lowlevel.checkpoint()
             raise CannotConnect(
                 f"No ZooKeeper session at {self._settings.hosts}.",
@@ -180,6 +184,28 @@ class KazooZooKeeper:
             cause=Cause.SILENCE,
         )
 
+    async def _check_kerberos(self, key: ClientKey) -> None:
+        try:
+            await trio.to_thread.run_sync(key.check, abandon_on_cancel=True)
+        except KerberosError as error:
+            raise CannotConnect(
+                f"No ZooKeeper session at {self._settings.hosts}.",
+                why=str(error),
+                remedy="correct that, or log in with another mechanism than GSSAPI",
+                cause=Cause.SETTINGS,
+            ) from None
+
+    def _failed_login(self) -> CannotConnect:
+        remedy = "check user, password and mechanism"
+        if self._client.kerberos_key is not None:
+            remedy = "check the keytab or run kinit, and check the server's principal and its log"
+        return CannotConnect(
+            f"No ZooKeeper session at {self._settings.hosts}.",
+            why=self._client.kerberos_problem or "authentication failed",
+            remedy=remedy,
+            cause=Cause.LOGIN,
+        )
+
     async def _check_stores(self) -> None:
         from quorate.metadata.network.security.tls import TlsConfigError
 
@@ -201,12 +227,7 @@ class KazooZooKeeper:
         while True:
             changed = self._state_changed = trio.Event()
             if self._auth_failed:
-                raise CannotConnect(
-                    f"No ZooKeeper session at {self._settings.hosts}.",
-                    why="authentication failed",
-                    remedy="check user, password and mechanism",
-                    cause=Cause.LOGIN,
-                )
+                raise self._failed_login()
             if self._state is SessionState.CONNECTED:
                 if self._settings.sasl is None and not confirm:
                     return

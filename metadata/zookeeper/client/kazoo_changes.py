@@ -25,7 +25,9 @@ from kazoo.security import ACL
 from quorate.metadata import system
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.handshakes import explain_handshake
+from quorate.metadata.zookeeper.client.kerberos_login import client_key, log_in_by_kerberos
 from quorate.metadata.zookeeper.interface import ConnectSettings
+from quorate.metadata.zookeeper.kerberos.sasl import KerberosError
 from quorate.metadata.zookeeper.server_addresses import ServerAddresses
 from quorate.metadata.zookeeper.znodes import (
     Check,
@@ -159,6 +161,9 @@ class Client(KazooClient):  # type: ignore[misc]
         """The address of the latest attempt."""
         self._last_xid = 0
         self._has_logged_in = False
+        self.kerberos_key: Final = client_key(options.get("sasl_options"))
+        self.kerberos_problem: str | None = None
+        """Why the latest login by Kerberos has failed on this side."""
         self._last_sent_s = math.inf
         self.silence_ended_s = -math.inf
         connection: Any = self._connection
@@ -166,6 +171,8 @@ class Client(KazooClient):  # type: ignore[misc]
         connection._connect_attempt = partial(self._run_connection, connection._connect_attempt)
         connection._connect = partial(self._handshake, connection._connect)
         connection._invoke = partial(self._invoke_in_time, connection._invoke)
+        if self.kerberos_key is not None:
+            connection._authenticate_with_sasl = partial(log_in_by_kerberos, self.kerberos_key, connection)
         connection._authenticate_with_sasl = partial(self._log_in, connection._authenticate_with_sasl)
         connection._submit = partial(self._note_silence, connection._submit)
 
@@ -204,10 +211,18 @@ class Client(KazooClient):  # type: ignore[misc]
         return invoke(self._own_handler.limit_attempt(timeout) if is_handshake else timeout, request, xid)
 
     def _log_in(self, log_in: Callable[..., None], *arguments: Any) -> None:
-        """Some servers refuse a login by closing the connection. But so does a network, and kazoo gives up for good."""
+        """Some servers refuse a login by closing the connection. But so does a network, and kazoo gives up for good.
+
+        A login that has worked before is also tried again if there is no ticket: the KDC may be back soon.
+        """
+        self.kerberos_problem = None
         try:
             log_in(*arguments)
         except AuthFailedError as error:
+            if isinstance(error.__cause__, KerberosError):
+                self.kerberos_problem = str(error.__cause__)
+                if self._has_logged_in:
+                    raise ConnectionDropped(self.kerberos_problem) from None
             if self._has_logged_in and isinstance(error.__cause__, ConnectionDropped):
                 raise error.__cause__ from None
             raise

@@ -28,7 +28,7 @@ from tests.fork_server import forking
 LEFT_OUT: Final = {
     "TestReadOnlyMode": "read-only mode is not offered",
     "TestReconfig": "reconfig is not offered; `quorate quorum` changes the members",
-    "TestSASLGSSAPIAuthentication": "GSSAPI is not offered, and the tests need a Kerberos realm",
+    "TestSASLGSSAPIAuthentication": "the tests need pykerberos, and a realm from kazoo's own script",
     "test_gevent_handler.py": "tests of the client's other event loops",
     "test_eventlet_handler.py": "tests of the client's other event loops",
 }

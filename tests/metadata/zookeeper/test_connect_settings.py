@@ -75,3 +75,20 @@ def test_sasl_username_without_a_password_is_reported() -> None:
 
 def test_secret_keys_are_known_keys() -> None:
     assert SECRET < KEYS
+
+
+@pytest.mark.parametrize(
+    ("given", "reported"),
+    [
+        ({"mechanism": "GSSAPI"}, []),
+        ({"mechanism": "GSSAPI", "keytab": "file"}, ["principal"]),
+        ({"keytab": "file", "principal": "alice"}, ["mechanism"]),
+    ],
+)
+def test_kerberos_needs_its_mechanism_and_a_keytab_its_principal(
+    given: dict[str, str], reported: list[str]
+) -> None:
+    prefix = "quorate.zookeeper.sasl."
+    _, problems = parsed({prefix + name: value for name, value in given.items()})
+
+    assert list(problems) == [prefix + name for name in reported]

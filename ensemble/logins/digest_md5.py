@@ -84,6 +84,23 @@ class DigestLogin:
             )
 
 
+class DigestExchange:
+    """A `DigestLogin` as a connection's `SaslLogin`: the first token gets the challenge, whatever it holds."""
+
+    def __init__(self, nonce: bytes, users: Mapping[str, str]) -> None:
+        self.user: str | None = None
+        self._login = DigestLogin(nonce)
+        self._users = users
+        self._has_challenged = False
+
+    def respond(self, token: bytes) -> bytes:
+        if not self._has_challenged:
+            self._has_challenged = True
+            return self._login.challenge()
+        self.user, proof = self._login.verify(token, self._users)
+        return proof
+
+
 def _parse_directives(response: bytes) -> dict[str, bytes]:
     """Returns the values by their names in lower case. A name that is given twice makes the response malformed."""
     if len(response) > _MAX_RESPONSE_BYTES:

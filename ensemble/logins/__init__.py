@@ -1,6 +1,8 @@
 """Who a client is: its logins by `addauth` and by SASL, and whether it may use the tree without one (pure).
 
 A login holds for one connection. It is not replicated: each write carries its connection's identities to the leader.
+
+SASL has one of two mechanisms: DIGEST-MD5 is in `digest_md5.py`, and Kerberos in `metadata/zookeeper/kerberos/`.
 """
 
 import hmac
@@ -8,11 +10,12 @@ import random
 from collections.abc import Collection
 from typing import Final, Protocol
 
-from quorate.ensemble.connection import Connection
-from quorate.ensemble.digest_md5 import DigestLogin, LoginFailed
+from quorate.ensemble.connection import Connection, SaslLogin
+from quorate.ensemble.logins.digest_md5 import DigestExchange, LoginFailed
 from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.acls import SUPER, Identity, digest_identity
+from quorate.metadata.zookeeper.kerberos.sasl import KerberosError, ServerLogin
 from quorate.metadata.zookeeper.messages import Auth
 from quorate.metadata.zookeeper.znodes import ErrorCode
 
@@ -62,39 +65,38 @@ class Logins:
         return []
 
     def continue_sasl(self, connection: Connection, xid: int, token: bytes) -> list[bytes]:
-        """Answers a client's first SASL message with a challenge, and its second one with the result."""
-        if not self._settings.sasl_users:
+        """Answers one message of a SASL login. The last one gives the connection its identity."""
+        if not self._settings.sasl_users and self._settings.kerberos is None:
             # As with ZooKeeper, the client decides whether it goes on without a login.
             self._output.warn(_NO_SASL, connection)
             return [messages.write_token(xid, 0, None)]
+        login = connection.login or self._begin_sasl()
+        connection.login = None  # A challenge is good for one attempt.
         try:
-            reply = self._next_token(connection, token)
-        except LoginFailed as error:
+            if _has_scheme(connection, ["sasl"]):
+                raise LoginFailed("it has logged in already")
+            reply = login.respond(token)
+        except (LoginFailed, KerberosError) as error:
             self._output.warn(_LOGIN_FAILED, connection, why=str(error))
-            reply = None
-        if reply is not None:
-            return [messages.write_token(xid, 0, reply)]
+            return self._refuse_sasl(connection, xid)
+        if login.user is None:
+            connection.login = login
+        elif not self._add_identity(connection, Identity("sasl", login.user)):
+            return self._refuse_sasl(connection, xid)
+        return [messages.write_token(xid, 0, reply)]
+
+    def _begin_sasl(self) -> SaslLogin:
+        kerberos = self._settings.kerberos
+        if kerberos is not None:
+            return ServerLogin(kerberos.new_context(), kerberos.names)
+        nonce = self._rng.randbytes(_NONCE_BYTES).hex().encode()
+        return DigestExchange(nonce, self._settings.sasl_users)
+
+    def _refuse_sasl(self, connection: Connection, xid: int) -> list[bytes]:
         is_required = "sasl" in self._settings.required_schemes
         code = ErrorCode.SESSION_CLOSED_REQUIRE_SASL if is_required else ErrorCode.AUTH_FAILED
         self._output.close(connection, messages.write_refused_login(xid, code))
         return []
-
-    def _next_token(self, connection: Connection, token: bytes) -> bytes | None:
-        """Returns the challenge, or the server's proof. Returns None if the connection may have no further identity.
-
-        Raises:
-            LoginFailed: the token is wrong.
-        """
-        login = connection.login
-        connection.login = None  # A challenge is good for one attempt.
-        if _has_scheme(connection, ["sasl"]):
-            raise LoginFailed("it has logged in already")
-        if login is None:
-            connection.login = DigestLogin(self._rng.randbytes(_NONCE_BYTES).hex().encode())
-            return connection.login.challenge()
-        user, proof = login.verify(token, self._settings.sasl_users)
-        is_added = self._add_identity(connection, Identity("sasl", user))
-        return proof if is_added else None
 
     def _add_identity(self, connection: Connection, identity: Identity) -> bool:
         """Adds the identity and returns True, unless that exceeds a limit."""

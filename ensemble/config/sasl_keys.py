@@ -1,0 +1,91 @@
+"""Reads the JAAS file and the keys of Kerberos: how clients log in by SASL (shell).
+
+The file's section for the server has one login module. It decides between DIGEST-MD5 and Kerberos, as in ZooKeeper.
+"""
+
+from collections.abc import Mapping
+from typing import Final
+
+import attrs
+
+from quorate.ensemble.config.key_reader import KeyReader, read_named_file
+from quorate.ensemble.settings import KerberosSettings
+from quorate.metadata.network.security import jaas
+from quorate.metadata.zookeeper.kerberos import library
+from quorate.metadata.zookeeper.kerberos.names import DEFAULT_RULES, NameMapping, parse_rules
+from quorate.metadata.zookeeper.kerberos.sasl import KerberosError
+
+JAAS_FILE: Final = "java.security.auth.login.config"
+_REMOVE_HOST: Final = "kerberos.removeHostFromPrincipal"
+_REMOVE_REALM: Final = "kerberos.removeRealmFromPrincipal"
+_RULES: Final = "security.auth_to_local"
+
+
+@attrs.frozen(kw_only=True)
+class SaslLogins:
+    """How clients can log in by SASL. At most one of the fields is set."""
+
+    users: Mapping[str, str] = attrs.field(factory=dict, repr=False)
+    kerberos: KerberosSettings | None = None
+
+    @property
+    def are_offered(self) -> bool:
+        return bool(self.users) or self.kerberos is not None
+
+
+def read_sasl_logins(keys: KeyReader) -> SaslLogins:
+    """Reads the JAAS file. If that asks for Kerberos, it also checks that the keytab has the member's key."""
+    section = keys.read("sasl.serverconfig", str, "Server")
+    logins: SaslLogins | None = keys.read(
+        JAAS_FILE, lambda value: _read_jaas_file(keys, value, section), None, on_error=keys.refuse
+    )
+    if logins is not None and logins.kerberos is not None:
+        return logins
+    is_unusable = logins is None and keys.is_given(JAAS_FILE)
+    for key in filter(keys.is_given, (_REMOVE_HOST, _REMOVE_REALM, _RULES)):
+        if is_unusable and JAAS_FILE not in keys.problems:
+            # A flag with an unusable file only gets a warning. But this key shows that the member needs the file.
+            keys.read_text(key)
+            keys.refuse(key, f"It needs Kerberos, which {JAAS_FILE} could not set up; its warning says why.")
+        else:
+            keys.ignore(key, f"no JAAS file ({JAAS_FILE}) sets up Kerberos")
+    return logins or SaslLogins()
+
+
+def _read_jaas_file(keys: KeyReader, value: str, section: str) -> SaslLogins:
+    """Raises ValueError, like a parser."""
+    entry = jaas.server_entry(read_named_file(value), section)
+    if entry is None:
+        return SaslLogins()
+    if entry.module != jaas.KERBEROS:
+        return SaslLogins(users=entry.users)
+    options = entry.options
+    if (
+        options.get("useKeyTab", "").lower() != "true"
+        or not options.get("keyTab")
+        or not options.get("principal")
+    ):
+        raise ValueError(
+            f'For Kerberos, the section {section} needs useKeyTab=true, keyTab="FILE" and principal="zookeeper/HOST"'
+        )
+    try:
+        server_key = library.ServerKey(options["keyTab"], options["principal"])
+    except KerberosError as error:
+        raise ValueError(str(error)) from None
+    names = NameMapping(
+        default_realm=library.default_realm(),
+        rules=keys.read(_RULES, parse_rules, DEFAULT_RULES),
+        removes_host=_is_exactly_true(keys, _REMOVE_HOST),
+        removes_realm=_is_exactly_true(keys, _REMOVE_REALM),
+    )
+    return SaslLogins(kerberos=KerberosSettings(new_context=server_key.new_context, names=names))
+
+
+def _is_exactly_true(keys: KeyReader, key: str) -> bool:
+    """Reads a switch as Apache's server does, because existing ACLs name the identities that it has given."""
+    if not keys.read_switch(key):
+        return False
+    if keys.read_text(key) != "true":
+        keys.ignore(key, "only the value true, in lower case, turns it on in Apache's server")
+        return False
+    return True

@@ -1,0 +1,50 @@
+"""A login by Kerberos on kazoo's connection, in its thread (shell).
+
+kazoo's own needs the package pykerberos, which can neither use a keytab nor name the server's principal.
+"""
+
+import itertools
+from collections.abc import Mapping
+from typing import Any
+
+from kazoo.exceptions import EXCEPTIONS, AuthFailedError, ConnectionDropped, SessionClosedRequireSaslError
+from kazoo.protocol.serialization import SASL
+
+from quorate.metadata.zookeeper.kerberos import sasl
+from quorate.metadata.zookeeper.kerberos.library import ClientKey
+
+
+def client_key(options: Mapping[str, str] | None) -> ClientKey | None:
+    """Returns the key that `ConnectSettings.sasl` describes, or None if that does not ask for Kerberos."""
+    if options is None or options.get("mechanism") != sasl.MECHANISM:
+        return None
+    return ClientKey(
+        keytab=options.get("keytab"),
+        principal=options.get("principal"),
+        server_principal=options.get("server.principal"),
+    )
+
+
+def log_in_by_kerberos(key: ClientKey, connection: Any, host: str, timeout_s: float) -> None:
+    """Takes the place of kazoo's `_authenticate_with_sasl`.
+
+    Raises:
+        AuthFailedError: its cause is a KerberosError if the login has failed on this side.
+    """
+    xids = itertools.count(1)
+
+    def exchange(token: bytes) -> bytes | None:
+        xid = next(xids)
+        connection._submit(SASL(token), timeout_s, xid)
+        header, buffer, offset = connection._read_header(timeout_s)
+        if header.err:
+            raise EXCEPTIONS[header.err]()
+        if header.xid != xid:
+            raise ConnectionDropped(f"the response to request {xid} has the number {header.xid}")
+        response: bytes | None = SASL.deserialize(buffer, offset)[0]
+        return response
+
+    try:
+        sasl.log_in(key.new_context(host), exchange)
+    except (sasl.KerberosError, ConnectionDropped, SessionClosedRequireSaslError) as error:
+        raise AuthFailedError(str(error)) from error

@@ -1,0 +1,261 @@
+"""Logins by Kerberos with a real KDC: the member's keys, Quorate's clients, and Java's."""
+
+import socket
+import subprocess
+import sys
+
+import pytest
+import trio
+
+import quorate
+from quorate.ensemble.config.sasl_keys import JAAS_FILE
+from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
+from quorate.metadata.server.config.settings import InvalidSettings
+from quorate.metadata.zookeeper.client import CannotConnect, Cause, connected
+from quorate.metadata.zookeeper.connect_settings import connect_settings
+from quorate.metadata.zookeeper.kerberos import sasl
+from quorate.metadata.zookeeper.kerberos.library import ClientKey, ServerKey
+from quorate.metadata.zookeeper.kerberos.names import NameMapping
+from quorate.metadata.zookeeper.znodes import SessionState
+from quorate.testing import ensemble
+from tests.admin.command import quorate as command
+from tests.e2e.conftest import WITHIN_S, needs
+from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, QUICK_START, class_path
+from tests.ensemble.cluster import members
+from tests.ensemble.kdc import REALM, run, running_realm
+from tests.waiting import until
+
+pytestmark = pytest.mark.slow
+
+SERVER = "zookeeper/127.0.0.1"
+AMBARI = {
+    "authProvider.1": "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+    "jaasLoginRenew": "3600000",
+    "kerberos.removeHostFromPrincipal": "true",
+    "kerberos.removeRealmFromPrincipal": "true",
+}
+PREFIX = "quorate.zookeeper.sasl."
+
+
+@pytest.fixture(scope="module")
+def realm(tmp_path_factory):
+    with running_realm(tmp_path_factory.mktemp("realm")) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def secured(realm):
+    """A member that serves nobody without a login."""
+    keys = {JAAS_FILE: str(realm.jaas_file("Server", SERVER)), "sessionRequireClientSASLAuth": "true"}
+    with ensemble(members=1, config=AMBARI | keys) as running:
+        yield running
+
+
+def login(realm, principal):
+    keytab = str(realm.keytab(principal))
+    return {PREFIX + "mechanism": "GSSAPI", PREFIX + "keytab": keytab, PREFIX + "principal": principal}
+
+
+def session(hosts, keys):
+    patient = {"zookeeper.session.timeout.ms": "40000"}
+    return connected(connect_settings(hosts, patient | keys, lambda key, why: pytest.fail(f"{key}: {why}")))
+
+
+def read(directory, keys):
+    keys = {"dataDir": directory, "clientPort": 0, **keys}
+    (directory / "zoo.cfg").write_text("".join(f"{key}={value}\n" for key, value in keys.items()))
+    return read_zoo_cfg(directory / "zoo.cfg")
+
+
+# ---- the member's keys -------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("keys", "identity"),
+    [
+        ({}, f"hbase/node@{REALM}"),
+        (AMBARI, "hbase"),
+        ({"kerberos.removeHostFromPrincipal": "true"}, f"hbase@{REALM}"),
+        (AMBARI | {"kerberos.removeHostFromPrincipal": "True"}, "hbase/node"),
+        (AMBARI | {"zookeeper.security.auth_to_local": "RULE:[2:$1](hb.*)s/hb/datab/ DEFAULT"}, "database"),
+    ],
+)
+def test_the_keys_decide_the_identity_of_a_principal(realm, tmp_path, keys, identity):
+    config, _ = read(tmp_path, {JAAS_FILE: realm.jaas_file("Server", SERVER), **keys})
+    kerberos = config.settings.kerberos
+    server = sasl.ServerLogin(kerberos.new_context(), kerberos.names)
+    client = ClientKey(keytab=str(realm.keytab("hbase/node")), principal="hbase/node")
+
+    sasl.log_in(client.new_context("127.0.0.1"), server.respond)
+
+    assert server.user == identity
+    assert "sasl" in config.settings.schemes
+
+
+def test_host_in_the_members_principal_is_the_machines_name(realm, tmp_path, monkeypatch):
+    jaas = realm.jaas_file("Other", "zookeeper/_HOST", realm.keytab("zookeeper/zk1.example.test"))
+    keys = {JAAS_FILE: jaas, "sasl.serverconfig": "Other"}
+
+    monkeypatch.setattr(socket, "getfqdn", lambda: "ZK1.example.test")
+    assert read(tmp_path, keys)[0].settings.kerberos is not None
+
+    monkeypatch.setattr(socket, "getfqdn", lambda: "zk2.example.test")
+    with pytest.raises(InvalidSettings, match=r"no usable key of zookeeper/zk2\.example\.test@"):
+        read(tmp_path, keys)
+
+
+def test_a_missing_keytab_stops_the_start(realm, tmp_path):
+    with pytest.raises(InvalidSettings, match="missing cannot be read: No such file"):
+        read(tmp_path, {JAAS_FILE: realm.jaas_file("Server", SERVER, tmp_path / "missing")})
+
+
+def test_an_invalid_rule_stops_the_start(realm, tmp_path):
+    with pytest.raises(InvalidSettings, match="is not a rule"):
+        read(tmp_path, {JAAS_FILE: realm.jaas_file("Server", SERVER), "security.auth_to_local": "RULE:x"})
+
+
+def test_without_the_package_a_flag_and_ambaris_keys_stop_the_start(realm, tmp_path, monkeypatch):
+    monkeypatch.setenv("SERVER_JVMFLAGS", f"-D{JAAS_FILE}={realm.jaas_file('Server', SERVER)}")
+    monkeypatch.setitem(sys.modules, "gssapi.raw", None)
+
+    with pytest.raises(InvalidSettings, match="pip install gssapi"):
+        read(tmp_path, AMBARI)
+
+
+# ---- the messages of a login -------------------------------------------------------------------------
+
+
+def both_sides(realm):
+    """Returns a function that begins a login at the server, and the context of a client."""
+    server_key = ServerKey(str(realm.keytab(SERVER)), SERVER)
+    client = ClientKey(keytab=str(realm.keytab("alice")), principal="alice").new_context("127.0.0.1")
+    return lambda: sasl.ServerLogin(server_key.new_context(), NameMapping(default_realm=REALM)), client
+
+
+def test_a_ticket_is_good_for_one_login(realm):
+    new_login, client = both_sides(realm)
+    ticket = client.step(b"")
+    assert new_login().respond(ticket)
+
+    with pytest.raises(sasl.KerberosError, match="replay"):
+        new_login().respond(ticket)
+
+
+@pytest.mark.parametrize(
+    ("choice", "is_signed", "why"),
+    [
+        (b"\x04\x00\x10\x00", True, "security layer"),
+        (b"", True, "security layer"),
+        (b"\x01\x00\x00\x00", False, "signature is wrong"),
+    ],
+)
+def test_a_wrong_last_message_gives_no_identity(realm, choice, is_signed, why):
+    new_login, client = both_sides(realm)
+    server = new_login()
+    server.respond(client.step(server.respond(client.step(b""))))
+
+    with pytest.raises(sasl.KerberosError, match=why):
+        server.respond(client.wrap(choice) if is_signed else choice)
+    assert server.user is None
+
+
+def test_a_client_that_asks_to_be_another_one_stays_itself(realm):
+    new_login, client = both_sides(realm)
+    server = new_login()
+    server.respond(client.step(server.respond(client.step(b""))))
+
+    assert server.respond(client.wrap(b"\x01\x00\x00\x00super")) is None
+    assert server.user == f"alice@{REALM}"
+
+
+# ---- clients -----------------------------------------------------------------------------------------
+
+
+def test_a_coordinator_logs_in_with_a_keytab(realm, secured):
+    coordinator = quorate.Coordinator(secured.hosts, timeout=WITHIN_S, config=login(realm, "alice"))
+    with coordinator, coordinator.lock("/lock", timeout=WITHIN_S) as tenure:
+        assert tenure.token > 0
+
+
+def test_a_command_logs_in_with_the_tickets_of_kinit(realm, secured, tmp_path, monkeypatch):
+    (tmp_path / "client.properties").write_text(f"{PREFIX}mechanism=GSSAPI\n")
+    monkeypatch.setenv("KRB5CCNAME", f"FILE:{tmp_path}/tickets")
+    options = ("--zookeeper", secured.hosts, "--command-config", str(tmp_path / "client.properties"))
+    before = command("zookeeper", "ls", "/", *options)
+    assert before.code != 0
+    assert "kinit" in before.err
+
+    run("kinit", "-k", "-t", realm.keytab("alice"), "alice")
+    lock = [sys.executable, "-m", "quorate", "zookeeper", "lock", *options, "/by-kinit"]
+    run(*lock, "--", "touch", tmp_path / "held")
+
+    assert (tmp_path / "held").exists()
+
+
+@pytest.mark.parametrize(
+    ("changes", "cause", "why"),
+    [
+        ({"keytab": "missing"}, Cause.SETTINGS, "cannot be read"),
+        ({"server.principal": "nobody/_HOST"}, Cause.LOGIN, "nobody/127.0.0.1.* not found"),
+        ({"server.principal": "hbase/node"}, Cause.LOGIN, "authentication failed"),
+    ],
+)
+async def test_a_failed_login_says_why(realm, secured, changes, cause, why):
+    realm.keytab("hbase/node")
+    keys = login(realm, "alice") | {PREFIX + name: value for name, value in changes.items()}
+
+    with pytest.raises(CannotConnect, match=why) as caught:
+        async with session(secured.hosts, keys):
+            pass
+    assert caught.value.cause is cause
+
+
+async def test_a_member_without_kerberos_is_not_taken_for_one_with_it(realm, tmp_path):
+    realm.keytab(SERVER)
+    async with members(tmp_path) as m:
+        await m.start_all({}, 1)
+        with pytest.raises(CannotConnect, match="offers no login by Kerberos"):
+            async with session(str(m.running[1].address), login(realm, "alice")):
+                pass
+
+
+async def test_a_session_outlasts_a_time_without_tickets(realm, secured, tmp_path, monkeypatch):
+    monkeypatch.setenv("KRB5CCNAME", f"FILE:{tmp_path}/tickets")
+    run("kinit", "-k", "-t", realm.keytab("alice"), "alice")
+    async with session(secured.hosts, {PREFIX + "mechanism": "GSSAPI"}) as zookeeper:
+        states = []
+        zookeeper._listeners.append(states.append)
+        (tmp_path / "tickets").rename(tmp_path / "away")
+        zookeeper.reconnect()
+        await until(lambda: zookeeper._client.kerberos_problem)
+        (tmp_path / "away").rename(tmp_path / "tickets")
+
+        with trio.fail_after(WITHIN_S):
+            await zookeeper._authenticated()
+        assert SessionState.LOST not in states
+
+
+def test_javas_client_logs_in_and_its_acl_keeps_another_user_out(realm, secured, tmp_path):
+    needs("java")
+    (tmp_path / "hosts").write_text("127.0.0.1 localhost\n")
+
+    def shell(principal, commands):
+        properties = {
+            JAAS_FILE: realm.jaas_file("Client", principal),
+            "java.security.krb5.conf": realm.krb5_conf,
+            "jdk.net.hosts.file": tmp_path / "hosts",
+            "zookeeper.server.principal": SERVER,
+        }
+        java = ["java", *QUICK_START, *[f"-D{key}={value}" for key, value in properties.items()]]
+        main = ["-cp", class_path(CURATOR, CURATOR_POM), "org.apache.zookeeper.ZooKeeperMain"]
+        words = [*java, *main, "-server", secured.hosts, "-waitforconnection"]
+        done = subprocess.run(words, input=commands, capture_output=True, text=True, timeout=2 * WITHIN_S)
+        return done.stdout + done.stderr
+
+    owner = shell("hbase/node", "whoami\ncreate /hbase kept-secret sasl:hbase:cdrwa\nget /hbase\n")
+    other = shell("alice", "whoami\nget /hbase\n")
+
+    assert "sasl: hbase\n" in owner
+    assert "kept-secret" in owner
+    assert "sasl: alice\n" in other
+    assert "Insufficient permission : /hbase" in other
