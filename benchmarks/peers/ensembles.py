@@ -1,4 +1,4 @@
-"""ZooKeeper ensembles side by side, from the same zoo.cfg: writes, memory, failover and capacity.
+"""ZooKeeper ensembles side by side, from the same zoo.cfg: writes, memory, `loads`, failover and capacity.
 
 A side is Apache's server, or any installation of Quorate.
 
@@ -23,10 +23,10 @@ import trio
 
 from benchmarks import machine
 from benchmarks.load import WITHIN_S, LoadFailed
-from benchmarks.peers import capacity
+from benchmarks.peers import capacity, loads
 from benchmarks.peers.rounds import Cluster, describe
 from benchmarks.peers.sessions import KEY
-from benchmarks.peers.systems import Ensemble, FromZooCfg, ZooKeeper
+from benchmarks.peers.systems import Ensemble, FromZooCfg, System, ZooKeeper
 from benchmarks.peers.znode_client import connected, set_data
 
 _CLIENTS: Final = (1, 64)
@@ -44,30 +44,42 @@ async def run(
     warm_up_s: float,
     sessions: int,
     znodes: int,
+    only_loads: Sequence[str] | None,
 ) -> dict[str, Any]:
-    """Measures each side. `sides` has the `quorate` command of each, or None for Apache's server."""
-    _allow_sockets(sessions)
+    """Measures each side. `sides` has the `quorate` command of each, or None for Apache's server.
+
+    With `only_loads`, it measures these loads and nothing else.
+    """
+    _allow_sockets(loads.MOST_SESSIONS if only_loads else max(sessions, loads.MOST_SESSIONS))
+    generator = loads.build_generator(directory)
     described = machine.describe(directory)
     systems: dict[str, FromZooCfg] = {}
     for number, (name, command) in enumerate(sides.items()):
         home = directory / f"side-{number}"
         systems[name] = ZooKeeper(home) if command is None else Ensemble(home, command)
     clusters = [Cluster(name, one, clients=_CLIENTS, suspends=False) for name, one in systems.items()]
-    columns: list[Figures] = []
+    columns: list[Figures] = [{} for _ in clusters]
     try:
-        for cluster in clusters:
-            print(f"{cluster.name}: starting and warming up", file=sys.stderr)
-            await cluster.start(warm_up_s)
-        for number in range(times):
-            for cluster in clusters[:: -1 if number % 2 else 1]:
-                await cluster.measure(seconds)
         for cluster, system in zip(clusters, systems.values(), strict=True):
-            columns.append(_writes(cluster) | {"memory of a member, MB": _resident_mb(system)})
+            print(f"{cluster.name}: starting", file=sys.stderr)
+            await cluster.start(0 if only_loads else warm_up_s)
             with cluster.running():
-                columns[-1] |= await _failovers(cluster, system, times, seconds)
-                print(f"{cluster.name}: {columns[-1]}; now its capacity", file=sys.stderr)
-                columns[-1] |= await _capacity(cluster, system, sessions, znodes)
-            await cluster.kill()
+                await _await_members(system)
+        if not only_loads:
+            columns = await _writes_and_memory(clusters, times, seconds)
+        names = only_loads or list(loads.LOADS)
+        measured = await loads.compare(
+            generator, clusters, names=names, seconds=seconds, times=times, warm_up_s=warm_up_s
+        )
+        for column, rounds in zip(columns, measured, strict=True):
+            column.update(loads.figures(rounds))
+        if not only_loads:
+            for cluster, system, column in zip(clusters, systems.values(), columns, strict=True):
+                with cluster.running():
+                    column.update(await _failovers(cluster, system, times, seconds))
+                    print(f"{cluster.name}: {column}; now its capacity", file=sys.stderr)
+                    column.update(await _capacity(cluster, system, sessions, znodes))
+                await cluster.kill()
     finally:
         with trio.CancelScope(shield=True):
             for cluster in clusters:
@@ -89,6 +101,21 @@ def _allow_sockets(sessions: int) -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 
 
+async def _await_members(system: FromZooCfg) -> None:
+    with trio.fail_after(WITHIN_S):
+        while not all([await system.serves(port) for port in system.nodes]):  # noqa: ASYNC110
+            await trio.sleep(0.1)
+
+
+async def _writes_and_memory(clusters: Sequence[Cluster], times: int, seconds: float) -> list[Figures]:
+    for number in range(times):
+        for cluster in clusters[:: -1 if number % 2 else 1]:
+            await cluster.measure(seconds)
+    return [
+        _writes(cluster) | {"memory of a member, MB": _resident_mb(cluster.system)} for cluster in clusters
+    ]
+
+
 def _writes(cluster: Cluster) -> Figures:
     return {
         f"writes/s, {count} client{'s' * (count > 1)}": statistics.median(
@@ -98,7 +125,7 @@ def _writes(cluster: Cluster) -> Figures:
     }
 
 
-def _resident_mb(system: FromZooCfg) -> float:
+def _resident_mb(system: System) -> float:
     status = "".join(pathlib.Path(f"/proc/{node.pid}/status").read_text() for node in system.nodes.values())
     return max(map(int, re.findall(r"VmRSS:\s*(\d+)", status))) / 1024
 
@@ -112,9 +139,7 @@ async def _failovers(cluster: Cluster, system: FromZooCfg, times: int, seconds: 
         found.append(await trio.to_thread.run_sync(_fail_over, system.nodes[leader].kill, others))
         await system.nodes[leader].wait()
         await system.nodes[leader].start()
-        with trio.fail_after(WITHIN_S):
-            while not all([await system.serves(port) for port in system.nodes]):  # noqa: ASYNC110
-                await trio.sleep(0.1)
+        await _await_members(system)
     return {
         "killed leader to next write, median, ms": statistics.median(ms for ms, _ in found),
         "killed leader to next write, longest, ms": max(ms for ms, _ in found),

@@ -5,7 +5,7 @@ import pathlib
 from typing import Any
 
 from benchmarks.options import InvalidOptions, add_sides, add_times, count, side_commands
-from benchmarks.peers import ensembles, rounds, systems
+from benchmarks.peers import ensembles, loads, rounds, systems
 
 
 def add_to(parser: argparse.ArgumentParser) -> None:
@@ -27,15 +27,32 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         help="the systems to compare (all but kafka-no-linger)",
     )
     choice.add_argument(
-        "--ensembles", action="store_true", help="compare ZooKeeper ensembles, also in failover and capacity"
+        "--ensembles",
+        action="store_true",
+        help="compare ZooKeeper ensembles, also under loads, in failover and in capacity",
     )
     group = parser.add_argument_group("with --systems")
     group.add_argument("--kafka", default="4.4.0", metavar="RELEASE", help="Kafka's release (%(default)s)")
     group.add_argument("--etcd", default="etcd", metavar="PATH", help="etcd's program")
     group = parser.add_argument_group("with --ensembles")
     add_sides(group, peer="zookeeper")
+    group.add_argument(
+        "--loads",
+        nargs="*",
+        choices=loads.LOADS,
+        metavar="LOAD",
+        help=f"measure only these loads, or without a name all of them: {', '.join(loads.LOADS)}",
+    )
     group.add_argument("--sessions", type=count, default=5000, help="the sessions to hold (%(default)s)")
     group.add_argument("--znodes", type=count, default=1_000_000, help="the znodes to create (%(default)s)")
+
+
+def chosen_loads(arguments: argparse.Namespace) -> list[str] | None:
+    """Returns the loads of `--loads` in the order of the table, or None without that option."""
+    if arguments.loads is None:
+        return None
+    named = arguments.loads or loads.LOADS
+    return [name for name in loads.LOADS if name in named]
 
 
 async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[str, Any]:
@@ -44,9 +61,16 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
     if arguments.ensembles:
         sides = side_commands(arguments.sides, peer="zookeeper")
         return await ensembles.run(
-            directory, sides=sides, sessions=arguments.sessions, znodes=arguments.znodes, **method
+            directory,
+            sides=sides,
+            sessions=arguments.sessions,
+            znodes=arguments.znodes,
+            only_loads=chosen_loads(arguments),
+            **method,
         )
     if arguments.sides:
         raise InvalidOptions("--sides needs --ensembles; without it, choose with --systems")
+    if arguments.loads is not None:
+        raise InvalidOptions("--loads needs --ensembles")
     programs = systems.Programs(kafka=arguments.kafka, etcd=arguments.etcd)
     return await rounds.run(directory, names=arguments.systems, programs=programs, **method)

@@ -13,12 +13,14 @@ The output has their share in the measured rounds.
 import contextlib
 import functools
 import itertools
+import os
 import pathlib
 import statistics
 import sys
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+import attrs
 import trio
 
 from benchmarks import load, machine
@@ -32,7 +34,7 @@ from quorate.admin.errors import Refused, TimedOut
 CLIENTS: Final = (1, 16, 64, 256)
 _RESUME_S: Final = 0.7
 """An unmeasured load after a suspension, while overdue timers fire and peers reconnect."""
-_WARM_JIT_SHARE: Final = 0.03
+WARM_JIT_SHARE: Final = 0.03
 _COLD_JIT_SHARE: Final = 0.10
 
 
@@ -89,6 +91,20 @@ def describe(clusters: Sequence["Cluster"]) -> dict[str, Any]:
     }
 
 
+@attrs.frozen(kw_only=True)
+class CpuTime:
+    """The user and system time of a cluster's processes."""
+
+    total_s: float
+    compiling_s: float
+    """The part that the JIT compilers of JVMs have taken."""
+
+    def __sub__(self, earlier: "CpuTime") -> "CpuTime":
+        return CpuTime(
+            total_s=self.total_s - earlier.total_s, compiling_s=self.compiling_s - earlier.compiling_s
+        )
+
+
 class Cluster:
     """A system and its samples. `suspends`: between the calls."""
 
@@ -103,6 +119,8 @@ class Cluster:
         self._nodes = system.nodes.values()
         self._values = itertools.count(FIRST_VALUE + 1)
         self._leader = 0
+        # A JVM ends idle compiler threads, whose time stays in that of the process. So it is kept here too.
+        self._compilers_s: dict[pathlib.Path, float] = {}
 
     async def start(self, warm_up_s: float) -> None:
         with self.running():
@@ -113,7 +131,7 @@ class Cluster:
             deadline = trio.current_time() + warm_up_s
             while trio.current_time() < deadline:
                 _, jit_share = await self._round(min(1.0, warm_up_s / len(self._clients)))
-                if jit_share < _WARM_JIT_SHARE:
+                if jit_share < WARM_JIT_SHARE:
                     break
 
     async def measure(self, seconds: float) -> None:
@@ -154,11 +172,10 @@ class Cluster:
 
     async def _round(self, seconds: float) -> tuple[dict[int, Sample], float]:
         """A sample for each number of clients, and the JIT compilers' share of the cluster's CPU time."""
-        before = self._thread_ticks()
+        before = self.cpu_time()
         samples = {clients: await self.load(clients, seconds) for clients in self._clients}
-        spent = {thread: ticks - before.get(thread, 0) for thread, ticks in self._thread_ticks().items()}
-        compiling = sum(ticks for thread, ticks in spent.items() if "CompilerThre" in thread)
-        return samples, compiling / max(1, sum(spent.values()))
+        spent = self.cpu_time() - before
+        return samples, spent.compiling_s / spent.total_s if spent.total_s else 0.0
 
     async def load(self, clients: int, seconds: float) -> Sample:
         before = await self.system.position(self._leader)
@@ -181,12 +198,18 @@ class Cluster:
             if not node.running:
                 raise load.LoadFailed(f"{node.name} has ended")
 
-    def _thread_ticks(self) -> dict[str, int]:
-        """User and system time, by the id and name of each thread."""
-        found = {}
-        for node in self._nodes:
-            for task in pathlib.Path(f"/proc/{node.pid}/task").iterdir():
+    def cpu_time(self) -> CpuTime:
+        """Returns what the nodes have used since their start."""
+        processes = [pathlib.Path(f"/proc/{node.pid}") for node in self._nodes]
+        for process in processes:
+            for thread in (process / "task").glob("*"):
                 with contextlib.suppress(OSError):  # the thread has ended
-                    thread, _, fields = (task / "stat").read_text().rpartition(")")
-                    found[thread] = sum(map(int, fields.split()[11:13]))
-        return found
+                    if "CompilerThre" in (thread / "comm").read_text():
+                        self._compilers_s[thread] = _cpu_s(thread)
+        return CpuTime(total_s=sum(map(_cpu_s, processes)), compiling_s=sum(self._compilers_s.values()))
+
+
+def _cpu_s(task: pathlib.Path) -> float:
+    """Returns the user and system time of the process or thread with this folder in /proc."""
+    fields = (task / "stat").read_text().rpartition(")")[2].split()
+    return sum(map(int, fields[11:13])) / os.sysconf("SC_CLK_TCK")

@@ -14,6 +14,7 @@ from benchmarks.options import THIS_TREE, InvalidOptions, side_commands
         ("failover --partitions 50", "unrecognized arguments: --partitions"),
         ("controllers --ensembles", "unrecognized arguments: --ensembles"),
         ("peers --ensembles --systems etcd", "not allowed with argument --ensembles"),
+        ("peers --ensembles --loads locks", "invalid choice: 'locks'"),
         ("failover --times 0", "must be at least 1"),
     ],
 )
@@ -26,7 +27,11 @@ def test_the_parser_rejects_an_option_that_does_not_fit_the_benchmark(line, mess
 
 @pytest.mark.parametrize(
     ("line", "message"),
-    [("peers --sides quorate", "needs --ensembles"), ("ensemble-backup --znodes 9999", "at least 10000")],
+    [
+        ("peers --sides quorate", "needs --ensembles"),
+        ("peers --loads", "--loads needs --ensembles"),
+        ("ensemble-backup --znodes 9999", "at least 10000"),
+    ],
 )
 async def test_invalid_options_end_a_benchmark_before_it_writes_a_file(line, message, tmp_path):
     arguments = parse(line.split())
