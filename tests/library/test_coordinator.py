@@ -381,7 +381,8 @@ def test_a_lock_creates_its_chroot(server, client):
 
 
 def test_a_login_opens_a_protected_path(server, coordinator, client, path):
-    client.create(path, acl=[make_digest_acl("app", "secret", all=True)], makepath=True)
+    client.ensure_path("/locks")  # with makepath, this parent would get the ACL too
+    client.create(path, acl=[make_digest_acl("app", "secret", all=True)])
     with pytest.raises(quorate.Rejected, match="NO_AUTH"), coordinator.lock(path):
         pass
 
