@@ -69,8 +69,12 @@ class MemberSettings:
     """The password of each user that may log in with DIGEST-MD5."""
     kerberos: KerberosSettings | None = None
     """If it is set, SASL has the mechanism GSSAPI in place of DIGEST-MD5."""
+    allows_failed_sasl: bool = False
+    """A client whose SASL login fails keeps its connection, unless SASL is required (allowSaslFailedClients)."""
+    ensemble_names: frozenset[str] | None = None
+    """The names that a client may expect with `addauth ensemble`; if empty, any. With None that scheme is unknown."""
     schemes: frozenset[str] = SCHEMES
-    """The authentication schemes that a new ACL may name."""
+    """The authentication schemes that a new ACL may name. Without `digest`, nobody can log in by it either."""
     required_schemes: frozenset[str] = frozenset()
     """A client needs an identity of one of these schemes (enforce.auth.schemes). If the set is empty, it needs none."""
     skips_acls: bool = False

@@ -33,6 +33,8 @@ _AUTH_PROVIDERS: Final = {
     for name in ("SASL", "X509", "Digest", "IP")
 }
 """The scheme that each of Apache's own providers offers, by the name of its class."""
+_ENSEMBLE_PROVIDER: Final = "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider"
+"""Its scheme gives no identity, so no ACL can name it."""
 
 
 # ---- ports -------------------------------------------------------------------------------------------
@@ -116,6 +118,8 @@ def read_settings(keys: KeyReader, servers: Mapping[NodeId, Server], tick_ms: in
         super_users=super_users,
         sasl_users=sasl_logins.users,
         kerberos=sasl_logins.kerberos,
+        allows_failed_sasl=keys.read_switch("allowSaslFailedClients"),
+        ensemble_names=_read_ensemble_names(keys),
         schemes=_read_schemes(keys, has_users=sasl_logins.are_offered),
         required_schemes=_read_required_schemes(keys, has_users=sasl_logins.are_offered),
         skips_acls=_read_skip_acl(keys),
@@ -177,7 +181,9 @@ def _read_schemes(keys: KeyReader, *, has_users: bool) -> frozenset[str]:
 
     ZooKeeper refuses an ACL of any other scheme too, because nobody could use its znode.
     """
-    schemes = {"digest", "ip"}
+    schemes = {"ip"}
+    if keys.read_switch("DigestAuthenticationProvider.enabled", default=True):
+        schemes.add("digest")
     if has_users:
         schemes.add("sasl")
     if keys.is_given("secureClientPort") or read_port_unification(keys):
@@ -186,9 +192,21 @@ def _read_schemes(keys: KeyReader, *, has_users: bool) -> frozenset[str]:
         class_name = keys.read(key, str, None)
         if class_name in _AUTH_PROVIDERS:
             schemes.add(_AUTH_PROVIDERS[class_name])
-        elif class_name is not None:
+        elif class_name not in (None, _ENSEMBLE_PROVIDER):
             keys.refuse(key, f"Java classes cannot be loaded. The schemes {_SCHEME_NAMES} are built in.")
     return frozenset(schemes)
+
+
+def _read_ensemble_names(keys: KeyReader) -> frozenset[str] | None:
+    """Returns the names of this ensemble, or None if no key names the provider that compares them."""
+    key = "ensembleAuthName"
+    providers = [keys.read_text(provider_key) for provider_key in keys.matching(r"authProvider\..*")]
+    if _ENSEMBLE_PROVIDER not in providers:
+        if key in keys.texts:
+            keys.ignore(key, f"no authProvider.N is {_ENSEMBLE_PROVIDER}")
+        return None
+    names: str = keys.read(key, str, "")
+    return frozenset(name.strip() for name in names.split(",") if name.strip())
 
 
 def _read_skip_acl(keys: KeyReader) -> bool:

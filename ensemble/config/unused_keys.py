@@ -58,7 +58,6 @@ REFUSED_IF_ON: Final[Mapping[str, str]] = {
     "multiAddress.enabled": "A member has one address.",
     "enforceQuota": "Quotas are not offered.",
     "audit.enable": "There is no audit log.",
-    "allowSaslFailedClients": "A failed login always closes the connection.",
     "ssl.clientHostnameVerification": "The host of a client is not compared with its certificate.",
     "ssl.crl": _NO_REVOCATION,
     "ssl.ocsp": _NO_REVOCATION,
@@ -80,7 +79,6 @@ REFUSED: Final[Mapping[str, str]] = {
 """The keys that are refused whatever their value. Each entry has a pattern of keys, and the reason."""
 
 ONLY_VALUE: Final[Mapping[str, str]] = {
-    "DigestAuthenticationProvider.enabled": "true",
     "DigestAuthenticationProvider.digestAlg": "SHA1",
     "ssl.authProvider": "x509",
 }

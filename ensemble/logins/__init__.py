@@ -21,6 +21,8 @@ from quorate.metadata.zookeeper.znodes import ErrorCode
 
 _MANY_IDENTITIES: Final = "a connection was closed, because it has too many or too long identities"
 _LOGIN_FAILED: Final = "a connection was closed after a failed login"
+_LOGIN_IGNORED: Final = "a client goes on without an identity after a failed login"
+_OTHER_ENSEMBLE: Final = "a connection was closed, because its client expects another ensemble"
 _NO_SASL: Final = "a client tried to log in by SASL, but this member has no users for it"
 _NONCE_BYTES: Final = 24
 
@@ -53,7 +55,10 @@ class Logins:
 
     def add_auth(self, connection: Connection, xid: int, auth: Auth) -> list[bytes]:
         """Answers `addauth`. Any password is valid for `digest`: a wrong one gives an identity that no ACL names."""
-        if auth.scheme == "digest" and auth.credential is not None:
+        ensemble_names = self._settings.ensemble_names
+        if auth.scheme == "ensemble" and ensemble_names is not None:
+            return self._compare_ensemble(connection, xid, auth.credential, ensemble_names)
+        if auth.scheme == "digest" and auth.credential is not None and "digest" in self._settings.schemes:
             is_valid = self._add_identity(connection, digest_identity(auth.credential))
         elif auth.scheme == "x509":
             is_valid = _has_scheme(connection, ["x509"])
@@ -62,6 +67,20 @@ class Logins:
         if is_valid:
             return [messages.write_ok(xid, 0)]
         self._output.close(connection, messages.write_error(xid, 0, ErrorCode.AUTH_FAILED))
+        return []
+
+    def _compare_ensemble(
+        self, connection: Connection, xid: int, credential: bytes | None, names: frozenset[str]
+    ) -> list[bytes]:
+        """Closes the connection of a client that has reached the wrong ensemble.
+
+        It gets no response, as with ZooKeeper: after AUTH_FAILED it would give up, and not try its next server.
+        """
+        expected = (credential or b"").decode(errors="replace")
+        if not expected or not names or expected in names:
+            return [messages.write_ok(xid, 0)]
+        self._output.warn(_OTHER_ENSEMBLE, connection, expected=f"{expected!r:.100}")
+        self._output.close(connection)
         return []
 
     def continue_sasl(self, connection: Connection, xid: int, token: bytes) -> list[bytes]:
@@ -77,6 +96,9 @@ class Logins:
                 raise LoginFailed("it has logged in already")
             reply = login.respond(token)
         except (LoginFailed, KerberosError) as error:
+            if self._settings.allows_failed_sasl and "sasl" not in self._settings.required_schemes:
+                self._output.warn(_LOGIN_IGNORED, connection, why=str(error))
+                return [messages.write_token(xid, 0, None)]
             self._output.warn(_LOGIN_FAILED, connection, why=str(error))
             return self._refuse_sasl(connection, xid)
         if login.user is None:

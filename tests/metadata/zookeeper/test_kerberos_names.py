@@ -30,7 +30,7 @@ CASES = [
     (r"RULE:[2:$2;$1]s/(\p{Lower}+);(.*)/$2_$1/", "host realm", "nn/h@B.COM", "nn_h"),
     ("RULE:[2:$2](root)RULE:[2:$1]", "host realm", "joe/root@B.COM", "root"),
     ("RULE:[2:$2](root)RULE:[2:$1]", "host realm", "joe/h@B.COM", "joe"),
-    ("RULE:[1:$1@$0] DEFAULT", "host realm", "joe@A.COM", "joe@A.COM"),
+    ("RULE:[1:$1@B.COM] DEFAULT", "host realm", "joe@A.COM", "joe@A.COM"),
 ]
 _CONTROL = """
 import javax.security.auth.callback.Callback;
