@@ -17,10 +17,10 @@ from quorate.ensemble.limits import MAX_REQUEST_BYTES
 from quorate.ensemble.records import FORMAT, why_incompatible
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.zookeeper.acls import Identity
+from quorate.metadata.zookeeper.acls import OPEN, Identity
 from quorate.metadata.zookeeper.jute import Reader, Writer
 from quorate.metadata.zookeeper.messages import Kind, Multi, Request
-from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
+from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER, Create
 
 MAX_ITEMS: Final = 10_000
 """Each list in a Forward has at most so many items."""
@@ -49,7 +49,9 @@ def decoded_work_of(request: Request, frame: bytes) -> int:
     """Returns what a write costs, now that the ops of a multi can be counted. It is at most `work_of`."""
     if not isinstance(request.body, Multi):
         return work_of(frame)
-    return min(1 + len(request.body.kinds) + len(frame) // _DATA_BYTES, work_of(frame))
+    ops = request.body.ops
+    acl_entries = sum([len(op.acl) for op in ops if isinstance(op, Create) and op.acl is not OPEN])
+    return min(1 + len(ops) + acl_entries + len(frame) // _DATA_BYTES, work_of(frame))
 
 
 class Handshake(NamedTuple):

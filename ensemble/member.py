@@ -367,10 +367,12 @@ class Member(StateMachine):
         transaction = entry.transaction
         yield from serving.pause()
         reader = self.connections.owed_reads(entry)
-        if reader is not None:
-            yield from serving.answer_passed_reads(reader)
-        steps = self.state.apply(transaction, self.connections.notify)
         was_long = False
+        if reader is not None:
+            for _ in serving.answer_passed_reads(reader):
+                was_long = True
+                yield
+        steps = self.state.apply(transaction, self.connections.notify)
         while True:
             try:
                 next(steps)

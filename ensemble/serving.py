@@ -272,7 +272,7 @@ class Serving:
         for frame in frames:
             if connection.is_gone:
                 break
-            if connection.outbox.size_bytes > limits.client_queue_bytes + limits.response_bytes:
+            if connection.outbox.size_bytes > limits.client_queue_bytes:
                 self._owner.warn(_OWED_TOO_MUCH, connection, limit=limits.client_queue_bytes)
                 self._owner.close(connection)
                 return

@@ -30,7 +30,7 @@ class PassedReads(NamedTuple):
 
     frames: tuple[bytes, ...]
     response_bytes: int
-    """Their responses were expected to have this size."""
+    """Their responses have at most this size, unless other clients enlarge the znodes."""
 
 
 NO_READS: Final = PassedReads((), 0)

@@ -11,7 +11,8 @@ Otherwise each read between two writes would cost a commit. A passed read is rec
 then has every record before a write that was sent after it.
 
 Such a read cannot wait for a client that takes no responses, since the log must go on. So the responses that a
-connection is owed in this way have a bound. Beyond it, the write waits for its reads.
+connection is owed in this way have a bound. Beyond it, the write waits for its reads. Only if other clients then
+enlarge the znodes by megabytes is the connection closed.
 """
 
 from typing import Final
@@ -42,10 +43,8 @@ def passable_reads(queue: RequestQueue, short_reads: ShortReads, limits: ServerL
         return NO_READS
     if len(frame) > _MAX_WRITE_BYTES:
         return NO_READS
-    # An earlier write of this connection may make a znode as large as its own request.
-    extra_bytes = MESSAGE_OVERHEAD + queue.largest_write_bytes
-    response_bytes = sum(map(short_reads.expected_bytes, frames)) + extra_bytes * len(frames)
+    response_bytes = sum([MESSAGE_OVERHEAD + short_reads.most_bytes(read, queue) for read in frames])
     room_bytes = limits.client_queue_bytes // _QUEUE_SHARE - queue.owed_bytes
     if response_bytes > min(_MAX_BYTES, room_bytes):
         return NO_READS
-    return PassedReads(tuple(frames), response_bytes)
+    return PassedReads(tuple(frames), int(response_bytes))

@@ -4,10 +4,12 @@ Most requests are such reads. The general way makes four objects and passes five
 times as long. This one declines whatever is unusual, and `Reads` then answers it. A test holds both to the same bytes.
 """
 
+import math
 from struct import Struct
 from typing import Final
 
 from quorate.ensemble.connection import Connection
+from quorate.ensemble.connection.request_queue import RequestQueue
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.reads.listings import Listings
 from quorate.metadata.zookeeper import lease_probe
@@ -31,8 +33,9 @@ _LENGTH: Final = Struct("!i")
 _NULL: Final = _LENGTH.pack(-1)
 _MAX_ACL_ENTRIES: Final = 8
 _PROBE: Final = lease_probe.PATH.encode()
-_NAME_BYTES: Final = 64
-"""A child's name is taken to have so many bytes, as long as its parent is not listed."""
+_MEASURED_CHILDREN: Final = 64
+_UTF8_BYTES: Final = 3
+"""A character of a znode's name has at most so many bytes."""
 
 # Comparing with the members of an enum is slow.
 _EXISTS: Final = int(Kind.EXISTS)
@@ -87,18 +90,31 @@ class ShortReads:
             self._state.watches.add(watched, path, connection)
         return _RESPONSE.pack(_HEADER_BYTES + len(body), xid, zxid, 0) + body
 
-    def expected_bytes(self, frame: bytes) -> int:
-        """Estimates the size of the response, were it given now."""
+    def most_bytes(self, frame: bytes, queue: RequestQueue) -> float:
+        """Returns a bound of the response's size after the forwarded writes of `queue`; infinite if none is known.
+
+        Only another client's writes can make the response larger.
+        """
         _xid, kind, _path_bytes = _REQUEST.unpack_from(frame)
+        size = _RESPONSE.size + _LENGTH.size + STAT.size
+        if kind == _EXISTS:
+            return size
         path = frame[_PATH].decode(errors="replace")
         node = self._nodes.get(path)
-        size = _RESPONSE.size + STAT.size
-        if node is None or kind == _EXISTS:
-            return size
         if kind == _GET_DATA:
-            return size + len(node.data or b"")
+            data_bytes = 0 if node is None else len(node.data or b"")
+            return size + max(data_bytes, queue.largest_write_bytes)
+        listing_bytes = 0 if node is None else self._most_listing_bytes(path, node)
+        return size + listing_bytes + queue.size_bytes  # Each write may add a name as long as itself.
+
+    def _most_listing_bytes(self, path: str, node: Node) -> float:
         listing = self._listings.cached(path, node)
-        return size + (_NAME_BYTES * len(node.children or ()) if listing is None else len(listing))
+        if listing is not None:
+            return len(listing)
+        names = node.children or {}
+        if len(names) > _MEASURED_CHILDREN:
+            return math.inf
+        return _LENGTH.size * len(names) + _UTF8_BYTES * sum(map(len, names))
 
     def _body(self, kind: int, path: str, node: Node) -> bytes | None:
         if kind == _EXISTS:

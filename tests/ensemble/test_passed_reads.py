@@ -2,6 +2,7 @@
 
 import pytest
 from kazoo.protocol import serialization as kazoo
+from kazoo.security import ACL, Id
 
 from quorate.ensemble.forward import decoded_work_of, work_of
 from quorate.ensemble.reads.passing import MAX_READS
@@ -97,6 +98,26 @@ def test_a_client_is_owed_no_more_than_a_quarter_of_its_queue(is_large_already):
     assert len(rig.client.replies()) == 21
 
 
+@pytest.mark.parametrize(("count", "length"), [(20, 20_000), (1000, 900)], ids=["few names", "many names"])
+def test_a_long_listing_is_not_passed(count, length):
+    rig = with_znode()
+    rig.client.write_all([create(f"/a/{number:0{length}}") for number in range(count)], at_once=100)
+
+    rig.client.send(put(1), kazoo.GetChildren("/a", None), put(2))
+
+    assert rig.client.connection.requests.passed_count == 0
+
+
+def test_a_listing_that_the_forwarded_creates_make_long_is_not_passed():
+    rig = with_znode()
+    creates = [create(f"/a/{number:04000}") for number in range(100)]
+
+    rig.client.send(*creates, kazoo.GetChildren("/a", None), put(1))
+
+    queue = rig.client.connection.requests
+    assert (len(queue.forwarded), queue.passed_count) == (100, 0)
+
+
 def test_a_connection_whose_passed_reads_have_grown_beyond_all_limits_is_closed():
     rig = with_znode(client_queue_bytes=100_000, response_bytes=100_000)
     other = rig.connect()
@@ -126,6 +147,13 @@ def test_a_decoded_multi_is_weighed_by_its_operations():
     frame = encoded(1, multi([kazoo.SetData("/a", bytes(100), -1)] * 10))
 
     assert (decoded_work_of(finish(read_request(frame)), frame), work_of(frame)) == (11, 52)
+
+
+def test_the_entries_of_acls_count_as_work():
+    acl = [ACL(31, Id("ip", f"192.0.2.{number}")) for number in range(100)]
+    frame = encoded(1, multi([create("/b", acl=acl)] * 2))
+
+    assert decoded_work_of(finish(read_request(frame)), frame) > 100
 
 
 def test_a_turn_of_the_leader_takes_multis_by_their_operations():
