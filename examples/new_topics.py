@@ -18,9 +18,9 @@ def watch(
     bootstrap: str, state_file: pathlib.Path, react: Callable[[quorate.Topic, quorate.View], None]
 ) -> None:
     """Calls `react` for each new topic. After a crash it may repeat the topics of the last update."""
-    state = json.loads(state_file.read_text()) if state_file.exists() else {"position": None, "known": []}
-    known = set(state["known"])
-    with quorate.Feed(bootstrap, position=state["position"]) as feed:
+    state = json.loads(state_file.read_text() if state_file.exists() else "{}")
+    known: set[str] = set(state.get("known", []))
+    with quorate.Feed(bootstrap, position=state.get("position")) as feed:
         for update in feed:
             for topic in update.topics.created.values():
                 if topic.id not in known:
