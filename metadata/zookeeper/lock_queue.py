@@ -65,6 +65,8 @@ class Alarms:
     def __init__(self, zookeeper: ZooKeeper) -> None:
         self.zookeeper: Final = zookeeper
         self._alarms: Final[weakref.WeakSet[Alarm]] = weakref.WeakSet()
+        self.watcher: Final = self._on_event
+        """The watcher for reads of a path that an alarm has. It is always the same object."""
         zookeeper.on_state(self._on_state)
 
     def new(self) -> Alarm:
@@ -73,8 +75,7 @@ class Alarms:
         self._alarms.add(alarm)
         return alarm
 
-    def watcher(self, event: WatchEvent) -> None:
-        """The watcher for reads of a path that an alarm has."""
+    def _on_event(self, event: WatchEvent) -> None:
         for alarm in self._alarms:
             if event.path in alarm.paths:
                 alarm.rung.set()

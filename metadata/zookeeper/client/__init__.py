@@ -110,9 +110,9 @@ async def connected(
 
 @attrs.frozen
 class _Watch:
-    """Those of one watcher are equal, so kazoo keeps one for a path, however often it is set."""
+    """Those of one watcher object are equal, so kazoo keeps one for a path, however often it is set."""
 
-    watcher: Watcher
+    watcher: Watcher = attrs.field(eq=id)  # it need not be hashable
     run_in_loop: Callable[[Callable[[], None]], None]
 
     def __call__(self, event: Any) -> None:
