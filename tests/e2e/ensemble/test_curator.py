@@ -28,6 +28,7 @@ QUICK = (
 )
 
 
+@pytest.mark.full
 def test_a_part_of_curators_tests_passes(tmp_path: pathlib.Path) -> None:
     needs("mvn")
 

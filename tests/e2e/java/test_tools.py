@@ -146,7 +146,11 @@ def cell(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
 @pytest.mark.parametrize("cell", _cells(), indirect=True, ids="-".join)
 @pytest.mark.parametrize(
     ("chapter", "where"),
-    [(chapter, where) for chapter in COMPARED for where in chapter.where],
+    [
+        pytest.param(chapter, where, marks=[pytest.mark.full] if chapter.name in ("tokens", "users") else [])
+        for chapter in COMPARED
+        for where in chapter.where
+    ],
     ids=lambda one: one if isinstance(one, str) else one.name,
 )
 def test_kafkas_tools_print_the_same_as_on_kafka(cell: Cell, chapter: Chapter, where: Where) -> None:

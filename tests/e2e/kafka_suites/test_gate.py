@@ -1,4 +1,4 @@
-"""The gate's part of Kafka's own tests."""
+"""The shortest part of Kafka's own tests. It takes minutes, so only `tests.full` runs it."""
 
 import pathlib
 
@@ -8,7 +8,7 @@ from tests.e2e.conftest import needs, skip
 from tests.e2e.kafka_suites.__main__ import main
 from tests.e2e.kafka_suites.worker import CannotRunError, namespace
 
-pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+pytestmark = [pytest.mark.e2e, pytest.mark.full]
 
 
 def test_kafkas_own_tests_pass_on_our_controllers(tmp_path: pathlib.Path) -> None:

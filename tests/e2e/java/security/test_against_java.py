@@ -94,6 +94,7 @@ def compare(java, cases, directory):
     return counters
 
 
+@pytest.mark.full
 def test_no_oddity_of_a_certificate_is_admitted_that_java_refuses(java, tmp_path):
     compare(java, handshakes.single_oddities(tmp_path, everywhere=FULL), tmp_path).check(
         "oddities", admitted=0.7
