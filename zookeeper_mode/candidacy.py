@@ -14,7 +14,7 @@ import trio
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.lock_queue import Alarms, Contender, Naming, Place
 from quorate.metadata.zookeeper.sequence import NUMBER
-from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState, ZooKeeperError
+from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
 
 CANDIDATES: Final = "/quorate/candidates"
 """Brokers queue here for controller election; Kafka's have no queue and race for `/controller`."""
@@ -39,7 +39,6 @@ class Candidacy:
         self.leading: Place | None = None
         self._on_change: Final = on_change
         self._contender: Final = Contender(Alarms(zookeeper), CANDIDATES, name.encode(), _NAMING, nonce)
-        zookeeper.on_state(self._on_state)
 
     async def run(self) -> None:
         """Runs until it is cancelled, and then leaves the queue.
@@ -70,13 +69,9 @@ class Candidacy:
             ):  # an operator may depose a leader by deleting its znode
                 return
             if not self._contender.alarm.rung.is_set():
+                self._contender.alarm.on_ring = lambda: self._become(None)
                 self._become(place)
         await self._contender.alarm.rung.wait()
-        self._become(None)
-
-    def _on_state(self, state: SessionState) -> None:
-        if state is not SessionState.CONNECTED:
-            self._become(None)
 
     def _become(self, leading: Place | None) -> None:
         if leading != self.leading:

@@ -56,6 +56,13 @@ class Alarm:
     def __init__(self) -> None:
         self.paths: set[str] = set()
         self.rung: Final = trio.Event()
+        self.on_ring: Callable[[], None] | None = None
+        """It is called before any task runs, and so before one sees a response that came after the change."""
+
+    def ring(self) -> None:
+        if self.on_ring is not None and not self.rung.is_set():
+            self.on_ring()
+        self.rung.set()
 
 
 class Alarms:
@@ -78,11 +85,11 @@ class Alarms:
     def _on_event(self, event: WatchEvent) -> None:
         for alarm in self._alarms:
             if event.path in alarm.paths:
-                alarm.rung.set()
+                alarm.ring()
 
     def _on_state(self, _state: SessionState) -> None:
         for alarm in self._alarms:
-            alarm.rung.set()
+            alarm.ring()
 
 
 async def queue_at(zookeeper: ZooKeeper, path: str, naming: Naming) -> list[str]:
