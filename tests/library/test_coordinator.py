@@ -498,3 +498,16 @@ def test_an_ensemble_that_has_begun_afresh_is_joined_again(server, path):
         coordinator._thread.submit(pretend_a_longer_history).result()
         with coordinator.lock(path, timeout=WITHIN_S):
             pass
+
+
+def test_a_wrong_password_is_rejected_where_a_login_is_required(tmp_path):
+    """Such a server refuses with another error code."""
+    jaas = tmp_path / "jaas.conf"
+    jaas.write_text(
+        'Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob="sesame"; };'
+    )
+    keys = {"java.security.auth.login.config": str(jaas), "sessionRequireClientSASLAuth": "true"}
+    login = {"quorate.zookeeper.sasl.username": "bob", "quorate.zookeeper.sasl.password": "wrong"}
+
+    with ensemble(members=1, config=keys) as own, pytest.raises(quorate.Rejected), connect(own, config=login):
+        pass

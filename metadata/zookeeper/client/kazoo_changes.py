@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from kazoo.client import KazooClient, TransactionRequest
-from kazoo.exceptions import AuthFailedError, ConnectionDropped
+from kazoo.exceptions import AuthFailedError, ConnectionDropped, SessionClosedRequireSaslError
 from kazoo.handlers.threading import SequentialThreadingHandler
 from kazoo.protocol.serialization import (
     CheckVersion,
@@ -218,6 +218,8 @@ class Client(KazooClient):  # type: ignore[misc]
         self.kerberos_problem = None
         try:
             log_in(*arguments)
+        except SessionClosedRequireSaslError as error:  # the refusal of a server that requires a login
+            raise AuthFailedError(str(error)) from error
         except AuthFailedError as error:
             if isinstance(error.__cause__, KerberosError):
                 self.kerberos_problem = str(error.__cause__)

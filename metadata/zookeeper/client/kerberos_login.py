@@ -7,7 +7,7 @@ import itertools
 from collections.abc import Mapping
 from typing import Any
 
-from kazoo.exceptions import EXCEPTIONS, AuthFailedError, ConnectionDropped, SessionClosedRequireSaslError
+from kazoo.exceptions import EXCEPTIONS, AuthFailedError, ConnectionDropped
 from kazoo.protocol.serialization import SASL
 
 from quorate.metadata.zookeeper.kerberos import sasl
@@ -46,5 +46,5 @@ def log_in_by_kerberos(key: ClientKey, connection: Any, host: str, timeout_s: fl
 
     try:
         sasl.log_in(key.new_context(host), exchange)
-    except (sasl.KerberosError, ConnectionDropped, SessionClosedRequireSaslError) as error:
+    except (sasl.KerberosError, ConnectionDropped) as error:
         raise AuthFailedError(str(error)) from error
