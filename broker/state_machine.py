@@ -38,6 +38,9 @@ class BrokerMachine(ImageMachine):
     def load_image(self, end: OffsetAndEpoch, image: MetadataImage) -> None:
         self._publish_if_any(self.loader.load(image, end.offset))
 
+    def on_snapshot_current(self) -> None:
+        self._publish_if_any(self.loader.take((), high_watermark=self.loader.end))
+
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
         self._leader_changed(leader)
 

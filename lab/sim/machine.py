@@ -65,7 +65,7 @@ class Values:
         return batch.records() if found is None else found
 
 
-class Machine:
+class Machine(StateMachine):
     """The state of one node: committed records, applied in order. A leader proposes even before it is active."""
 
     def __init__(self, values: Values) -> None:

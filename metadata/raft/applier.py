@@ -92,10 +92,7 @@ class Applier:
                 if self._now_ms() >= until:
                     self._on_loaded_slice()
                     return True
-            self._loading = None
-            self.applied = self._loading_end
-            if self.applied:
-                self._on_loaded_slice()
+            self._end_loading()
         target = self.committed
         while target is not None and self.applied < target:
             if self._applying is None:
@@ -106,6 +103,19 @@ class Applier:
                     return True
             self._applying = None
         return False
+
+    def _end_loading(self) -> None:
+        self._loading = None
+        self.applied = self._loading_end
+        if not self.applied:
+            return
+        self._on_loaded_slice()
+        if self.committed is not None and self.applied >= self._high_watermark():
+            self._machine.on_snapshot_current()
+
+    def _high_watermark(self) -> Offset:
+        """The end of all that is known to be committed. It may lie beyond this replica's log."""
+        return max(self.committed or self.applied, self._core.leader_high_watermark)
 
     def _load_at_start(self) -> Iterator[None]:
         if (newest := self._core.log.newest_snapshot) is not None:
@@ -121,9 +131,8 @@ class Applier:
             if group[0].record_count > at_once:
                 yield from self._machine.prepare(group[0])
             self.applied = group[-1].end_offset
-            high_watermark = max(self.committed or self.applied, self._core.leader_high_watermark)
             try:
-                self._machine.on_committed(group, high_watermark)  # first: requests wait for it
+                self._machine.on_committed(group, self._high_watermark())  # first: requests wait for it
             except CannotReplay:
                 self.applied = group[0].base_offset
                 raise

@@ -18,7 +18,7 @@ class StateMachine(Protocol):
 
     A replica works in turns (`Replica.turn`). Each turn calls those of these methods that are due, in this order:
 
-    1. `load_snapshot`, `prepare` and `on_committed` bring the state towards the high watermark.
+    1. `load_snapshot`, `on_snapshot_current`, `prepare` and `on_committed` bring the state towards the high watermark.
     2. `on_leader_change` and `on_active` report who leads.
     3. `take_turn` collects new batches. If there are any, step 1 runs once more.
     4. `snapshot_source` begins a snapshot.
@@ -38,6 +38,12 @@ class StateMachine(Protocol):
         installed meanwhile, the remaining steps are dropped and this method is called again.
         """
         ...
+
+    def on_snapshot_current(self) -> None:
+        """Reports that the snapshot that was just loaded reaches the high watermark.
+
+        No `on_committed` follows while the log is idle, so a machine that waits to catch up must learn it here.
+        """
 
     def prepare(self, batch: RecordBatch) -> Iterator[None]:
         """Works on the next committed batch in steps, before `on_committed` gets that batch alone.

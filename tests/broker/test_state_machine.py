@@ -65,6 +65,19 @@ def test_a_fetched_snapshot_is_published() -> None:
     assert [gone.name for gone in last.changes.deleted_topics.values()] == ["a"]
 
 
+def test_a_first_snapshot_that_reaches_the_high_watermark_is_published_without_a_later_record() -> None:
+    """It may hold the broker's own registration, and a log without no-op records then stays idle."""
+    recorded = RecordingMachine()
+    list(recorded.machine.load_snapshot(OffsetAndEpoch(Offset(9), Epoch(1)), sealed([[*FIRST, topic("b")]])))
+    assert recorded.publications == []
+
+    recorded.machine.on_snapshot_current()
+    recorded.machine.on_snapshot_current()
+
+    (publication,) = recorded.publications
+    assert (publication.cause, publication.image.offset) == (Cause.FIRST, 8)
+
+
 def test_no_snapshot_is_taken_before_the_first_image_or_within_a_transaction() -> None:
     recorded = RecordingMachine()
     assert recorded.machine.snapshot_source() is None

@@ -120,6 +120,7 @@ class Machine:
         self.when_preparing: Callable[[], None] = lambda: None
         self.image = None
         self.load_slices = 0
+        self.current_snapshots = 0
         self.when_loading: Callable[[], None] = lambda: None
 
     def prepare(self, batch: RecordBatch) -> Iterator[None]:
@@ -138,6 +139,9 @@ class Machine:
             self.when_loading()
             yield
         self._hear(f"loaded {snapshot_id}")
+
+    def on_snapshot_current(self) -> None:
+        self.current_snapshots += 1
 
     def load_image(self, end: OffsetAndEpoch, image: object) -> None:
         self._hear(f"loaded the image at {end}")

@@ -48,6 +48,26 @@ def test_a_fetched_snapshot_ends_the_replay_of_the_log_that_it_replaces() -> Non
     assert machine.told == ["prepares 0..100", "loaded 500@1", "committed 500..501"]
 
 
+@pytest.mark.parametrize(
+    ("committed", "at_the_leader", "is_current"), [(500, 500, True), (500, 501, False), (None, 0, False)]
+)
+def test_the_state_machine_is_told_when_a_snapshot_reaches_the_high_watermark(
+    committed, at_the_leader, is_current
+) -> None:
+    log, machine, snapshot_id = MemoryLog(), Machine(), point(500, 1)
+    fetch_snapshot(log, snapshot_id, snapshot_bytes(snapshot_id))
+    log.install_snapshot(snapshot_id)
+    config = QuorumConfig(replica=ReplicaKey(NodeId(1)), cluster_id="c")
+    core = RaftCore(config, ElectionState.primordial(), log.summary(), Random(1))
+    applier = Applier(core, log, machine, SnapshotSchedule(1, 0), ReplicaLimits(), lambda: 0)
+    applier.committed, core.leader_high_watermark = committed, at_the_leader
+
+    applier.run_slice()
+    applier.run_slice()
+
+    assert (machine.told, machine.current_snapshots) == (["loaded 500@1"], is_current)
+
+
 def test_the_state_machine_is_told_the_leaders_high_watermark_beyond_the_own_log() -> None:
     """Otherwise it would count as caught up after its first Fetch."""
     rig, log, told = CoreRig(election=ElectionState(Epoch(1), NodeId(2)), log=point(0, 0)), MemoryLog(), []
