@@ -14,6 +14,14 @@ from tests.ports import free_port
 from tests.waiting import wait_until
 
 REALM = "EXAMPLE.TEST"
+SERVER = "zookeeper/127.0.0.1"
+AMBARI = {
+    "authProvider.1": "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+    "jaasLoginRenew": "3600000",
+    "kerberos.removeHostFromPrincipal": "true",
+    "kerberos.removeRealmFromPrincipal": "true",
+}
+"""The keys that Ambari adds to zoo.cfg for Kerberos."""
 _KRB5_CONF = """[libdefaults]
 default_realm = {realm}
 dns_lookup_kdc = false

@@ -22,18 +22,11 @@ from tests.admin.command import quorate as command
 from tests.e2e.conftest import WITHIN_S, needs
 from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, QUICK_START, class_path
 from tests.ensemble.cluster import members
-from tests.ensemble.kdc import REALM, run, running_realm
+from tests.ensemble.kdc import AMBARI, REALM, SERVER, run, running_realm
 from tests.waiting import until
 
 pytestmark = pytest.mark.slow
 
-SERVER = "zookeeper/127.0.0.1"
-AMBARI = {
-    "authProvider.1": "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
-    "jaasLoginRenew": "3600000",
-    "kerberos.removeHostFromPrincipal": "true",
-    "kerberos.removeRealmFromPrincipal": "true",
-}
 PREFIX = "quorate.zookeeper.sasl."
 
 

@@ -7,7 +7,8 @@ import org.apache.solr.embedded.JettySolrRunner;
 /** A SolrCloud node on each port. The first one, which is the overseer, stops when the test sends a line. */
 public class SolrNodes {
     static final String SOLR_XML = "<solr><metrics enabled='false'/><solrcloud><str name='host'>127.0.0.1</str>"
-        + "<int name='hostPort'>${hostPort}</int><str name='hostContext'>solr</str></solrcloud></solr>";
+        + "<int name='hostPort'>${hostPort}</int><str name='hostContext'>solr</str>"
+        + "<str name='zkACLProvider'>${zkACLProvider:}</str></solrcloud></solr>";
 
     public static void main(String[] args) {
         Scenario.play(args, SolrNodes::run);
