@@ -11,6 +11,7 @@ from quorate.metadata.clock import wall_ms
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import ClusterClient
 from quorate.metadata.network.connection import ClientSecurity, Plaintext
+from quorate.metadata.records.mechanism_names import GSSAPI
 
 if TYPE_CHECKING:
     from quorate.metadata.network.security.settings import ClientSettings as SecuritySettings
@@ -38,7 +39,12 @@ class ClientSettings:
         # Imports TLS and SCRAM only where they are used.
         from quorate.metadata.network.security.client_login import ClientLogin
 
-        login = ClientLogin(self.security, logger=renewals)
+        account = None
+        if self.security.sasl is not None and self.security.sasl.mechanism == GSSAPI:
+            from quorate.metadata.zookeeper.kerberos.quorum_port import client_account
+
+            account = client_account(self.security.sasl)
+        login = ClientLogin(self.security, logger=renewals, account=account)
         if login.tls is not None and self.security.tls is not None and self.security.tls.identity is not None:
             warn(fault.why for fault in login.tls.faults(wall_ms() / 1000))
         return login

@@ -11,3 +11,5 @@ PLAIN: Final = "PLAIN"
 SCRAM: Final[Mapping[str, int]] = {name: number for number, name in SCRAM_MECHANISMS.items()}
 """The names of SCRAM's mechanisms, with Kafka's numbers for them."""
 MECHANISMS: Final = (PLAIN, *SCRAM)
+GSSAPI: Final = "GSSAPI"
+"""Kerberos. Of all nodes, only the members of a ZooKeeper ensemble offer it."""

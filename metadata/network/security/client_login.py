@@ -9,6 +9,7 @@ import secrets
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
+import attrs
 import trio
 
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
@@ -37,6 +38,37 @@ _RENEW_WITHIN: Final = (0.85, 0.95)
 _Ask = Callable[[Any], Awaitable[Any]]
 
 
+@attrs.frozen(kw_only=True)
+class LoginAdvice:
+    """What the operator is told to do after each kind of failed login. It names the keys of their configuration."""
+
+    closed: str
+    """The server has closed the connection without a reason."""
+    unsupported: str
+    """The server does not offer the mechanism."""
+    rejected: str
+
+
+@attrs.frozen(kw_only=True)
+class Account:
+    """As whom, and by which mechanism, a client logs in."""
+
+    mechanism: str
+    user: str
+    begin: Callable[[Address], Awaitable[ClientMechanism]]
+    """Prepares one login at a server. It raises AuthenticationFailed."""
+    advice: LoginAdvice
+
+
+_CLIENT_ADVICE: Final = LoginAdvice(
+    closed="The listener may not use SASL, or the node has not loaded its SCRAM credentials yet. Check the port and "
+    "security.protocol",
+    unsupported="Change sasl.mechanism",
+    rejected="Check the name and the password in sasl.jaas.config. A controller that has not caught up since its "
+    "start may not know a SCRAM user yet",
+)
+
+
 class ClientLogin:
     """The security settings for connections to other nodes. All of them share it."""
 
@@ -46,13 +78,18 @@ class ClientLogin:
         tls: TlsContexts | None = None,
         *,
         logger: logging.Logger | None = None,
+        account: Account | None = None,
     ) -> None:
         """`tls`: a node's own contexts for these settings. Without them, `logger` is that of `TlsContexts`.
+
+        `account` takes the place of the name and the password in the settings.
 
         Raises:
             TlsConfigError: its certificates are unusable.
         """
-        self._settings = settings
+        if account is None and settings.sasl is not None:
+            account = password_account(settings.sasl)
+        self._account = account
         if tls is None and settings.tls is not None:
             tls = TlsContexts(settings.tls, TlsUse(name="client", connects=True), logger=logger)
         self.tls: Final = tls
@@ -65,8 +102,8 @@ class ClientLogin:
             stream = await _secure(stream, self.tls, address)
         else:
             await trio.lowlevel.checkpoint()
-        sasl = self._settings.sasl
-        if sasl is None:
+        account = self._account
+        if account is None:
             return SecuredStream(stream)
         number = 0
 
@@ -76,18 +113,17 @@ class ClientLogin:
             return await _ask(stream, buffer, request, number)
 
         try:
-            lifetime_ms = await _log_in(sasl, ask, address)
+            lifetime_ms = await _log_in(account, ask, address)
         except trio.BrokenResourceError as error:
             failure = Disconnected if closed_without_alert(error) else AuthenticationFailed
-            raise failure(_broken(error, address)) from None
+            raise failure(_broken(error, address, account.advice)) from None
         return SecuredStream(stream, _renew_after_ms(lifetime_ms), logged_in=True)
 
     async def renew(self, call: _Ask, address: Address) -> int:
         """See `connection.ClientSecurity`."""
-        sasl = self._settings.sasl
-        if sasl is None:
+        if self._account is None:
             return 0
-        return _renew_after_ms(await _log_in(sasl, call, address))
+        return _renew_after_ms(await _log_in(self._account, call, address))
 
 
 def _renew_after_ms(lifetime_ms: int) -> int:
@@ -109,24 +145,21 @@ async def _secure(stream: trio.abc.Stream, tls: TlsContexts, address: Address) -
     return secured
 
 
-def _broken(error: BaseException, address: Address) -> str:
+def _broken(error: BaseException, address: Address, advice: LoginAdvice) -> str:
     if error.__cause__ is not None:
         return f"{address} closed the connection during authentication: {explain_handshake(error)}"
-    return (
-        f"{address} closed the connection during authentication. The listener may not use SASL, "
-        "or the node has not loaded its SCRAM credentials yet. Check the port and security.protocol"
-    )
+    return f"{address} closed the connection during authentication. {advice.closed}"
 
 
-async def _log_in(sasl: SaslClientSettings, ask: _Ask, address: Address) -> int:
+async def _log_in(account: Account, ask: _Ask, address: Address) -> int:
     """The lifetime of the session in ms; 0: no expiry."""
-    mechanism = _mechanism(sasl, address)
-    welcome = await ask(SaslHandshakeRequest(mechanism=sasl.mechanism))
+    welcome = await ask(SaslHandshakeRequest(mechanism=account.mechanism))
     if welcome.error_code is not ErrorCode.none:
         raise AuthenticationFailed(
-            f"{address} does not support {sasl.mechanism}; it supports {', '.join(welcome.mechanisms) or 'none'}. "
-            "Change sasl.mechanism"
+            f"{address} does not support {account.mechanism}; it supports {', '.join(welcome.mechanisms) or 'none'}. "
+            f"{account.advice.unsupported}"
         )
+    mechanism = await account.begin(address)
     token: bytes | None = mechanism.first()
     lifetime_ms = 0
     while token is not None:
@@ -134,8 +167,7 @@ async def _log_in(sasl: SaslClientSettings, ask: _Ask, address: Address) -> int:
         if response.error_code is not ErrorCode.none:
             why = response.error_message or response.error_code.name.upper()
             raise AuthenticationFailed(
-                f"{address} rejected the user {sasl.login.username}: {why}. Check the name and the password in "
-                "sasl.jaas.config. A controller that has not caught up since its start may not know a SCRAM user yet"
+                f"{address} rejected the user {account.user}: {why}. {account.advice.rejected}"
             )
         lifetime_ms = response.session_lifetime_ms
         try:
@@ -147,18 +179,24 @@ async def _log_in(sasl: SaslClientSettings, ask: _Ask, address: Address) -> int:
     return lifetime_ms
 
 
-def _mechanism(sasl: SaslClientSettings, address: Address) -> ClientMechanism:
+def password_account(sasl: SaslClientSettings, advice: LoginAdvice = _CLIENT_ADVICE) -> Account:
+    """Returns the account that logs in by PLAIN or SCRAM."""
     login = sasl.login
-    try:
-        return client_mechanism(
-            sasl.mechanism,
-            login.username or "",
-            login.password or "",
-            lambda: secrets.token_hex(16),
-            by_token=login.by_token,
-        )
-    except ValueError as error:
-        raise AuthenticationFailed(f"{address} cannot be sent these credentials: {error}") from None
+    user = login.username or ""
+
+    async def begin(address: Address) -> ClientMechanism:
+        try:
+            return client_mechanism(
+                sasl.mechanism,
+                user,
+                login.password or "",
+                lambda: secrets.token_hex(16),
+                by_token=login.by_token,
+            )
+        except ValueError as error:
+            raise AuthenticationFailed(f"{address} cannot be sent these credentials: {error}") from None
+
+    return Account(mechanism=sasl.mechanism, user=user, begin=begin, advice=advice)
 
 
 async def _ask(stream: trio.abc.Stream, buffer: FrameBuffer, request: Any, number: int) -> Any:

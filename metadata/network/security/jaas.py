@@ -4,7 +4,7 @@ org.apache.kafka.common.security.plain.PlainLoginModule required username="alice
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -50,6 +50,16 @@ class LoginEntry:
         return self.options.get("tokenauth", "false").lower() == "true"
 
     @property
+    def keytab(self) -> str | None:
+        """The file with the keys for Kerberos. As in Java, it counts only with `useKeyTab=true`."""
+        is_used = self.options.get("useKeyTab", "").lower() == "true"
+        return (self.options.get("keyTab") or None) if is_used else None
+
+    @property
+    def principal(self) -> str | None:
+        return self.options.get("principal") or None
+
+    @property
     def users(self) -> Mapping[str, str]:
         """The users of PLAIN: user -> password, from the options `user_<name>`."""
         prefix = "user_"
@@ -60,7 +70,7 @@ class LoginEntry:
         }
 
 
-def parse_login(text: str) -> LoginEntry:
+def parse_login(text: str, modules: Sequence[str] = MODULES) -> LoginEntry:
     """Parses exactly one entry. Errors never quote the text, which contains passwords.
 
     Raises:
@@ -77,8 +87,8 @@ def parse_login(text: str) -> LoginEntry:
         raise ValueError("The value has more than one login entry; exactly one is allowed")
     if flag.lower() not in _FLAGS:
         raise ValueError("The word after the module must be required, requisite, sufficient or optional")
-    if module not in MODULES:
-        raise ValueError(f"The login module {module} is not supported; use {' or '.join(MODULES)}")
+    if module not in modules:
+        raise ValueError(f"The login module {module} is not supported; use {' or '.join(modules)}")
     return LoginEntry(module, _options(rest))
 
 
@@ -88,23 +98,38 @@ def server_entry(text: str, name: str) -> LoginEntry | None:
     Raises:
         ValueError: with the reason.
     """
-    tokens = _tokens(_FILE_TOKEN.sub(lambda match: match[1] or f" {match[2] or ''} ", text))
-    if not tokens:
+    if not _file_tokens(text):
         return None
+    entry = section_entry(text, name)
+    if entry is None:
+        raise ValueError(f'It has no section {name} {{ MODULE required user_NAME="PASSWORD"; }};')
+    if entry.module != KERBEROS and not entry.users:
+        raise ValueError(f'The section {name} has no user; add user_NAME="PASSWORD"')
+    return entry
+
+
+def section_entry(text: str, name: str) -> LoginEntry | None:
+    """Returns the login entry in the section `name` of a JAAS file, or None if the file has no such section.
+
+    Raises:
+        ValueError: with the reason.
+    """
+    tokens = _file_tokens(text)
     words = [word for word, _is_sign in tokens]
     begin = next((index for index in range(len(words)) if words[index : index + 2] == [name, "{"]), None)
     if begin is None or ("}", False) not in tokens[begin:]:
-        raise ValueError(f'It has no section {name} {{ MODULE required user_NAME="PASSWORD"; }};')
+        return None
     section = tokens[begin + 2 : tokens.index(("}", False), begin)]
     if len(section) < 3 or section[-1] != (";", True) or section.count((";", True)) > 1:
         raise ValueError(f"The section {name} must have one login entry, which ends with a semicolon")
     (module, _), (flag, _), *rest = section[:-1]
     if module not in (DIGEST, PLAIN, KERBEROS) or flag.lower() not in _FLAGS:
         raise ValueError(f"The section {name} must begin with {DIGEST} required, or with {KERBEROS} required")
-    entry = LoginEntry(module, _options(rest))
-    if module != KERBEROS and not entry.users:
-        raise ValueError(f'The section {name} has no user; add user_NAME="PASSWORD"')
-    return entry
+    return LoginEntry(module, _options(rest))
+
+
+def _file_tokens(text: str) -> list[tuple[str, bool]]:
+    return _tokens(_FILE_TOKEN.sub(lambda match: match[1] or f" {match[2] or ''} ", text))
 
 
 def _options(rest: list[tuple[str, bool]]) -> dict[str, str]:

@@ -21,7 +21,7 @@ from quorate.metadata.network.handshakes import explain_handshake
 from quorate.metadata.network.security.callers import check_caller
 from quorate.metadata.network.security.principals import ClientName
 from quorate.metadata.network.security.sasl_mechanisms import Credentials, Identity, server_mechanism
-from quorate.metadata.network.security.sasl_server import SASL_KEYS, SaslServer, SaslSession
+from quorate.metadata.network.security.sasl_server import SASL_KEYS, Mechanisms, SaslServer, SaslSession
 from quorate.metadata.network.security.settings import ListenerSettings, SaslServerSettings, TlsUse
 from quorate.metadata.network.security.tls_contexts import TlsContexts
 from quorate.metadata.network.security.tls_stream import TlsStream
@@ -57,14 +57,16 @@ class ListenerSecurity:
         *,
         wall_ms: Callable[[], int],
         tls: TlsContexts | None = None,
+        more_mechanisms: Mechanisms | None = None,
     ) -> None:
-        """`tls`: a node's own contexts for these settings.
+        """`tls`: a node's own contexts for these settings. `more_mechanisms` are offered beside those of the settings.
 
         Raises:
             TlsConfigError: its certificates are unusable.
         """
         self._settings = settings
         self._credentials = credentials
+        self._more_mechanisms = more_mechanisms or {}
         self._wall_ms = wall_ms
         if tls is None and settings.tls is not None:
             tls = TlsContexts(settings.tls, TlsUse(name=settings.name, serves=True))
@@ -155,7 +157,8 @@ class ListenerSecurity:
             name: partial(server_mechanism, name, self._credentials, lambda: secrets.token_hex(16))
             for name in settings.mechanisms
         }
-        return SaslServer(begin, lifetime_ms=partial(self._lifetime_ms, settings), before=before)
+        mechanisms = {**begin, **self._more_mechanisms}
+        return SaslServer(mechanisms, lifetime_ms=partial(self._lifetime_ms, settings), before=before)
 
     def _lifetime_ms(self, settings: SaslServerSettings, mechanism: str, identity: Identity) -> int:
         """The shorter of the listener's limit and the token's remaining lifetime; 0: no expiry."""

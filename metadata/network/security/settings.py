@@ -20,11 +20,12 @@ from quorate.metadata.configs.keys import BROKER_KEYS, InvalidConfigValue
 from quorate.metadata.configs.validators import ConfigValue
 from quorate.metadata.network.addresses import SecurityProtocol
 from quorate.metadata.network.security.file_names import parse_path
+from quorate.metadata.network.security.jaas import KERBEROS as KERBEROS_MODULE
+from quorate.metadata.network.security.jaas import MODULES, LoginEntry, parse_login
 from quorate.metadata.network.security.jaas import PLAIN as PLAIN_MODULE
 from quorate.metadata.network.security.jaas import SCRAM as SCRAM_MODULE
-from quorate.metadata.network.security.jaas import LoginEntry, parse_login
 from quorate.metadata.network.security.principals import PrincipalRules, parse_rules
-from quorate.metadata.records.mechanism_names import MECHANISMS, PLAIN, SCRAM
+from quorate.metadata.records.mechanism_names import GSSAPI, MECHANISMS, PLAIN, SCRAM
 
 TLS_PROTOCOLS: Final = frozenset({SecurityProtocol.SSL, SecurityProtocol.SASL_SSL})
 SASL_PROTOCOLS: Final = frozenset({SecurityProtocol.SASL_PLAINTEXT, SecurityProtocol.SASL_SSL})
@@ -129,6 +130,8 @@ class SaslClientSettings:
 
     mechanism: str
     login: LoginEntry
+    server_principal: str | None = None
+    """For Kerberos. `_HOST` stands for the server's host."""
 
 
 @attrs.frozen(kw_only=True)
@@ -341,7 +344,9 @@ def client_settings(
     sasl = None
     if protocol in SASL_PROTOCOLS:
         mechanism = texts.get("sasl.mechanism", "").strip()
-        if mechanism not in MECHANISMS:
+        if mechanism == GSSAPI:
+            sasl = _kerberos_client(given)
+        elif mechanism not in MECHANISMS:
             problem("sasl.mechanism", f"{word} needs a mechanism: {', '.join(MECHANISMS)}.")
         else:
             sasl = _sasl_client(given, mechanism)
@@ -541,6 +546,23 @@ def _sasl_client(given: SecurityValues, mechanism: str) -> SaslClientSettings | 
     return SaslClientSettings(mechanism=mechanism, login=entry)
 
 
+def _kerberos_client(given: SecurityValues) -> SaslClientSettings | None:
+    key = "sasl.kerberos.service.name"
+    entry = _login(given, KERBEROS_MODULE)
+    service = given.text(key)
+    if service is None:
+        given.problem(
+            key, "It is missing. GSSAPI needs the first part of the server's principal, such as zkquorum."
+        )
+    if entry is None or service is None:
+        return None
+    if entry.keytab is not None and entry.principal is None:
+        given.problem("sasl.jaas.config", 'With a keytab, it must contain principal="...".')
+        return None
+    server_principal = service if "/" in service else f"{service}/_HOST"
+    return SaslClientSettings(mechanism=GSSAPI, login=entry, server_principal=server_principal)
+
+
 def _login(given: SecurityValues, module: str) -> LoginEntry | None:
     key = "sasl.jaas.config"
     text = given.text(key)
@@ -548,7 +570,7 @@ def _login(given: SecurityValues, module: str) -> LoginEntry | None:
         given.problem(key, f'It is missing. It must be: {module} required option="value" ...;')
         return None
     try:
-        entry = parse_login(text)
+        entry = parse_login(text, MODULES if module in MODULES else (module,))
     except ValueError as error:
         given.problem(key, f"{error}.")
         return None

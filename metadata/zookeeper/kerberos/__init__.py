@@ -1,6 +1,7 @@
 """Logins to a ZooKeeper server by Kerberos, for a member and for a client.
 
-sasl.py      the messages of a login, on both sides; read it first
-names.py     the identity that a principal gets, by the rules of `auth_to_local`
-library.py   tickets and keytabs, through the optional package gssapi
+sasl.py          the messages of a login, on both sides; read it first
+names.py         the identity that a principal gets, by the rules of `auth_to_local`
+library.py       tickets and keytabs, through the optional package gssapi
+quorum_port.py   the same login in Kafka's protocol, which members speak to each other
 """

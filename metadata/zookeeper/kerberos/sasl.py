@@ -90,23 +90,45 @@ class ServerLogin:
         return self._context.wrap(_WITHOUT_LAYER)
 
 
+class ClientLogin:
+    """The client's side of one attempt. Its last token is the one after which `has_chosen` is true."""
+
+    def __init__(self, context: SecurityContext) -> None:
+        self.has_chosen = False
+        self._context = context
+
+    def ticket(self) -> bytes:
+        """Returns the first token. Only this step may wait for the KDC.
+
+        Raises:
+            KerberosError: there is no ticket.
+        """
+        return self._context.step(b"")
+
+    def respond(self, challenge: bytes | None) -> bytes:
+        """Returns the next token.
+
+        Raises:
+            KerberosError: the server has not proved who it is.
+        """
+        if not challenge:
+            raise KerberosError("the server offers no login by Kerberos")
+        if self._context.client_principal is None:
+            return self._context.step(challenge)
+        offer = self._context.unwrap(challenge)
+        if len(offer) != len(_WITHOUT_LAYER) or not offer[0] & _NO_LAYER:
+            raise KerberosError("the server requires a security layer of SASL, which is not offered")
+        self.has_chosen = True
+        return self._context.wrap(_WITHOUT_LAYER)
+
+
 def log_in(context: SecurityContext, exchange: Callable[[bytes], bytes | None]) -> None:
     """Plays the client's side. `exchange` sends a token to the server, and returns that of its response.
 
     Raises:
         KerberosError: there is no ticket, or the server has not proved who it is.
     """
-
-    def ask(token: bytes) -> bytes:
-        response = exchange(token)
-        if not response:
-            raise KerberosError("the server offers no login by Kerberos")
-        return response
-
-    challenge = b""
-    while context.client_principal is None:
-        challenge = ask(context.step(challenge))
-    offer = context.unwrap(challenge)
-    if len(offer) != len(_WITHOUT_LAYER) or not offer[0] & _NO_LAYER:
-        raise KerberosError("the server requires a security layer of SASL, which is not offered")
-    exchange(context.wrap(_WITHOUT_LAYER))
+    login = ClientLogin(context)
+    challenge = exchange(login.ticket())
+    while not login.has_chosen:
+        challenge = exchange(login.respond(challenge))

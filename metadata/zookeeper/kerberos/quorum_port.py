@@ -1,0 +1,103 @@
+"""Kerberos as a SASL mechanism of Kafka's protocol, for the quorum port of a member (shell).
+
+The tokens are those of `sasl`. A client may wait for the KDC, so it gets its ticket in a thread.
+"""
+
+from collections.abc import Set
+from functools import partial
+from typing import Final
+
+import trio
+
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.connection import AuthenticationFailed
+from quorate.metadata.network.security.client_login import Account, LoginAdvice
+from quorate.metadata.network.security.sasl_mechanisms import Identity, SaslAuthenticationError
+from quorate.metadata.network.security.settings import SaslClientSettings
+from quorate.metadata.network.workers import run_blocking
+from quorate.metadata.zookeeper.kerberos import sasl
+from quorate.metadata.zookeeper.kerberos.library import ClientKey
+from quorate.metadata.zookeeper.kerberos.names import NameMapping
+
+THREADS: Final = 20
+"""How many logins may wait for the KDC at once, by default."""
+_WHOLE_NAMES: Final = NameMapping(default_realm="", rules=())
+"""Without a rule, the identity of a principal is its whole name."""
+_CLIENT_ADVICE: Final = LoginAdvice(
+    closed="The listener may not use SASL. Check the port and security.protocol",
+    unsupported="Change sasl.mechanism",
+    rejected="Check the principal and the keytab in sasl.jaas.config, and sasl.kerberos.service.name",
+)
+
+
+class KerberosServer:
+    """The `ServerMechanism` of a member. As in ZooKeeper, it admits every principal of a member's host."""
+
+    def __init__(self, context: sasl.SecurityContext, hosts: Set[str]) -> None:
+        """`hosts` are those of the server lines, in lower case."""
+        self.identity: Identity | None = None
+        self._login = sasl.ServerLogin(context, _WHOLE_NAMES)
+        self._hosts = hosts
+
+    def respond(self, token: bytes) -> bytes:
+        try:
+            response = self._login.respond(token)
+        except sasl.KerberosError as error:
+            raise SaslAuthenticationError(str(error)) from None
+        principal = self._login.user
+        if principal is not None:
+            self._check_host(principal)
+            self.identity = Identity(principal=f"User:{principal}")
+        return response or b""
+
+    def _check_host(self, principal: str) -> None:
+        """Without this check, every user of the realm could act as a member: the KDC gives anyone a ticket."""
+        name, _, _realm = principal.partition("@")
+        _service, _, host = name.partition("/")
+        if host.lower() not in self._hosts:
+            raise SaslAuthenticationError(
+                f"the principal {principal:.200} is not NAME/HOST@REALM with the host of a server line"
+            )
+
+
+class _KerberosClient:
+    """The `ClientMechanism` for one login. Creating it may wait for the KDC, and raises KerberosError."""
+
+    def __init__(self, key: ClientKey, host: str) -> None:
+        self._login = sasl.ClientLogin(key.new_context(host))
+        self._ticket = self._login.ticket()
+
+    def first(self) -> bytes:
+        return self._ticket
+
+    def next(self, token: bytes) -> bytes | None:
+        if self._login.has_chosen:
+            return None
+        try:
+            return self._login.respond(token)
+        except sasl.KerberosError as error:
+            raise SaslAuthenticationError(str(error)) from None
+
+
+def kerberos_account(key: ClientKey, advice: LoginAdvice, threads: int = THREADS) -> Account:
+    """Returns the account that logs in with this key. A ticket that arrives too late serves the next attempt."""
+    limiter = trio.CapacityLimiter(threads)
+
+    async def begin(address: Address) -> _KerberosClient:
+        get_ticket = partial(_KerberosClient, key, address.host)
+        try:
+            return await run_blocking(get_ticket, limiter=limiter, abandon_on_cancel=True)
+        except sasl.KerberosError as error:
+            raise AuthenticationFailed(f"cannot log in to {address}: {error}. {advice.rejected}") from None
+
+    user = key.principal or "of the ticket cache"
+    return Account(mechanism=sasl.MECHANISM, user=user, begin=begin, advice=advice)
+
+
+def client_account(settings: SaslClientSettings) -> Account:
+    """Returns the account of a command whose `--command-config` has `sasl.mechanism=GSSAPI`."""
+    login = settings.login
+    key = ClientKey(
+        keytab=login.keytab, principal=login.principal, server_principal=settings.server_principal
+    )
+    return kerberos_account(key, _CLIENT_ADVICE)
