@@ -39,13 +39,15 @@ from quorate.metadata.network.connection_limits import DISPLACED, TOO_MANY
 from quorate.metadata.network.direct_socket import accept_now
 from quorate.metadata.network.handshakes import explain_handshake
 from quorate.metadata.network.security.tls_stream import TlsStream
-from quorate.metadata.network.supervision import survive
+from quorate.metadata.network.supervision import survive, surviving
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.zookeeper.acls import Identity
 from quorate.metadata.zookeeper.messages import read_connect
 
 _CONNECT_S: Final = 10.0
 """The time in which a new connection must finish TLS and send its first message."""
+_ASIDE_S: Final = 5.0
+"""The time in which a ticket must be checked, including its wait for other tickets. One takes below a millisecond."""
 _CONNECT_BYTES: Final = 1024
 """The size limit of that message, which usually has 45 bytes."""
 _PREFIX_BYTES: Final = 4
@@ -59,6 +61,9 @@ _BUFFERS_FULL: Final = (
     "the connection with the fullest buffers was closed, because all buffers exceed the limit"
 )
 _TOO_MANY_OF_HOST: Final = "a connection was refused, because its host has maxClientCnxns already"
+_SLOW_TICKET_CHECK: Final = (
+    "a connection was closed, because the keytab or the replay cache has held up the check of its ticket"
+)
 _INVALID_INPUT: Final = "a connection was closed after invalid input"
 
 
@@ -98,6 +103,7 @@ class ClientPorts:
         self._by_host: Counter[str] = Counter()
         """The number of `_sockets` from each client address."""
         self._directory_sizes = DirectorySizes(config.data_dir or config.directory, config.directory)
+        self._thread_aside = trio.CapacityLimiter(1)
         self._trace_mask = four_letter_words.DEFAULT_TRACE_MASK
         self._max_per_host = config.max_connections_per_host
         self._max_connections = max(1, connection_budget().connections - reserved)
@@ -185,7 +191,9 @@ class ClientPorts:
             oldest = next(iter(self._silent))
             del self._silent[oldest]
             oldest.abort()
-        socket = ClientSocket(stream, host, port, self.buffers, partial(self._start_writer, nursery))
+        start_writer = partial(self._start_writer, nursery)
+        start_aside = partial(nursery.start_soon, self._run_aside)
+        socket = ClientSocket(stream, host, port, self.buffers, start_writer, start_aside)
         self._sockets[socket.connection] = socket
         self._silent[socket] = None
         self._by_host[host] += 1
@@ -197,6 +205,17 @@ class ClientPorts:
             socket.abort()  # this client does not even read the short response to a four letter word
         else:
             nursery.start_soon(socket.run_writer, self._started.member)
+
+    async def _run_aside(self, socket: ClientSocket, work: Callable[[], None]) -> None:
+        """Checks a ticket in a thread. If that takes too long, it closes the connection, and the client moves on."""
+        assert self._started is not None
+        with surviving(f"checking the ticket of {socket.connection.address}"):
+            with trio.move_on_after(_ASIDE_S):
+                await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=self._thread_aside)
+                self._started.member.on_done_aside(socket.connection)
+                return
+            self._warnings.warn(_SLOW_TICKET_CHECK, client=socket.connection.address, limit_s=_ASIDE_S)
+        socket.abort()
 
     async def _serve_connection(self, socket: ClientSocket, tls: Callable[[], ssl.SSLContext] | None) -> None:
         connection = socket.connection

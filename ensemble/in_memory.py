@@ -35,6 +35,9 @@ class MemoryLink:
     def send(self, data: bytes) -> None:
         self._frames.feed(data)
 
+    def run_aside(self, work: Callable[[], None]) -> None:
+        work()
+
     def resume(self) -> None:
         """Does nothing: the caller reads `Connection.is_full`."""
 

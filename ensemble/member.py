@@ -191,6 +191,12 @@ class Member(StateMachine):
             self.connections.on_writable(connection)
             self._settle()
 
+    def on_done_aside(self, connection: Connection) -> None:
+        """Goes on with a client whose request has waited for `Link.run_aside`."""
+        if not connection.is_closed:
+            self.connections.serving.wake(connection)
+            self._settle()
+
     def may_send(self, connection: Connection) -> bool:
         """Tells whether output that has waited in the link may leave now. Without a session, no lock is at stake."""
         return not connection.session or may_send(connection, self._host.now_ms())

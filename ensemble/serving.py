@@ -16,7 +16,7 @@ from quorate.ensemble.connection.request_queue import Decoded
 from quorate.ensemble.forwarder import Forwarder
 from quorate.ensemble.leases import is_confirmed, may_read, may_send
 from quorate.ensemble.limits import ServerLimits
-from quorate.ensemble.logins import Output
+from quorate.ensemble.logins import Output, awaits_ticket_check
 from quorate.ensemble.reads import Reads, is_lease_probe
 from quorate.ensemble.reads.passing import passable_reads
 from quorate.ensemble.reads.short import is_short_read
@@ -304,6 +304,8 @@ class Serving:
             connection.requests.on_decoded(request, arrived_by_ms)
             if is_lease_probe(request):
                 self._owner.on_probe(connection)
+            elif isinstance(request, Request) and isinstance(request.body, bytes):
+                self._reads.logins.prepare_sasl(connection, request.body)
 
     def _answer(self, connection: Connection, decoded: Decoded) -> Steps[None]:
         yield from self._reads.answer(connection, decoded.request)
@@ -331,6 +333,8 @@ class Serving:
             return True
         if connection.is_gone:
             return False  # The request is dropped, and the writes behind it go on.
+        if awaits_ticket_check(connection):
+            return True
         if is_lease_probe(decoded.request) and not is_confirmed(connection, decoded.arrived_by_ms):
             return True
         return not self._may_answer(connection, decoded.arrived_by_ms)

@@ -76,6 +76,8 @@ class _ClosedLink:
 
     def resume(self) -> None: ...
 
+    def run_aside(self, work: Callable[[], None]) -> None: ...
+
     def close(self) -> None: ...
 
 
@@ -89,6 +91,7 @@ class ClientSocket:
         port: int,
         budget: BufferBudget,
         start_writer: Callable[["ClientSocket"], None],
+        start_aside: Callable[["ClientSocket", Callable[[], None]], None],
     ) -> None:
         self.host: Final = host
         self.connection: Final = Connection(self, f"{host}:{port}", (Identity("ip", host),))
@@ -98,6 +101,7 @@ class ClientSocket:
         self.is_closing = False
         self._budget = budget
         self._start_writer = start_writer
+        self._start_aside = start_aside
         self._tcp: Final = stream
         self._unsent: deque[bytes | memoryview] = deque()
         """The socket has not accepted these messages yet. A writer runs exactly while there are any."""
@@ -151,6 +155,9 @@ class ClientSocket:
     def resume(self) -> None:
         if self._progress:
             self._progress.unpark_all()
+
+    def run_aside(self, work: Callable[[], None]) -> None:
+        self._start_aside(self, work)
 
     def close(self) -> None:
         self.is_closing = True

@@ -20,6 +20,7 @@ Each part of a connection has one owner, and every other module only reads it:
 `ensemble/invariants.py` checks how the parts relate.
 """
 
+from collections.abc import Callable
 from typing import Protocol
 
 import attrs
@@ -67,6 +68,10 @@ class Link(Protocol):
 
     def resume(self) -> None:
         """Goes on reading or writing, because the connection is no longer full, or has a new lease."""
+        ...
+
+    def run_aside(self, work: Callable[[], None]) -> None:
+        """Runs work that may wait for a disk. Unless it is done now, `Member.on_done_aside` or `on_gone` follows."""
         ...
 
     def close(self) -> None:

@@ -2,20 +2,22 @@
 
 A login holds for one connection. It is not replicated: each write carries its connection's identities to the leader.
 
-SASL has one of two mechanisms: DIGEST-MD5 is in `digest_md5.py`, and Kerberos in `metadata/zookeeper/kerberos/`.
+SASL has one of two mechanisms: DIGEST-MD5 is in `digest_md5.py`, and Kerberos in `kerberos.py`.
 """
 
 import hmac
 import random
 from collections.abc import Collection
+from functools import partial
 from typing import Final, Protocol
 
 from quorate.ensemble.connection import Connection, SaslLogin
 from quorate.ensemble.logins.digest_md5 import DigestExchange, LoginFailed
+from quorate.ensemble.logins.kerberos import KerberosLogin
 from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.acls import SUPER, Identity, digest_identity
-from quorate.metadata.zookeeper.kerberos.sasl import KerberosError, ServerLogin
+from quorate.metadata.zookeeper.kerberos.sasl import KerberosError
 from quorate.metadata.zookeeper.messages import Auth
 from quorate.metadata.zookeeper.znodes import ErrorCode
 
@@ -83,6 +85,16 @@ class Logins:
         self._output.close(connection)
         return []
 
+    def prepare_sasl(self, connection: Connection, token: bytes) -> None:
+        """Is called when a SASL message is the next request. If that is a ticket, its check begins."""
+        if self._settings.kerberos is None or connection.is_gone or _has_scheme(connection, ["sasl"]):
+            return
+        login = connection.login or self._begin_sasl()
+        connection.login = login
+        if isinstance(login, KerberosLogin) and login.needs_ticket:
+            login.is_being_checked = True
+            connection.link.run_aside(partial(login.check, token))
+
     def continue_sasl(self, connection: Connection, xid: int, token: bytes) -> list[bytes]:
         """Answers one message of a SASL login. The last one gives the connection its identity."""
         if not self._settings.sasl_users and self._settings.kerberos is None:
@@ -110,7 +122,7 @@ class Logins:
     def _begin_sasl(self) -> SaslLogin:
         kerberos = self._settings.kerberos
         if kerberos is not None:
-            return ServerLogin(kerberos.new_context(), kerberos.names)
+            return KerberosLogin(kerberos)
         nonce = self._rng.randbytes(_NONCE_BYTES).hex().encode()
         return DigestExchange(nonce, self._settings.sasl_users)
 
@@ -142,6 +154,11 @@ class Logins:
         if identity.scheme == "digest" and super_digest is not None:
             return hmac.compare_digest(identity.id.encode(), super_digest.encode())
         return (identity.scheme, identity.id) in self._settings.super_users
+
+
+def awaits_ticket_check(connection: Connection) -> bool:
+    """Tells whether the connection's next request is a ticket that cannot be answered yet."""
+    return isinstance(connection.login, KerberosLogin) and connection.login.is_being_checked
 
 
 def _has_scheme(connection: Connection, schemes: Collection[str]) -> bool:

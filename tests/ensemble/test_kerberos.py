@@ -1,11 +1,15 @@
 """Logins by Kerberos with a real KDC: the member's keys, Quorate's clients, and Java's."""
 
+import contextlib
+import fcntl
 import socket
 import subprocess
 import sys
 
 import pytest
+import structlog
 import trio
+from kazoo.protocol import serialization as kazoo
 
 import quorate
 from quorate.ensemble.config.sasl_keys import JAAS_FILE
@@ -16,13 +20,15 @@ from quorate.metadata.zookeeper.connect_settings import connect_settings
 from quorate.metadata.zookeeper.kerberos import sasl
 from quorate.metadata.zookeeper.kerberos.library import ClientKey, ServerKey
 from quorate.metadata.zookeeper.kerberos.names import NameMapping
-from quorate.metadata.zookeeper.znodes import SessionState
+from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState
 from quorate.testing import ensemble
 from tests.admin.command import quorate as command
 from tests.e2e.conftest import WITHIN_S, needs
 from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, QUICK_START, class_path
 from tests.ensemble.cluster import members
 from tests.ensemble.kdc import AMBARI, REALM, SERVER, run, running_realm
+from tests.ensemble.raw_client import Port
+from tests.ensemble.requests import create
 from tests.waiting import until
 
 pytestmark = pytest.mark.slow
@@ -159,6 +165,72 @@ def test_a_client_that_asks_to_be_another_one_stays_itself(realm):
 
     assert server.respond(client.wrap(b"\x01\x00\x00\x00super")) is None
     assert server.user == f"alice@{REALM}"
+
+
+# ---- a stalled replay cache --------------------------------------------------------------------------
+
+
+@contextlib.contextmanager
+def stalled_replay_cache(realm):
+    """Holds the lock of its file, as a stopped process of the same user would."""
+    new_login, client = both_sides(realm)
+    new_login().respond(client.step(b""))
+    (path,) = realm.directory.glob("*.rcache2")
+    with path.open("r+b") as file:
+        fcntl.lockf(file, fcntl.LOCK_EX)
+        yield
+
+
+@contextlib.asynccontextmanager
+async def raw_client_of(hosts):
+    async with contextlib.AsyncExitStack() as stack:
+        yield await Port(int(hosts.rpartition(":")[2]), stack).connected(timeout_ms=40_000)
+
+
+def new_ticket(realm):
+    return kazoo.SASL(both_sides(realm)[1].step(b""))
+
+
+async def test_a_login_that_waits_for_the_replay_cache_stops_no_other_session(realm, secured):
+    async with (
+        session(secured.hosts, login(realm, "alice")) as other,
+        raw_client_of(secured.hosts) as waiting,
+    ):
+        with stalled_replay_cache(realm), trio.fail_after(WITHIN_S):
+            await waiting.send(1, new_ticket(realm))
+            for _ in range(3):
+                await other.create("/during-a-stall", b"")
+                await other.delete("/during-a-stall")
+
+        xid, _, error = await waiting.response()
+        assert (xid, error) == (1, ErrorCode.OK)
+
+
+async def test_a_ticket_that_is_not_checked_in_time_costs_only_its_connection(realm, tmp_path, monkeypatch):
+    monkeypatch.setattr("quorate.ensemble.clients._ASIDE_S", 0.05)
+    async with members(tmp_path) as m:
+        await m.start_all({JAAS_FILE: realm.jaas_file("Server", SERVER)}, 1)
+        other = await m.client(1)
+        with stalled_replay_cache(realm):
+            for _ in range(2):  # The second one waits for the thread that the first one has left.
+                waiting = await m.client(1)
+                await waiting.send(1, new_ticket(realm))
+                assert await waiting.receive() is None
+            await other.do(create("/a"))
+
+
+async def test_pipelined_tickets_are_answered_in_order_if_failures_are_allowed(realm, tmp_path):
+    async with members(tmp_path) as m:
+        await m.start_all({JAAS_FILE: realm.jaas_file("Server", SERVER), "allowSaslFailedClients": "true"}, 1)
+        client = await m.client(1)
+        requests = [kazoo.SASL(b"no ticket"), create("/a"), kazoo.SASL(bytes(70_000)), new_ticket(realm)]
+        with structlog.testing.capture_logs() as logs:
+            for xid, request in enumerate(requests, 1):
+                await client.send(xid, request)
+            responses = [await client.response() for _ in requests]
+
+        assert [(xid, error) for xid, _, error in responses] == [(xid, ErrorCode.OK) for xid in (1, 2, 3, 4)]
+        assert "the ticket is not accepted" in str(logs)
 
 
 # ---- clients -----------------------------------------------------------------------------------------

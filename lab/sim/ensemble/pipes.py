@@ -65,6 +65,9 @@ class Pipe:
         self._upstream.append((self.node.schedule.now_ms, frame))
         self._move()
 
+    def run_aside(self, work: Callable[[], None]) -> None:
+        work()
+
     def resume(self) -> None:
         if self._unread and not self._is_reading and not self.connection.is_full:
             self._is_reading = True

@@ -1,0 +1,55 @@
+"""A member's side of a login by Kerberos, whose ticket is checked outside the member's event loop.
+
+That check reads the keytab, and locks and writes the replay cache. On the event loop, a stalled disk or another process
+with that lock would stop every session of the member. The later messages of a login need no file.
+"""
+
+from typing import Final
+
+from quorate.ensemble.settings import KerberosSettings
+from quorate.metadata.zookeeper.kerberos.sasl import KerberosError, ServerLogin
+
+_MAX_TICKET_BYTES: Final = 64 * 1024
+"""Active Directory has the largest tickets, and the same limit."""
+
+
+class KerberosLogin:
+    """A `SaslLogin`. While it `needs_ticket`, each `respond` must come after a `check` of its token."""
+
+    def __init__(self, settings: KerberosSettings) -> None:
+        self.user: str | None = None
+        self.is_being_checked = False
+        """Whoever arranges for a `check` sets it."""
+        self._context = settings.new_context()
+        self._login = ServerLogin(self._context, settings.names)
+        self._outcome: bytes | KerberosError | None = None
+        """The last check has given this, and `respond` has not taken it yet."""
+
+    @property
+    def needs_ticket(self) -> bool:
+        return self._context.client_principal is None
+
+    def check(self, token: bytes) -> None:
+        """Checks a ticket, and ends `is_being_checked`. It may wait for a disk, so another thread calls it."""
+        if len(token) > _MAX_TICKET_BYTES:
+            self._outcome = KerberosError(f"the ticket has more than {_MAX_TICKET_BYTES} bytes")
+        else:
+            try:
+                self._outcome = self._login.respond(token)
+            except KerberosError as error:
+                self._outcome = KerberosError(str(error))  # Its traceback would make a cycle with this login.
+        self.is_being_checked = False
+
+    def respond(self, token: bytes) -> bytes | None:
+        """Returns the next token, or raises KerberosError. It never touches a file."""
+        if self.is_being_checked or (self.needs_ticket and self._outcome is None):
+            raise KerberosError("the connection has ended before its ticket was checked")
+        outcome = self._outcome
+        self._outcome = None
+        if isinstance(outcome, KerberosError):
+            raise KerberosError(str(outcome))
+        if outcome is not None:
+            return outcome
+        reply = self._login.respond(token)
+        self.user = self._login.user
+        return reply
