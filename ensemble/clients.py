@@ -40,6 +40,7 @@ from quorate.metadata.network.direct_socket import accept_now
 from quorate.metadata.network.handshakes import explain_handshake
 from quorate.metadata.network.security.tls_stream import TlsStream
 from quorate.metadata.network.supervision import survive, surviving
+from quorate.metadata.network.workers import run_blocking
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.zookeeper.acls import Identity
 from quorate.metadata.zookeeper.messages import read_connect
@@ -211,7 +212,7 @@ class ClientPorts:
         assert self._started is not None
         with surviving(f"checking the ticket of {socket.connection.address}"):
             with trio.move_on_after(_ASIDE_S):
-                await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=self._thread_aside)
+                await run_blocking(work, abandon_on_cancel=True, limiter=self._thread_aside)
                 self._started.member.on_done_aside(socket.connection)
                 return
             self._warnings.warn(_SLOW_TICKET_CHECK, client=socket.connection.address, limit_s=_ASIDE_S)

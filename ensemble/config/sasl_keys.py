@@ -12,7 +12,7 @@ from quorate.ensemble.config.key_reader import KeyReader, read_named_file
 from quorate.ensemble.settings import KerberosSettings
 from quorate.metadata.network.security import jaas
 from quorate.metadata.zookeeper.kerberos import library
-from quorate.metadata.zookeeper.kerberos.names import DEFAULT_RULES, NameMapping, parse_rules
+from quorate.metadata.zookeeper.kerberos.names import DEFAULT_RULES, NameMapping, Rules, parse_rules
 from quorate.metadata.zookeeper.kerberos.sasl import KerberosError
 
 JAAS_FILE: Final = "java.security.auth.login.config"
@@ -74,10 +74,11 @@ def _read_jaas_file(keys: KeyReader, value: str, section: str) -> SaslLogins:
         raise ValueError(str(error)) from None
     names = NameMapping(
         default_realm=library.default_realm(),
-        rules=keys.read(_RULES, parse_rules, DEFAULT_RULES),
+        rules=_read_rules(keys),
         removes_host=_is_exactly_true(keys, _REMOVE_HOST),
         removes_realm=_is_exactly_true(keys, _REMOVE_REALM),
     )
+    _warn_of_machine(keys, server_key.realm, names.default_realm)
     return SaslLogins(kerberos=KerberosSettings(new_context=server_key.new_context, names=names))
 
 
@@ -89,3 +90,27 @@ def _is_exactly_true(keys: KeyReader, key: str) -> bool:
         keys.ignore(key, "only the value true, in lower case, turns it on in Apache's server")
         return False
     return True
+
+
+def _read_rules(keys: KeyReader) -> Rules:
+    """An empty value means no rule, as in Apache's server. With DEFAULT, two principals could share an identity."""
+    rules: Rules = keys.read(_RULES, parse_rules, () if _RULES in keys.texts else DEFAULT_RULES)
+    return rules
+
+
+def _warn_of_machine(keys: KeyReader, realm: str, default_realm: str) -> None:
+    """Warns of what Java's Kerberos does not need, so that a machine which has run Apache's server may lack it."""
+    if realm != default_realm:
+        keys.warn(
+            JAAS_FILE,
+            f"the member's realm is {realm}, but the default realm is {default_realm or 'not set'}, so the rule "
+            f"DEFAULT gives no short name to the clients of {realm}. If they need one, let KRB5_CONFIG name their "
+            "krb5.conf",
+        )
+    folder = library.unwritable_replay_folder()
+    if folder is not None:
+        keys.warn(
+            JAAS_FILE,
+            f"logins fail if Kerberos cannot write its replay cache, and {folder} is not writable. "
+            "Let KRB5RCACHEDIR name a writable folder",
+        )

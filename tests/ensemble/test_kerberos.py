@@ -15,7 +15,7 @@ import quorate
 from quorate.ensemble.config.sasl_keys import JAAS_FILE
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.metadata.server.config.settings import InvalidSettings
-from quorate.metadata.zookeeper.client import CannotConnect, Cause, connected
+from quorate.metadata.zookeeper.client import CannotConnect, Cause, KazooZooKeeper, connected
 from quorate.metadata.zookeeper.connect_settings import connect_settings
 from quorate.metadata.zookeeper.kerberos import sasl
 from quorate.metadata.zookeeper.kerberos.library import ClientKey, ServerKey
@@ -55,9 +55,13 @@ def login(realm, principal):
     return {PREFIX + "mechanism": "GSSAPI", PREFIX + "keytab": keytab, PREFIX + "principal": principal}
 
 
-def session(hosts, keys):
+def settings(hosts, keys):
     patient = {"zookeeper.session.timeout.ms": "40000"}
-    return connected(connect_settings(hosts, patient | keys, lambda key, why: pytest.fail(f"{key}: {why}")))
+    return connect_settings(hosts, patient | keys, lambda key, why: pytest.fail(f"{key}: {why}"))
+
+
+def session(hosts, keys):
+    return connected(settings(hosts, keys))
 
 
 def read(directory, keys):
@@ -77,6 +81,7 @@ def read(directory, keys):
         ({"kerberos.removeHostFromPrincipal": "true"}, f"hbase@{REALM}"),
         (AMBARI | {"kerberos.removeHostFromPrincipal": "True"}, "hbase/node"),
         (AMBARI | {"zookeeper.security.auth_to_local": "RULE:[2:$1](hb.*)s/hb/datab/ DEFAULT"}, "database"),
+        (AMBARI | {"security.auth_to_local": ""}, f"hbase/node@{REALM}"),
     ],
 )
 def test_the_keys_decide_the_identity_of_a_principal(realm, tmp_path, keys, identity):
@@ -108,6 +113,28 @@ def test_a_missing_keytab_stops_the_start(realm, tmp_path):
         read(tmp_path, {JAAS_FILE: realm.jaas_file("Server", SERVER, tmp_path / "missing")})
 
 
+@pytest.mark.parametrize("prefix", ["", "FILE:", "file://"])
+def test_a_keytab_is_named_as_in_java(realm, tmp_path, prefix):
+    jaas = realm.jaas_file("Server", SERVER, f"{prefix}{realm.keytab(SERVER)}")
+    config, warnings = read(tmp_path, {JAAS_FILE: jaas})
+
+    assert config.settings.kerberos is not None
+    assert not warnings
+
+
+@pytest.mark.parametrize(
+    ("variable", "why"),
+    [("KRB5_CONFIG", "the default realm is not set"), ("KRB5RCACHEDIR", "is not writable")],
+)
+def test_the_start_warns_of_a_machine_that_only_java_could_use(realm, tmp_path, monkeypatch, variable, why):
+    jaas = realm.jaas_file("Server", SERVER)
+    monkeypatch.setenv(variable, str(tmp_path / "missing"))
+    _, (warning,) = read(tmp_path, {JAAS_FILE: jaas})
+
+    assert why in warning.why
+    assert variable in warning.why
+
+
 def test_an_invalid_rule_stops_the_start(realm, tmp_path):
     with pytest.raises(InvalidSettings, match="is not a rule"):
         read(tmp_path, {JAAS_FILE: realm.jaas_file("Server", SERVER), "security.auth_to_local": "RULE:x"})
@@ -129,6 +156,13 @@ def both_sides(realm):
     server_key = ServerKey(str(realm.keytab(SERVER)), SERVER)
     client = ClientKey(keytab=str(realm.keytab("alice")), principal="alice").new_context("127.0.0.1")
     return lambda: sasl.ServerLogin(server_key.new_context(), NameMapping(default_realm=REALM)), client
+
+
+def test_the_refusal_of_a_cut_ticket_has_a_reason(realm):
+    new_login, client = both_sides(realm)
+
+    with pytest.raises(sasl.KerberosError, match=r"not accepted: (?!Success)"):
+        new_login().respond(client.step(b"")[:100])
 
 
 def test_a_ticket_is_good_for_one_login(realm):
@@ -261,6 +295,7 @@ def test_a_command_logs_in_with_the_tickets_of_kinit(realm, secured, tmp_path, m
     ("changes", "cause", "why"),
     [
         ({"keytab": "missing"}, Cause.SETTINGS, "cannot be read"),
+        ({"principal": "bob"}, Cause.SETTINGS, "has no usable key of bob"),
         ({"server.principal": "nobody/_HOST"}, Cause.LOGIN, "nobody/127.0.0.1.* not found"),
         ({"server.principal": "hbase/node"}, Cause.LOGIN, "authentication failed"),
     ],
@@ -273,6 +308,48 @@ async def test_a_failed_login_says_why(realm, secured, changes, cause, why):
         async with session(secured.hosts, keys):
             pass
     assert caught.value.cause is cause
+
+
+@pytest.mark.parametrize("allows_failures", ["false", "true"])
+async def test_a_new_key_of_the_member_costs_a_client_one_login(realm, tmp_path, allows_failures):
+    principal = f"zookeeper/rotated-{allows_failures}"
+    keys = login(realm, "alice") | {PREFIX + "server.principal": principal}
+    async with members(tmp_path) as m:
+        jaas = realm.jaas_file("Server", principal)
+        await m.start_all({JAAS_FILE: jaas, "allowSaslFailedClients": allows_failures}, 1)
+
+        async def log_in():
+            async with session(str(m.running[1].address), keys):
+                pass
+
+        await log_in()
+        run("kadmin.local", given=f"ktadd -k {tmp_path}/new.keytab {principal}\n")
+        (tmp_path / "new.keytab").replace(realm.keytab(principal))
+        with pytest.raises(CannotConnect, match=r"authentication failed|has not accepted the ticket"):
+            await log_in()
+        await log_in()
+
+
+async def test_a_silent_kdc_is_not_taken_for_a_silent_server(
+    realm, secured, tmp_path, monkeypatch, mock_clock
+):
+    zookeeper = KazooZooKeeper(settings(secured.hosts, login(realm, "without-tickets")))
+
+    async def start():
+        with pytest.raises(CannotConnect, match="waits, usually for the KDC"):
+            await zookeeper.start()
+
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        silent.settimeout(WITHIN_S)
+        text = realm.krb5_conf.read_text().replace(f":{realm.port}", f":{silent.getsockname()[1]}")
+        (tmp_path / "krb5.conf").write_text(text)
+        monkeypatch.setenv("KRB5_CONFIG", str(tmp_path / "krb5.conf"))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(start)
+            request, _ = await trio.to_thread.run_sync(silent.accept)
+            mock_clock.jump(3600)
+    request.close()
+    await zookeeper.close()
 
 
 async def test_a_member_without_kerberos_is_not_taken_for_one_with_it(realm, tmp_path):

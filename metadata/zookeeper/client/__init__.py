@@ -177,6 +177,8 @@ class KazooZooKeeper:
         ]
         if self._handler.tls_problem is not None:
             problems.append(self._handler.tls_problem)
+        if self._client.kerberos_key is not None and self._client.is_logging_in:
+            problems.append("a server has answered, but the login by Kerberos waits, usually for the KDC")
         raise CannotConnect(
             f"No ZooKeeper session at {self._settings.hosts}.",
             why="; ".join(problems),

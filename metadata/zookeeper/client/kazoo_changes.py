@@ -161,6 +161,8 @@ class Client(KazooClient):  # type: ignore[misc]
         """The address of the latest attempt."""
         self._last_xid = 0
         self._has_logged_in = False
+        self.is_logging_in = False
+        """A server has answered, and the login by SASL is under way."""
         self.kerberos_key: Final = client_key(options.get("sasl_options"))
         self.kerberos_problem: str | None = None
         """Why the latest login by Kerberos has failed on this side."""
@@ -216,6 +218,7 @@ class Client(KazooClient):  # type: ignore[misc]
         A login that has worked before is also tried again if there is no ticket: the KDC may be back soon.
         """
         self.kerberos_problem = None
+        self.is_logging_in = True
         try:
             log_in(*arguments)
         except SessionClosedRequireSaslError as error:  # the refusal of a server that requires a login
@@ -228,6 +231,8 @@ class Client(KazooClient):  # type: ignore[misc]
             if self._has_logged_in and isinstance(error.__cause__, ConnectionDropped):
                 raise error.__cause__ from None
             raise
+        finally:
+            self.is_logging_in = False
         self._has_logged_in = True
 
     def _note_silence(self, submit: Callable[..., None], *arguments: Any) -> None:

@@ -38,10 +38,13 @@ def log_in_by_kerberos(key: ClientKey, connection: Any, host: str, timeout_s: fl
         connection._submit(SASL(token), timeout_s, xid)
         header, buffer, offset = connection._read_header(timeout_s)
         if header.err:
+            key.drop_server_tickets()
             raise EXCEPTIONS[header.err]()
         if header.xid != xid:
             raise ConnectionDropped(f"the response to request {xid} has the number {header.xid}")
         response: bytes | None = SASL.deserialize(buffer, offset)[0]
+        if xid == 1 and not response:  # This is the refusal of a server with allowSaslFailedClients.
+            key.drop_server_tickets()
         return response
 
     try:

@@ -8,6 +8,7 @@ import contextlib
 import importlib
 import os
 import pathlib
+import re
 import socket
 from collections.abc import Iterator
 from typing import Any, Final
@@ -18,6 +19,8 @@ from quorate.metadata.zookeeper.kerberos.sasl import KerberosError, SecurityCont
 
 _HOST_PATTERN: Final = "_HOST"
 _SERVICE: Final = "zookeeper"
+_FILE_PREFIX: Final = re.compile(r"\AFILE:", re.IGNORECASE)
+"""Java and MIT's tools both take a keytab's name with it."""
 _NOT_INSTALLED: Final = (
     "Kerberos needs the package gssapi, which cannot be imported ({error}). Install Quorate with its extra "
     "[kerberos], or run: pip install gssapi. On Linux that needs a C compiler, and the headers of Python and of "
@@ -45,6 +48,8 @@ def _explained(what: str) -> Iterator[None]:
             reasons = error.get_all_statuses(error.min_code, False)
         else:
             reasons = error.get_all_statuses(error.maj_code, True)
+        if reasons == [os.strerror(0)]:  # The library says "Success" of a token that is cut short.
+            reasons = ["the token is malformed"]
         raise KerberosError(f"{what}: {'; '.join(reasons):.300}") from None
 
 
@@ -74,14 +79,14 @@ def _with_host(principal: str, host: str | None = None) -> str:
 def _check_readable(keytab: str) -> None:
     """Raises KerberosError with the system's reason. The library would only say that it has found no key."""
     try:
-        pathlib.Path(keytab).open("rb").close()
+        pathlib.Path(_FILE_PREFIX.sub("", keytab)).open("rb").close()
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise KerberosError(f"The keytab {keytab} cannot be read: {reason}") from None
 
 
 def _keytab_name(keytab: str) -> bytes:
-    return b"FILE:" + os.fsencode(os.path.abspath(keytab))
+    return b"FILE:" + os.fsencode(os.path.abspath(_FILE_PREFIX.sub("", keytab)))
 
 
 def default_realm() -> str:
@@ -92,6 +97,14 @@ def default_realm() -> str:
     except gssapi.GSSError:
         return ""
     return _name_text(name).partition("@")[2]
+
+
+def unwritable_replay_folder() -> str | None:
+    """Returns the default folder of MIT's replay cache, if this process cannot write there."""
+    if "KRB5RCACHENAME" in os.environ or "KRB5RCACHETYPE" in os.environ:
+        return None
+    folder = os.environ.get("KRB5RCACHEDIR") or os.environ.get("TMPDIR") or "/var/tmp"
+    return None if os.access(folder, os.W_OK) else folder
 
 
 class _Context:
@@ -158,6 +171,8 @@ class ServerKey:
                 mechs=[gssapi.MechType.kerberos],
                 usage="accept",
             ).creds
+            name = gssapi.canonicalize_name(_principal_name(principal), gssapi.MechType.kerberos)
+        self.realm: Final = _name_text(name).rpartition("@")[2]
 
     def new_context(self) -> SecurityContext:
         return _ServerContext(self._credentials)
@@ -173,10 +188,24 @@ class ClientKey:
     """None stands for the service `zookeeper` on the server's host, whose name krb5.conf may have looked up."""
 
     def check(self) -> None:
-        """Raises KerberosError if the package is missing, or the keytab cannot be read. It does not ask the KDC."""
+        """Raises KerberosError if the package is missing, or the keytab lacks the key. It does not ask the KDC."""
         _gssapi()
-        if self.keytab is not None:
-            _check_readable(self.keytab)
+        if self.keytab is not None and self.principal is not None:
+            ServerKey(self.keytab, self.principal)  # A login would only say that there is no ticket cache.
+
+    def drop_server_tickets(self) -> None:
+        """Makes the next login with the keytab ask for a new ticket, because a server has refused the cached one.
+
+        A server with a new key would otherwise refuse every session of this process, until that ticket expires.
+        """
+        if self.keytab is None:
+            return
+        gssapi = _gssapi()
+        with contextlib.suppress(
+            gssapi.GSSError
+        ):  # Without the KDC, the cached tickets are all that there is.
+            unused = self._acquire_by_keytab(self.keytab, self._cache_name() + b":unused")
+            gssapi.store_cred_into({b"ccache": self._cache_name()}, unused, usage="initiate", overwrite=True)
 
     def new_context(self, host: str) -> SecurityContext:
         """Begins a login at the server on `host`. With a keytab, it gets a new ticket if the last one is old."""
@@ -189,12 +218,21 @@ class ClientKey:
             return _ClientContext(self._acquire_credentials(), server)
 
     def _acquire_credentials(self) -> Any:
+        if self.keytab is not None:
+            return self._acquire_by_keytab(self.keytab, self._cache_name())
         gssapi = _gssapi()
-        name = None if self.principal is None else _principal_name(_with_host(self.principal))
-        options = {"mechs": [gssapi.MechType.kerberos], "usage": "initiate"}
-        if self.keytab is None:
-            return gssapi.acquire_cred(name, **options).creds
-        keytab = _keytab_name(self.keytab)
-        # A cache in memory leaves the user's own tickets alone.
-        cache = b"MEMORY:quorate:%b:%b" % (keytab, str(self.principal).encode())
-        return gssapi.acquire_cred_from({b"client_keytab": keytab, b"ccache": cache}, name, **options).creds
+        return gssapi.acquire_cred(self._name(), mechs=[gssapi.MechType.kerberos], usage="initiate").creds
+
+    def _acquire_by_keytab(self, keytab: str, cache: bytes) -> Any:
+        gssapi = _gssapi()
+        store = {b"client_keytab": _keytab_name(keytab), b"ccache": cache}
+        return gssapi.acquire_cred_from(
+            store, self._name(), mechs=[gssapi.MechType.kerberos], usage="initiate"
+        ).creds
+
+    def _name(self) -> Any:
+        return None if self.principal is None else _principal_name(_with_host(self.principal))
+
+    def _cache_name(self) -> bytes:
+        """A cache in memory leaves the user's own tickets alone. This process has one for each key."""
+        return b"MEMORY:quorate:%b:%b" % (_keytab_name(self.keytab or ""), str(self.principal).encode())

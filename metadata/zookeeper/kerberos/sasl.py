@@ -112,7 +112,7 @@ class ClientLogin:
             KerberosError: the server has not proved who it is.
         """
         if not challenge:
-            raise KerberosError("the server offers no login by Kerberos")
+            raise KerberosError("the server offers no login by Kerberos, or has not accepted the ticket")
         if self._context.client_principal is None:
             return self._context.step(challenge)
         offer = self._context.unwrap(challenge)
