@@ -21,13 +21,16 @@ import trio
 
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.config.values import parse_member_id, parse_server
+from quorate.ensemble.peer_logins.settings import ENABLE, LEARNER_REQUIRES
 from quorate.ensemble.records import NEWEST_FORMAT, OLDEST_FORMAT, why_incompatible
 from quorate.ensemble.settings import Server
 from quorate.metadata.ids import NodeId
 from quorate.metadata.network.addresses import is_wildcard
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.connection import CallFailed, ClientSecurity, ConnectFailed, Connection, connect
+from quorate.metadata.network.failures import FailureKind
 from quorate.metadata.protocol.ensemble import DescribeMemberRequest, DescribeMemberResponse
+from quorate.metadata.protocol.sasl import SaslHandshakeRequest
 from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.zookeeper.lineage import replaces
 
@@ -36,6 +39,12 @@ _ASK_EVERY_TIMEOUTS: Final = 5
 _ASK_AGAIN_S: Final = 0.5
 """The pause between two questions while the next answer may change what the member is allowed to do."""
 _NOT_ASKED: Final = "it has not asked the other members yet"
+_LOG_IN: Final = f"Set {ENABLE}=true and {LEARNER_REQUIRES}=true, with the JAAS file of the other members"
+
+
+class LoginFailure(str):
+    """The text that says why a member with SASL could not log in to a peer, or that a peer requires a login."""
+
 
 Answer = DescribeMemberResponse | str
 """The response from a peer's address, or a text that says why there is none."""
@@ -73,7 +82,10 @@ async def ask(config: MemberConfig, member_id: NodeId, security: ClientSecurity,
         try:
             connection = await connect(config.address(member_id), timeout_ms=timeout_ms, security=security)
         except ConnectFailed as error:
-            return str(error)
+            return _why_not_connected(config, error)
+        if connection.version_of(SaslHandshakeRequest.api_key) is not None:
+            await connection.discard()  # a member stops offering SASL once its peer has logged in
+            return LoginFailure(f"{connection.address} requires a login. {_LOG_IN}")
         if connection.route.host in tried_hosts:
             await connection.discard()
             return f"no address of {connection.address} leads to it; some do not respond"
@@ -86,6 +98,12 @@ async def ask(config: MemberConfig, member_id: NodeId, security: ClientSecurity,
             connection.pass_over()  # the next connection then begins with another address
         if len(tried_hosts) >= connection.route.count:
             return answer
+
+
+def _why_not_connected(config: MemberConfig, error: ConnectFailed) -> str:
+    logs_in = config.peer_logins is not None and config.peer_logins.account is not None
+    is_refused = error.failure.kind in (FailureKind.AUTHENTICATION_FAILED, FailureKind.DISCONNECTED)
+    return LoginFailure(error) if logs_in and is_refused else str(error)
 
 
 async def _call(connection: Connection, request: DescribeMemberRequest, timeout_ms: int) -> Answer:
@@ -174,6 +192,13 @@ def membership_conflicts(config: MemberConfig, answers: Answers) -> Iterator[str
                 f"members {config.member_id} and {peer} have different server lines: member {config.member_id} "
                 f"lists {own_roles:.200}, and member {peer} lists {their_roles:.200}"
             )
+
+
+def login_failures(config: MemberConfig, answers: Answers) -> Iterator[str]:
+    """Reports each peer that runs, but to which this member cannot log in."""
+    for peer, answer in answers.items():
+        if isinstance(answer, LoginFailure):
+            yield f"member {config.member_id} cannot log in to member {peer}: {answer}"
 
 
 def _format_conflicts(config: MemberConfig, answers: Answers) -> Iterator[str]:
@@ -357,6 +382,7 @@ class Findings:
         if self.rivals.problem is not None:
             problems.append(f"member {config.member_id} serves no clients: {self.rivals.problem}")
         problems += membership_conflicts(config, answers)
+        problems += login_failures(config, answers)
         problems += _format_conflicts(config, answers)
         if voters is not None:
             problems += _unlisted_voters(config, voters)

@@ -67,7 +67,7 @@ async def wait_for_peers(
     service = WaitingService(config, cluster_id, findings.rivals)
     pause_s = _FIRST_PAUSE_S
     async with background_tasks() as nursery:
-        await nursery.start(security.listener(service).serve, sources)
+        await nursery.start(security.listener(service, config).serve, sources)
         while True:
             answers = await ask_peers(config, security.login)
             findings.update(answers)
@@ -110,7 +110,7 @@ async def wait_while_replaced(
     """Waits until the operator has given up the successor. It answers the peers on `sources`, and closes those."""
     service = WaitingService(config, cluster_id, rivals)
     async with background_tasks() as nursery:
-        await nursery.start(security.listener(service).serve, sources)
+        await nursery.start(security.listener(service, config).serve, sources)
         while rivals.why_replaced is not None:
             why = rivals.why_replaced
             if why != service.why:

@@ -514,7 +514,7 @@ async def _serve_peers(
     prepare_codecs(*[kind.api_key for kind in (*RAFT_REQUESTS, ForwardRequest)])
     node = running.node
     findings = running.findings
-    listener = security.listener(PeerService(config, node, running.member, findings))
+    listener = security.listener(PeerService(config, node, running.member, findings), config)
     await nursery.start(listener.serve, sources)
     asking = partial(
         findings.keep_asking,

@@ -31,21 +31,21 @@ from quorate.ensemble.forward import (
 )
 from quorate.ensemble.limits import MAX_REQUEST_BYTES
 from quorate.ensemble.member import Member
+from quorate.ensemble.peer_logins.port import NO_USERS, QuorumPortSecurity
 from quorate.ensemble.settings import LISTENER
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.ids import Endpoint, NodeId
-from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.accepting import RateLimitedWarnings, connection_budget
-from quorate.metadata.network.addresses import Address, SecurityProtocol
+from quorate.metadata.network.addresses import Address, SecurityProtocol, is_wildcard
+from quorate.metadata.network.authentication import Security, ServerPlaintext
 from quorate.metadata.network.call import Call, Service
 from quorate.metadata.network.connection import ClientSecurity, Connection, Failure, connect
 from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
 from quorate.metadata.network.link_pool import LinkPool
 from quorate.metadata.network.listener import Listener
 from quorate.metadata.network.security.client_login import ClientLogin
-from quorate.metadata.network.security.credentials import CredentialStore
 from quorate.metadata.network.security.listener_security import ListenerSecurity
 from quorate.metadata.network.security.settings import ClientSettings, ListenerSettings
 from quorate.metadata.protocol.cluster import (
@@ -94,12 +94,13 @@ _OWN_REQUESTS: Final = (*_DESCRIBING, ForwardRequest, DescribeClusterRequest, De
 
 
 class PeerSecurity:
-    """Secures and limits both sides of the connections between members, which are plain or use mutual TLS."""
+    """Secures and limits both sides of the connections between members, with mutual TLS, SASL, both or neither."""
 
     def __init__(self, config: MemberConfig) -> None:
         self._tls = config.certificates.get(LISTENER)
         protocol = SecurityProtocol.PLAINTEXT if self._tls is None else SecurityProtocol.SSL
-        self.login: Final = ClientLogin(ClientSettings(protocol=protocol), self._tls)
+        account = None if config.peer_logins is None else config.peer_logins.account
+        self.login: Final = ClientLogin(ClientSettings(protocol=protocol), self._tls, account=account)
         """What this member presents when it connects to a peer."""
         budget = connection_budget()
         self.connections: Final = max(1, min(MAX_CONNECTIONS, budget.connections // 4))
@@ -108,13 +109,19 @@ class PeerSecurity:
             connections=self.connections, spare_connections=budget.spare, frame_bytes=_MAX_FRAME_BYTES
         )
 
-    def listener(self, service: Service) -> Listener:
-        """Returns a listener for the quorum port that passes its requests to `service`."""
-        security = None
+    def listener(self, service: Service, config: MemberConfig) -> Listener:
+        """Returns a listener for the quorum port that passes its requests to `service`.
+
+        `config` is the current one, in which the member's own line may have got a name in place of a wildcard.
+        """
+        security: Security = ServerPlaintext()
         if self._tls is not None:
             settings = ListenerSettings(name=LISTENER, protocol=SecurityProtocol.SSL)
-            no_users = CredentialStore(plain_users={}, image=lambda: MetadataImage.EMPTY, wall_ms=wall_ms)
-            security = ListenerSecurity(settings, no_users, wall_ms=wall_ms, tls=self._tls)
+            security = ListenerSecurity(settings, NO_USERS, wall_ms=wall_ms, tls=self._tls)
+        if config.peer_logins is not None:
+            servers = config.settings.servers.values()
+            hosts = {server.host.lower() for server in servers if not is_wildcard(server.host)}
+            security = QuorumPortSecurity(security, config.peer_logins, hosts)
         return Listener(
             LISTENER,
             service,

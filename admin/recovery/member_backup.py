@@ -21,14 +21,13 @@ from quorate.admin.directories.salvage import UNKNOWN_CLUSTER, salvage
 from quorate.admin.errors import Refused
 from quorate.admin.recovery.new_quorum import SourceChanged
 from quorate.admin.text.wording import plural
-from quorate.ensemble.agreement import ask_peers, responses
+from quorate.ensemble.agreement import ask_peers, login_failures, responses
 from quorate.ensemble.config.member_config import NO_ENDPOINT, MemberConfig
 from quorate.ensemble.peers import PeerSecurity
 from quorate.ensemble.storage.conversion import found_ensemble, import_tree, snapshot_batches
 from quorate.ensemble.storage.new_ensemble import first_zxid, replace_log, source_of_recovery, take_over
 from quorate.ensemble.storage.source import Source
 from quorate.metadata.clock import wall_ms
-from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.files import RealFiles, copy_file, failing_storage
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, DirectoryLock, MetaProperties, read_meta
@@ -194,10 +193,16 @@ def _successor_of(source_id: str) -> str:
     return successor_id(source_id, wall_ms(), random.SystemRandom())
 
 
-def peers_with_log(config: MemberConfig) -> list[NodeId]:
-    """The running ones. They would not join a restored member, also if they have founded an empty ensemble."""
+def warnings_about_peers(config: MemberConfig) -> list[str]:
+    """Names the running peers that would not join a restored member: any with a log, even an empty ensemble's."""
     answers = trio.run(ask_peers, config, PeerSecurity(config).login)
-    return [peer for peer, one in responses(answers).items() if one.cluster_id]
+    with_log = [
+        f"member {peer} at {config.address(peer)} responds: it has the log of another ensemble. "
+        "Stop it and move its files away, except myid"
+        for peer, response in responses(answers).items()
+        if response.cluster_id
+    ]
+    return [*with_log, *login_failures(config, answers)]
 
 
 def recover_member(

@@ -216,8 +216,6 @@ class KeyReader:
             self.refuse(key, why_refused)
         elif why_ignored is not None:
             self.ignore(key, why_ignored)
-        elif key.startswith("quorum.auth.") or key == "quorum.cnxn.threads.size":
-            self.ignore(key, "members do not use SASL")
         else:
             self._judge_unknown(key, known_keys)
 

@@ -128,6 +128,8 @@ def warn_of_quorum_port(keys: KeyReader, config: MemberConfig, *, has_tls: bool)
     if apache_ignores_single_line and len(config.settings.servers) == 1:
         key = keys.matching(_SERVER_KEYS)[0]
         who = "has a certificate of a member" if has_tls else "reaches it"
+        if config.peer_logins is not None and config.peer_logins.is_required:
+            who = "can log in as a member"
         keys.warn(
             key,
             "it opens the quorum port, which Apache's server does not for a single server line. "

@@ -9,6 +9,7 @@ from typing import Final
 import attrs
 
 from quorate.ensemble.config.key_reader import KeyReader, read_named_file
+from quorate.ensemble.peer_logins.settings import Sections
 from quorate.ensemble.settings import KerberosSettings
 from quorate.metadata.network.security import jaas
 from quorate.metadata.zookeeper.kerberos import library
@@ -16,6 +17,7 @@ from quorate.metadata.zookeeper.kerberos.names import DEFAULT_RULES, NameMapping
 from quorate.metadata.zookeeper.kerberos.sasl import KerberosError
 
 JAAS_FILE: Final = "java.security.auth.login.config"
+QUORUM_SERVER_SECTION: Final = "quorum.auth.server.saslLoginContext"
 _REMOVE_HOST: Final = "kerberos.removeHostFromPrincipal"
 _REMOVE_REALM: Final = "kerberos.removeRealmFromPrincipal"
 _RULES: Final = "security.auth_to_local"
@@ -54,24 +56,15 @@ def read_sasl_logins(keys: KeyReader) -> SaslLogins:
 
 def _read_jaas_file(keys: KeyReader, value: str, section: str) -> SaslLogins:
     """Raises ValueError, like a parser."""
-    entry = jaas.server_entry(read_named_file(value), section)
+    text = read_named_file(value)
+    if _is_only_for_members(keys, text, section):
+        return SaslLogins()
+    entry = jaas.server_entry(text, section)
     if entry is None:
         return SaslLogins()
     if entry.module != jaas.KERBEROS:
         return SaslLogins(users=entry.users)
-    options = entry.options
-    if (
-        options.get("useKeyTab", "").lower() != "true"
-        or not options.get("keyTab")
-        or not options.get("principal")
-    ):
-        raise ValueError(
-            f'For Kerberos, the section {section} needs useKeyTab=true, keyTab="FILE" and principal="zookeeper/HOST"'
-        )
-    try:
-        server_key = library.ServerKey(options["keyTab"], options["principal"])
-    except KerberosError as error:
-        raise ValueError(str(error)) from None
+    server_key = checked_key(entry, section, "zookeeper")
     names = NameMapping(
         default_realm=library.default_realm(),
         rules=_read_rules(keys),
@@ -80,6 +73,25 @@ def _read_jaas_file(keys: KeyReader, value: str, section: str) -> SaslLogins:
     )
     _warn_of_machine(keys, server_key.realm, names.default_realm)
     return SaslLogins(kerberos=KerberosSettings(new_context=server_key.new_context, names=names))
+
+
+def _is_only_for_members(keys: KeyReader, text: str, section: str) -> bool:
+    """Tells whether the file lacks the clients' section because it is meant for the logins between members."""
+    if keys.is_given("sasl.serverconfig") or jaas.has_section(text, section):
+        return False
+    return jaas.has_section(text, keys.read(QUORUM_SERVER_SECTION, str, Sections().server))
+
+
+def checked_key(entry: jaas.LoginEntry, section: str, service: str) -> library.ServerKey:
+    """Returns the key that a section for Kerberos names. It raises ValueError, in which `service` is an example."""
+    if entry.keytab is None or entry.principal is None:
+        raise ValueError(
+            f'For Kerberos, the section {section} needs useKeyTab=true, keyTab="FILE" and principal="{service}/HOST"'
+        )
+    try:
+        return library.ServerKey(entry.keytab, entry.principal)
+    except KerberosError as error:
+        raise ValueError(str(error)) from None
 
 
 def _is_exactly_true(keys: KeyReader, key: str) -> bool:

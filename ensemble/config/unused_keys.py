@@ -20,7 +20,7 @@ IGNORED: Final[Mapping[str, str]] = {
     r"ssl\.(hostnameVerification|allowReverseDnsLookup)": "clients verify the member's name, and the member does not "
     "verify theirs",
     r"client\.secure|sasl\.client(config|\..*)?": "only clients read it",
-    r"kerberos\.canonicalizeHostNames": "members do not log in to each other by Kerberos",
+    r"kerberos\.canonicalizeHostNames": "the hosts of the server lines are used as they are written",
     r"leaderServes": "the leader serves clients too",
     r"jute\.maxbuffer\.extrasize": "the record of every request within jute.maxbuffer can be read",
     r"(db|datadir)\.autocreate": "an empty member fetches the log before it votes, and only empty ones found an "
@@ -47,13 +47,9 @@ IGNORED_IF_ON: Final[Mapping[str, str]] = {
 }
 """Switches that are always off here. That is safe: a client gets an error, or more than it has asked for."""
 
-_MUTUAL_TLS: Final = "Members authenticate each other by certificates only. Set sslQuorum=true instead."
 _ONE_PROTOCOL: Final = "The quorum port takes either TLS or plain connections."
 _NO_REVOCATION: Final = "Revocation is not checked. Use certificates with a short life."
 REFUSED_IF_ON: Final[Mapping[str, str]] = {
-    "quorum.auth.enableSasl": _MUTUAL_TLS,
-    "quorum.auth.learnerRequireSasl": _MUTUAL_TLS,
-    "quorum.auth.serverRequireSasl": _MUTUAL_TLS,
     "portUnification": f"{_ONE_PROTOCOL} Stop all members to change sslQuorum.",
     "multiAddress.enabled": "A member has one address.",
     "enforceQuota": "Quotas are not offered.",
@@ -87,6 +83,7 @@ ONLY_VALUE: Final[Mapping[str, str]] = {
 ONLY_IN_FILE: Final = re.compile(
     r"data(Log)?Dir|(secureC|c)lientPort(Address)?|tickTime|maxClientCnxns|(min|max)SessionTimeout|server\..*|peerType"
     r"|dynamicConfigFile|quorumListenOnAllIPs|standaloneEnabled|sslQuorum|metricsProvider\..*"
+    r"|quorum\.auth\..*|quorum\.cnxn\.threads\.size"
 )
 """Matches the keys that Apache's server reads only from zoo.cfg, and not from system properties."""
 

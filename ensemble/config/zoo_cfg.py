@@ -13,7 +13,7 @@ from typing import Final
 
 import attrs
 
-from quorate.ensemble.config import admin_keys, client_keys, member_keys, tls_keys
+from quorate.ensemble.config import admin_keys, client_keys, member_keys, peer_sasl_keys, tls_keys
 from quorate.ensemble.config.key_reader import KeyReader, NumberKey
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.config.values import MAX_INT, parse_host
@@ -72,6 +72,7 @@ def read_zoo_cfg(
         unifies_client_port=is_unified,
         metrics_address=_read_metrics_address(keys),
         admin=admin_keys.read_admin_server(keys),
+        peer_logins=peer_sasl_keys.read_peer_logins(keys, has_peers=bool(servers)),
         max_connections_per_host=keys.read_number("maxClientCnxns", 60, lowest=0),
         max_connections=keys.read_number("maxCnxns", 0, lowest=-MAX_INT),
         whitelist=client_keys.read_whitelist(keys),

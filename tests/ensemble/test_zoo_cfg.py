@@ -157,7 +157,7 @@ def test_a_key_without_effect_gets_a_warning_with_its_line(read, line):
         ("metricsProvider.httpPort=2181", "clientPort has this port too"),
         ("weight.1=2", "one vote"),
         ("client.portUnification=true", "needs a certificate"),
-        ("quorum.auth.enableSasl=true", "sslQuorum"),
+        ("quorum.auth.enableSasl=true", "a JAAS file"),
         ("ssl.crl=true", "Revocation"),
         ("ssl.something=1", "no such key"),
         ("authProvider.1=com.example.Provider", "built in"),

@@ -35,10 +35,10 @@ from quorate.admin.recovery import recover, recovered_controller, restore
 from quorate.admin.recovery.beginning import Beginning
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.member_backup import (
-    peers_with_log,
     recover_member,
     replay_tree_backup,
     restore_member,
+    warnings_about_peers,
 )
 from quorate.admin.recovery.recovery_text import (
     choice_document,
@@ -326,11 +326,7 @@ def _restore_member(
         new = restore_member(backup, state, config, epoch_above)
     document = {**new.document(), "cluster_id": new.meta.cluster_id, "backup": backup.document()}
     printer.show(document, *backup.lines(), *new.lines())
-    printer.warn(
-        f"member {peer} at {config.address(peer)} responds: it has the log of another ensemble. "
-        "Stop it and move its files away, except myid"
-        for peer in peers_with_log(config)
-    )
+    printer.warn(warnings_about_peers(config))
 
 
 def _require_current(printer: Printer, zookeeper: str, backup: Backup) -> None:

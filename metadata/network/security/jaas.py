@@ -115,8 +115,7 @@ def section_entry(text: str, name: str) -> LoginEntry | None:
         ValueError: with the reason.
     """
     tokens = _file_tokens(text)
-    words = [word for word, _is_sign in tokens]
-    begin = next((index for index in range(len(words)) if words[index : index + 2] == [name, "{"]), None)
+    begin = _section_begin(tokens, name)
     if begin is None or ("}", False) not in tokens[begin:]:
         return None
     section = tokens[begin + 2 : tokens.index(("}", False), begin)]
@@ -126,6 +125,16 @@ def section_entry(text: str, name: str) -> LoginEntry | None:
     if module not in (DIGEST, PLAIN, KERBEROS) or flag.lower() not in _FLAGS:
         raise ValueError(f"The section {name} must begin with {DIGEST} required, or with {KERBEROS} required")
     return LoginEntry(module, _options(rest))
+
+
+def has_section(text: str, name: str) -> bool:
+    """Tells whether a JAAS file has this section, whatever is in it. It raises ValueError for an open quotation."""
+    return _section_begin(_file_tokens(text), name) is not None
+
+
+def _section_begin(tokens: list[tuple[str, bool]], name: str) -> int | None:
+    words = [word for word, _is_sign in tokens]
+    return next((index for index in range(len(words)) if words[index : index + 2] == [name, "{"]), None)
 
 
 def _file_tokens(text: str) -> list[tuple[str, bool]]:

@@ -47,6 +47,10 @@ _MAX_WARNINGS: Final = 1_000
 _log = structlog.get_logger("tls")
 
 
+class NotLoggedIn(RemoteProtocolError):
+    """The client has sent an ordinary request to a listener that requires a login."""
+
+
 class ListenerSecurity:
     """The security of one listener."""
 
@@ -131,6 +135,7 @@ class ListenerSecurity:
     ) -> AuthenticatedStream:
         login = self._login(settings, None)
         frames = FrameBuffer(settings.max_token_bytes)
+        frames.feed(buffer.rest())
         while login.session is None:
             frame = await _next_frame(stream, frames)
             if login.takes_bare_tokens:
@@ -183,7 +188,7 @@ class ListenerSecurity:
         elif request.api_key in SASL_KEYS:
             response = _step(login, request)
         else:
-            raise RemoteProtocolError(f"the client sent {APIS[request.api_key].name} before it authenticated")
+            raise NotLoggedIn(f"the client sent {APIS[request.api_key].name} before it authenticated")
         return encode_response(
             request.api_key, request.api_version, request.correlation_id, response, own_tags=own_tags
         )

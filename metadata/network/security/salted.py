@@ -25,6 +25,19 @@ def saslprep_warning(password: str) -> str | None:
     )
 
 
+def is_scram_password(password: str) -> bool:
+    """Tells whether SASLprep accepts the password, and leaves something of it."""
+    try:
+        return bool(saslprep(password))
+    except ScramException:
+        return False
+
+
+def is_scram_user(name: str) -> bool:
+    """Tells whether a server sees this name as it is written."""
+    return is_scram_password(name) and saslprep(name) == name
+
+
 def salted_password(mechanism: int, password: str, salt: bytes, iterations: int) -> bytes:
     """The credential that an administrator sends instead of the password (KIP-554).
 

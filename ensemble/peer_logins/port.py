@@ -1,0 +1,85 @@
+"""What a connection to the quorum port goes through before its first request: TLS if any, then SASL (shell)."""
+
+from collections.abc import Set
+from functools import partial
+from typing import Final
+
+import trio
+
+from quorate.ensemble.peer_logins.settings import ENABLE, LEARNER_REQUIRES, PeerLogins
+from quorate.ensemble.settings import LISTENER
+from quorate.metadata.clock import wall_ms
+from quorate.metadata.errors import RemoteProtocolError
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.network.accepting import RateLimitedWarnings
+from quorate.metadata.network.authentication import AuthenticatedStream, Security
+from quorate.metadata.network.call import Service
+from quorate.metadata.network.listener import host_of
+from quorate.metadata.network.security.credentials import CredentialStore
+from quorate.metadata.network.security.listener_security import ListenerSecurity, NotLoggedIn
+from quorate.metadata.network.security.settings import ListenerSettings, SaslServerSettings
+from quorate.metadata.protocol.framing import FrameBuffer
+from quorate.metadata.protocol.sasl import SaslHandshakeRequest
+
+NO_USERS: Final = CredentialStore(image=lambda: MetadataImage.EMPTY, wall_ms=wall_ms)
+"""A member has none of the users that a controller has in its configuration and its metadata."""
+_LENGTH_BYTES: Final = 4
+_HANDSHAKE_KEY: Final = SaslHandshakeRequest.api_key.to_bytes(2, "big")
+_HEAD_BYTES: Final = _LENGTH_BYTES + len(_HANDSHAKE_KEY)
+"""A request begins with its length and its API key."""
+_MAX_TOKEN_BYTES: Final = 128 * 1024
+"""The largest tickets are those of Active Directory, with 64 KiB."""
+_NO_LOGIN_ADVICE: Final = (
+    f"Give a member {ENABLE}=true and {LEARNER_REQUIRES}=true, and a command its login in --command-config"
+)
+
+
+class QuorumPortSecurity:
+    """The `Security` of a member with SASL."""
+
+    def __init__(self, transport: Security, logins: PeerLogins, hosts: Set[str]) -> None:
+        """`transport` is TLS or plaintext. `hosts` are those of the server lines, in lower case."""
+        self._transport = transport
+        self._logins = logins
+        self._warnings = RateLimitedWarnings(LISTENER)
+        sasl = SaslServerSettings(mechanisms=(), max_token_bytes=_MAX_TOKEN_BYTES)
+        self._sasl = ListenerSecurity(
+            ListenerSettings(name=LISTENER, sasl=sasl),
+            NO_USERS,
+            wall_ms=wall_ms,
+            more_mechanisms={logins.admission.mechanism: partial(logins.admission.begin, hosts)},
+        )
+
+    async def authenticate(
+        self, stream: trio.abc.Stream, buffer: FrameBuffer, service: Service
+    ) -> AuthenticatedStream:
+        """See `authentication.Security`. A login that fails closes the connection, even where none is required."""
+        client = host_of(stream)
+        secured = await self._transport.authenticate(stream, buffer, service)
+        if not self._logins.is_required:
+            head = await _read_head(secured.stream)
+            buffer.feed(head)
+            if not head.endswith(_HANDSHAKE_KEY):
+                return secured
+        try:
+            logged_in = await self._sasl.authenticate(secured.stream, buffer, service)
+        except NotLoggedIn as error:
+            self._warnings.warn("a peer has not logged in", client=client, why=f"{error}. {_NO_LOGIN_ADVICE}")
+        except RemoteProtocolError as error:
+            why = f"{error}. {self._logins.admission.advice}"
+            self._warnings.warn("a peer's login has failed", client=client, why=why)
+        else:
+            # Without renewals, the port stops advertising SASL. So a peer that still sees it knows that it must log in.
+            return AuthenticatedStream(logged_in.stream, logged_in.principal)
+        # A member tries again many times a second. The listener would log most attempts, and it is silent about this.
+        raise trio.BrokenResourceError("the peer was refused")
+
+
+async def _read_head(stream: trio.abc.Stream) -> bytes:
+    head = b""
+    while len(head) < _HEAD_BYTES:
+        data = await stream.receive_some(_HEAD_BYTES - len(head))
+        if not data:
+            raise trio.BrokenResourceError("the peer disconnected before its first request")
+        head += data
+    return head

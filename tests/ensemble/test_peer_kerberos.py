@@ -1,0 +1,116 @@
+"""SASL between members, with keytabs and a real KDC."""
+
+import pytest
+import structlog.testing
+
+from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
+from quorate.metadata.network.security.jaas import KERBEROS
+from quorate.metadata.server.config.settings import InvalidSettings
+from tests.ensemble.cluster import members
+from tests.ensemble.kdc import REALM, running_realm
+from tests.ensemble.operating import run
+from tests.ensemble.peer_logins import passwords, sasl_keys, until_logged, written
+from tests.ensemble.requests import create
+
+pytestmark = pytest.mark.slow
+
+SERVICE_PRINCIPAL = "quorum.auth.kerberos.servicePrincipal"
+FIRST = "zkquorum/127.0.0.1"
+SECOND = "zkquorum/localhost"
+
+
+@pytest.fixture(scope="module")
+def realm(tmp_path_factory):
+    with running_realm(tmp_path_factory.mktemp("realm")) as running:
+        for principal in (FIRST, SECOND):
+            running.keytab(principal)
+        yield running
+
+
+def entry(realm, principal, keytab=None):
+    keytab = keytab or realm.keytab(principal)
+    return (
+        f'{KERBEROS} required useKeyTab=true keyTab="{keytab}" storeKey=true principal="{principal}@{REALM}";'
+    )
+
+
+def keys_of(m, realm, server, learner=None, service="zkquorum/_HOST"):
+    """Member 1 is at 127.0.0.1, and the observer 2 at localhost, so that their principals differ."""
+    jaas = (
+        f"QuorumServer {{ {entry(realm, server)} }};\nQuorumLearner {{ {learner or entry(realm, server)} }};"
+    )
+    lines = m.lines([1]) | {"server.2": f"LocalHost:{m.ports[2]}:3888:observer"}
+    return lines | sasl_keys(realm.directory, jaas) | ({SERVICE_PRINCIPAL: service} if service else {})
+
+
+async def test_members_log_in_to_the_principal_of_each_peers_host(realm, tmp_path):
+    async with members(tmp_path) as m:
+        keys = keys_of(m, realm, FIRST) | {"quorum.cnxn.threads.size": 30}
+        assert read_zoo_cfg(m.write(1, keys))[1] == []
+        m.start(1, keys)
+        m.start(2, keys_of(m, realm, SECOND))
+        await m.until_serving(1, 2)
+
+        await (await m.client(2)).do(create("/forwarded"))
+
+
+async def test_members_can_share_the_default_principal(realm, tmp_path):
+    async with members(tmp_path) as m:
+        await m.start_all(keys_of(m, realm, SECOND, service=None), 1, 2)
+
+
+@pytest.mark.parametrize("principal", ["zkquorum/elsewhere", "alice", "localhost"])
+async def test_a_principal_without_the_host_of_a_server_line_cannot_join(realm, tmp_path, principal):
+    async with members(tmp_path) as m:
+        await m.start_all(keys_of(m, realm, FIRST), 1)
+        with structlog.testing.capture_logs() as logs:
+            m.start(2, keys_of(m, realm, SECOND, learner=entry(realm, principal)))
+            why = f"{principal}@{REALM} is not NAME/HOST@REALM with the host of a server line"
+            await until_logged(logs, "member 2 cannot log in to member 1", why)
+            await until_logged(logs, "a peer's login has failed", why)
+
+        assert not m.is_formatted(2)
+
+
+@pytest.mark.parametrize(
+    ("service", "why"),
+    [("unknown/_HOST", "not found in Kerberos database"), (SECOND, "the ticket is not accepted")],
+)
+async def test_a_wrong_service_principal_is_named_in_the_log(realm, tmp_path, service, why):
+    async with members(tmp_path) as m:
+        await m.start_all(keys_of(m, realm, FIRST), 1)
+        with structlog.testing.capture_logs() as logs:
+            m.start(2, keys_of(m, realm, SECOND, service=service))
+            await until_logged(logs, "member 2 cannot log in to member 1", why, SERVICE_PRINCIPAL)
+
+
+async def test_a_member_with_passwords_is_told_that_its_peer_uses_kerberos(realm, tmp_path):
+    async with members(tmp_path) as m:
+        await m.start_all(keys_of(m, realm, FIRST), 1)
+        with structlog.testing.capture_logs() as logs:
+            m.start(2, m.lines([1], observers=[2]) | sasl_keys(tmp_path, passwords()))
+            await until_logged(logs, "it supports GSSAPI", "the same login module")
+
+
+async def test_a_learners_keytab_without_its_key_stops_the_start(realm, tmp_path):
+    async with members(tmp_path) as m:
+        keys = keys_of(m, realm, FIRST, learner=entry(realm, FIRST, realm.keytab(SECOND)))
+
+        with pytest.raises(InvalidSettings, match=f"no usable key of {FIRST}"):
+            m.start(1, keys)
+
+
+@pytest.mark.parametrize(("principal", "output"), [(FIRST, "leader"), ("alice", "rejected the user alice")])
+async def test_a_command_logs_in_with_a_principal_of_a_members_host(realm, tmp_path, principal, output):
+    config = written(
+        tmp_path,
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=GSSAPI\nsasl.kerberos.service.name=zkquorum\n"
+        f"sasl.jaas.config={entry(realm, principal)}\n",
+    )
+    async with members(tmp_path) as m:
+        await m.start_all(keys_of(m, realm, FIRST), 1)
+
+        ran = await run("quorum", "status", "--bootstrap", m.address(1), "--command-config", config)
+
+    assert output in (ran.out + ran.err).lower()
+    assert (ran.code == 0) == (principal == FIRST)
