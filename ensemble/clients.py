@@ -193,7 +193,7 @@ class ClientPorts:
             del self._silent[oldest]
             oldest.abort()
         start_writer = partial(self._start_writer, nursery)
-        start_aside = partial(nursery.start_soon, self._run_aside)
+        start_aside = partial(self._start_aside, nursery)
         socket = ClientSocket(stream, host, port, self.buffers, start_writer, start_aside)
         self._sockets[socket.connection] = socket
         self._silent[socket] = None
@@ -206,6 +206,9 @@ class ClientPorts:
             socket.abort()  # this client does not even read the short response to a four letter word
         else:
             nursery.start_soon(socket.run_writer, self._started.member)
+
+    def _start_aside(self, nursery: trio.Nursery, socket: ClientSocket, work: Callable[[], None]) -> None:
+        nursery.start_soon(self._run_aside, socket, work)
 
     async def _run_aside(self, socket: ClientSocket, work: Callable[[], None]) -> None:
         """Checks a ticket in a thread. If that takes too long, it closes the connection, and the client moves on."""
