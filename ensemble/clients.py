@@ -337,7 +337,8 @@ class ClientPorts:
 
 
 def _environment() -> dict[str, str]:
-    return {"host.name": platform.node(), "python.version": platform.python_version()}
+    """Readers of `envi` expect `java.version`. It has the value that Apache's server gives a missing property."""
+    return {"host.name": platform.node(), "java.version": "<NA>", "python.version": platform.python_version()}
 
 
 def _mode(config: MemberConfig, node: RaftNode) -> Mode | None:

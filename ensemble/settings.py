@@ -69,6 +69,8 @@ class MemberSettings:
     """The password of each user that may log in with DIGEST-MD5."""
     kerberos: KerberosSettings | None = None
     """If it is set, SASL has the mechanism GSSAPI in place of DIGEST-MD5."""
+    any_sasl_user: str | None = None
+    """An ACL entry for the SASL user of this name applies to every SASL user (letAnySaslUserDoX)."""
     allows_failed_sasl: bool = False
     """A client whose SASL login fails keeps its connection, unless SASL is required (allowSaslFailedClients)."""
     ensemble_names: frozenset[str] | None = None

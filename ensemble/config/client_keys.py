@@ -90,9 +90,14 @@ def check_port_unification(keys: KeyReader) -> None:
 
 
 def read_whitelist(keys: KeyReader) -> frozenset[str]:
-    """Returns the four letter words that the member answers. `srvr` is always among them, as in ZooKeeper."""
+    """Returns the four letter words that the member answers.
+
+    As in ZooKeeper, `srvr` is always among them. So is `isro` if read-only mode is asked for, whose clients send it.
+    """
     key = "4lw.commands.whitelist"
     words = set(keys.read(key, parse_words, ()))
+    if keys.read_switch("readonlymode.enabled"):
+        words.add("isro")
     not_offered = words - four_letter_words.OFFERED - {"*"}
     if not_offered:
         keys.warn(key, f"these words are not offered: {', '.join(sorted(not_offered)):.200}")
@@ -109,6 +114,7 @@ def read_settings(keys: KeyReader, servers: Mapping[NodeId, Server], tick_ms: in
     min_timeout_ms, max_timeout_ms = _read_timeouts(keys, tick_ms)
     sasl_logins = read_sasl_logins(keys)
     super_users = _read_super_users(keys)
+    schemes = _read_schemes(keys, has_users=sasl_logins.are_offered)
     return MemberSettings(
         servers=servers,
         min_timeout_ms=min_timeout_ms,
@@ -118,10 +124,11 @@ def read_settings(keys: KeyReader, servers: Mapping[NodeId, Server], tick_ms: in
         super_users=super_users,
         sasl_users=sasl_logins.users,
         kerberos=sasl_logins.kerberos,
+        any_sasl_user=keys.read("letAnySaslUserDoX", str, None),
         allows_failed_sasl=keys.read_switch("allowSaslFailedClients"),
         ensemble_names=_read_ensemble_names(keys),
-        schemes=_read_schemes(keys, has_users=sasl_logins.are_offered),
-        required_schemes=_read_required_schemes(keys, has_users=sasl_logins.are_offered),
+        schemes=schemes,
+        required_schemes=_read_required_schemes(keys, schemes, has_users=sasl_logins.are_offered),
         skips_acls=_read_skip_acl(keys),
         limits=ServerLimits(request_bytes=_read_request_bytes(keys), **keys.read_fields(LIMIT_KEYS)),
     )
@@ -219,7 +226,7 @@ def _read_skip_acl(keys: KeyReader) -> bool:
     return value == "yes"
 
 
-def _read_required_schemes(keys: KeyReader, *, has_users: bool) -> frozenset[str]:
+def _read_required_schemes(keys: KeyReader, offered: frozenset[str], *, has_users: bool) -> frozenset[str]:
     """Returns the schemes of which a client needs an identity, or an empty set if it needs none.
 
     The keys `enforce.auth.*` can name any schemes. Two older keys can require only SASL.
@@ -234,7 +241,8 @@ def _read_required_schemes(keys: KeyReader, *, has_users: bool) -> frozenset[str
             keys.problem(key, "It contradicts the key that requires SASL. Remove one of them.")
         if older_scheme not in ("", "sasl"):
             keys.problem("requireClientAuthScheme", "Only sasl is offered; use enforce.auth.schemes.")
-        key = "sessionRequireClientSASLAuth"  # a problem below is then reported for this key
+        # A problem below is then reported for this key.
+        key = "sessionRequireClientSASLAuth" if requires_sasl else "requireClientAuthScheme"
         schemes = frozenset({"sasl"})
     elif not is_enforced:
         if schemes:
@@ -243,7 +251,17 @@ def _read_required_schemes(keys: KeyReader, *, has_users: bool) -> frozenset[str
     if not schemes or not schemes <= SCHEMES:
         keys.problem(key, f"With enforce.auth.enabled, it must be one or more of {_SCHEME_NAMES}.")
     elif schemes == {"sasl"} and not has_users and JAAS_FILE not in keys.problems:
-        keys.problem(
-            key, f"No client could log in. Set {JAAS_FILE} to a file whose Server section has users."
-        )
+        _report_missing_users(keys, key, has_provider="sasl" in offered)
     return schemes
+
+
+def _report_missing_users(keys: KeyReader, key: str, *, has_provider: bool) -> None:
+    """Reports that SASL is required, but nobody can log in.
+
+    Like Apache's server, the member starts all the same if a key names the SASL provider and there is no JAAS file.
+    """
+    remedy = f"Set {JAAS_FILE} to a file whose Server section has users"
+    if has_provider and not keys.is_given(JAAS_FILE):
+        keys.warn(key, f"no client can log in, so every request is refused. {remedy}")
+    else:
+        keys.problem(key, f"No client could log in. {remedy}.")

@@ -15,6 +15,8 @@ from quorate.metadata.server.config import files
 from quorate.metadata.server.config.settings import InvalidSettings, Problem
 
 _SERVER_KEYS: Final = r"server\..*"
+_NO_ID: Final = "-1"
+"""Apache's server reads this in `myid` as if the file were missing."""
 
 
 def read_servers(keys: KeyReader) -> tuple[dict[NodeId, Server], dict[NodeId, Address]]:
@@ -76,7 +78,10 @@ def read_member_id(
     path = data_dir / "myid"
     listed_ids = ", ".join(map(str, sorted(servers)))
     try:
-        member_id = parse_member_id(files.read_text(path).strip())
+        text = files.read_text(path).strip()
+        if text == _NO_ID and len(servers) <= 1:
+            return fallback
+        member_id = parse_member_id(text)
     except InvalidSettings as error:
         if len(servers) <= 1 and not path.exists():
             return fallback

@@ -16,7 +16,7 @@ from quorate.ensemble.logins.digest_md5 import DigestExchange, LoginFailed
 from quorate.ensemble.logins.kerberos import KerberosLogin
 from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.zookeeper import messages
-from quorate.metadata.zookeeper.acls import SUPER, Identity, digest_identity
+from quorate.metadata.zookeeper.acls import SUPER, Identity, digest_identity, sasl_alias
 from quorate.metadata.zookeeper.kerberos.sasl import KerberosError
 from quorate.metadata.zookeeper.messages import Auth
 from quorate.metadata.zookeeper.znodes import ErrorCode
@@ -141,6 +141,8 @@ class Logins:
             self._output.warn(_MANY_IDENTITIES, connection, limit=self._limits.identities)
             return False
         connection.identities = (*connection.identities, identity)
+        if identity.scheme == "sasl" and self._settings.any_sasl_user is not None:
+            connection.identities = (*connection.identities, sasl_alias(self._settings.any_sasl_user))
         self.grant_super(connection)
         return True
 

@@ -70,7 +70,22 @@ def permits(acl: tuple[Acl, ...], wanted: int, identities: Iterable[Identity]) -
         for identity in identities:
             if identity.scheme == entry.scheme and _matches(identity, entry):
                 return True
+        if entry.scheme == "sasl" and sasl_alias(entry.id) in identities:
+            return True
     return SUPER in identities
+
+
+def sasl_alias(name: str) -> Identity:
+    """Returns an identity that matches the entries for this SASL user, without being that user (letAnySaslUserDoX).
+
+    Like `SUPER`, it is granted by the server, and `auth` does not expand to it. It shares that scheme, so a leader
+    of an earlier release does not store it in an ACL either.
+    """
+    return Identity(SUPER.scheme, f"sasl:{name}")
+
+
+def without_aliases(identities: Iterable[Identity]) -> list[Identity]:
+    return [identity for identity in identities if identity.scheme != SUPER.scheme or identity == SUPER]
 
 
 def expanded(

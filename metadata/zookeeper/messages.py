@@ -14,7 +14,7 @@ import attrs
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.steps import STEP_ZNODES, Steps, is_step_end
 from quorate.metadata.zookeeper import java_text
-from quorate.metadata.zookeeper.acls import MAX_ACL_ENTRIES, Acl, Identity, shown_name
+from quorate.metadata.zookeeper.acls import MAX_ACL_ENTRIES, Acl, Identity, shown_name, without_aliases
 from quorate.metadata.zookeeper.jute import Reader, RequestReader, Writer
 from quorate.metadata.zookeeper.pending_write import InvalidCreate, SetAcl, Write
 from quorate.metadata.zookeeper.tree import Applied, Node
@@ -528,8 +528,9 @@ def write_refused_login(xid: int, code: ErrorCode) -> bytes:
 
 
 def write_identities(xid: int, zxid: int, identities: Collection[Identity]) -> bytes:
-    writer = _header(xid, zxid).i32(len(identities))
-    for one in identities:
+    shown = without_aliases(identities)
+    writer = _header(xid, zxid).i32(len(shown))
+    for one in shown:
         writer.text(one.scheme).text(shown_name(one))
     return framed(writer)
 

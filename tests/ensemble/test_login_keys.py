@@ -1,13 +1,15 @@
-"""The keys that change how a member treats `addauth`, and a SASL login that fails."""
+"""The keys that change how a member treats `addauth`, and logins by SASL."""
 
 import pytest
 from kazoo.protocol import serialization as kazoo
-from kazoo.security import make_digest_acl
+from kazoo.security import make_acl, make_digest_acl
+from puresasl.client import SASLClient
 
 from quorate.ensemble.config.sasl_keys import JAAS_FILE
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import members
-from tests.ensemble.requests import create
+from tests.ensemble.raw_client import RawClient
+from tests.ensemble.requests import WHO_AM_I, create, sasl, set_data
 
 PROVIDER = {"authProvider.1": "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider"}
 NAMES = {"ensembleAuthName": "east, west"}
@@ -68,3 +70,40 @@ async def test_a_failed_login_may_keep_its_connection_unless_sasl_is_required(tm
         else:
             assert failed.error == 0
             await client.do(create("/open"))
+
+
+async def log_in(client: RawClient, user: str, password: str) -> None:
+    login = SASLClient("zk-sasl-md5", "zookeeper", "DIGEST-MD5", username=user, password=password)
+    challenge = (await client.call(sasl(b""))).read().buffer()
+    await client.do(sasl(login.process(challenge)))
+
+
+async def test_the_entries_of_one_name_can_apply_to_every_sasl_user(tmp_path):
+    jaas = tmp_path / "jaas"
+    jaas.write_text('Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob="x"; };')
+    async with members(tmp_path) as m:
+        await m.start_all({JAAS_FILE: jaas, "letAnySaslUserDoX": "anyone"}, 1)
+        bob, stranger = await m.client(1), await m.client(1)
+        await log_in(bob, "bob", "x")
+        await stranger.do(kazoo.Auth(0, "digest", "anyone:x"))
+        await bob.do(
+            create(
+                "/shared", acl=[make_acl("sasl", "anyone", write=True), make_acl("sasl", "eve", all=True)]
+            ),
+            create("/own", acl=[make_acl("auth", "", all=True)]),
+        )
+
+        assert (await bob.call(set_data("/shared"))).error == 0
+        assert (await bob.call(kazoo.GetData("/shared", None))).error == ErrorCode.NO_AUTH
+        assert (await stranger.call(set_data("/shared"))).error == ErrorCode.NO_AUTH
+        assert b"anyone" not in (await bob.call(kazoo.GetACL("/own"))).body
+        assert b"anyone" not in (await bob.call(WHO_AM_I)).body
+
+
+async def test_a_member_that_requires_sasl_without_users_refuses_every_request(tmp_path):
+    provider = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
+    async with members(tmp_path) as m:
+        await m.start_all({"authProvider.1": provider, "sessionRequireClientSASLAuth": "true"}, 1)
+        client = await m.client(1)
+
+        assert (await client.call(create("/a"))).error == ErrorCode.SESSION_CLOSED_REQUIRE_SASL

@@ -34,7 +34,9 @@ OF_LEADERS = {
 async def assert_alive_but_not_serving(port):
     assert await port.four_letter_word(b"ruok") == "imok"
     assert await port.four_letter_word(b"isro") == "null"
-    assert (await port.four_letter_word(b"envi")).startswith("Environment:\n")
+    environment = await port.four_letter_word(b"envi")
+    assert environment.startswith("Environment:\n")
+    assert "\njava.version=<NA>\n" in environment
     for word in (b"srvr", b"stat", b"mntr", b"conf", b"cons", b"wchs"):
         assert await port.four_letter_word(word) == NOT_SERVING, word
 

@@ -53,6 +53,24 @@ def test_the_defaults_are_zookeepers(read):
     assert (config.max_connections_per_host, config.whitelist, config.metrics_address) == (60, {"srvr"}, None)
 
 
+def test_only_a_standalone_server_may_have_the_id_that_means_none(read):
+    assert read("", "-1")[0].member_id == 1
+    assert [problem.key for problem in problems(read, SERVERS, "-1")] == ["myid"]
+
+
+def test_read_only_mode_adds_isro_to_the_whitelist(read):
+    assert read("readonlymode.enabled=true")[0].whitelist == {"srvr", "isro"}
+
+
+def test_required_sasl_without_users_is_a_warning_if_its_provider_is_named(read):
+    provider = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n"
+
+    config, (warning,) = read(provider + "requireClientAuthScheme=sasl")
+
+    assert config.settings.required_schemes == {"sasl"}
+    assert "no client can log in" in warning.why
+
+
 def test_an_invalid_own_server_line_beside_a_valid_one_is_reported(read):
     with pytest.raises(InvalidSettings, match=r"server\.2"):
         read("server.1=zk1:2888:3888\nserver.2=junk\n")
@@ -162,6 +180,7 @@ def test_a_key_without_effect_gets_a_warning_with_its_line(read, line):
         ("ssl.something=1", "no such key"),
         ("authProvider.1=com.example.Provider", "built in"),
         ("sessionRequireClientSASLAuth=true", "No client could log in"),
+        ("requireClientAuthScheme=sasl", "No client could log in"),
         ("DigestAuthenticationProvider.digestAlg=SHA256", "Only SHA1"),
         (f"{JAAS_FILE}=missing", "cannot be read"),
     ],
