@@ -44,6 +44,7 @@ class StateMachine(Protocol):
 
         No `on_committed` follows while the log is idle, so a machine that waits to catch up must learn it here.
         """
+        return
 
     def prepare(self, batch: RecordBatch) -> Iterator[None]:
         """Works on the next committed batch in steps, before `on_committed` gets that batch alone.
