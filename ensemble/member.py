@@ -255,10 +255,13 @@ class Member(StateMachine):
         if readable is not forward:
             self._warn(_LEADER_TOO_OLD, leader=leader.leader_id)
         self._send_to_peer(leader, readable, partial(self._on_result, on_result))
-        is_voter = self._host.id in self._host.voters.last.voters
-        if not is_voter:
-            # The leader paces the Fetches of observers, and this one's clients now wait for a commit.
+        # A lease can bear a voter's short delay of commits, but not the pacing of an observer.
+        if not forward.touches or not self._is_voter:
             self._host.await_commit()
+
+    @property
+    def _is_voter(self) -> bool:
+        return self._host.id in self._host.voters.last.voters
 
     def _on_result(self, on_result: OnResult, result: Result) -> None:
         on_result(result)
@@ -321,6 +324,8 @@ class Member(StateMachine):
         self._is_busy = was_busy
         self._has_proposals = False
         if self.leader is None:
+            if self.state.watches.count() and self._is_voter:
+                self._host.await_commit()  # Any write may fire a watch here.
             return ()
         batches = self.leader.take_turn(log_end, now_ms)
         for batch in batches:

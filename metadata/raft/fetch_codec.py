@@ -1,6 +1,6 @@
 """A faster codec for a follower's Fetch requests and their responses (pure; KIP-595).
 
-In steady state successive requests differ in three numbers, and successive responses in their high watermark and
+In steady state successive requests differ in four numbers, and successive responses in their high watermark and
 batches. The general codec builds and parses a dozen objects for each. So a frame of the general codec becomes a
 template. The next frame is compared with it byte by byte, and only the variable fields are read or written. A frame
 that does not match, from any sender, goes through the general codec: both codecs always read and write the same bytes.
@@ -42,6 +42,7 @@ _LENGTH_AND_NUMBER: Final = struct.Struct(">ii")
 _SIZE_BYTES: Final = 4
 _NUMBER_BYTES: Final = 4  # of a correlation id
 _MARK_NUMBER: Final = 0x1F_2E_3D_4C
+_MARK_WAIT: Final = 0x5B_6A_79_0E
 _MARK_OFFSET: Final = 0x21_32_43_54_65_76_07_18
 _MARK_WATERMARK: Final = 0x31_42_53_64_75_06_17_28
 
@@ -130,7 +131,7 @@ class FetchCodec:
             template = self._request_template = self._new_template(request, version)
             if template is None:
                 return self._general(request, version, number)
-        return template.write(number, request.offset, watermark)
+        return template.layout.write(number, request.max_wait_ms, request.offset, watermark)
 
     def read(self, version: int, frame: bytes) -> FetchResponse | wire.FetchResponse:
         """Decodes a frame without length prefix: to the message, or to a value for `messages_codec`.
@@ -154,7 +155,12 @@ class FetchCodec:
         return encode_request(request_to_wire(request, self._cluster_id), version, number, self._client_id)
 
     def _new_template(self, request: FetchRequest, version: int) -> "_SentTemplate | None":
-        marked = attrs.evolve(request, offset=Offset(_MARK_OFFSET), high_watermark=Offset(_MARK_WATERMARK))
+        marked = attrs.evolve(
+            request,
+            max_wait_ms=_MARK_WAIT,
+            offset=Offset(_MARK_OFFSET),
+            high_watermark=Offset(_MARK_WATERMARK),
+        )
         try:
             layout = _request_layout(self._general(marked, version, _MARK_NUMBER))
         except _NotTemplatable:
@@ -163,29 +169,32 @@ class FetchCodec:
 
 
 class _RequestLayout:
-    """The bytes of a request, and the positions of its three variable numbers."""
+    """The bytes of a request, and the positions of its variable numbers: correlation id, wait, offset and watermark."""
 
-    __slots__ = ("_before", "_behind", "_between", "_head", "_struct", "size")
+    __slots__ = ("_constants", "_struct", "size")
 
-    def __init__(self, frame: bytes, number_at: int, offset_at: int, watermark_at: int) -> None:
+    def __init__(self, frame: bytes, number_at: int, wait_at: int, offset_at: int, watermark_at: int) -> None:
         self._struct = struct.Struct(
-            f">{number_at}si{offset_at - number_at - _NUMBER_BYTES}sq{watermark_at - offset_at - _LONG.size}sq"
+            f">{number_at}si"
+            f"{wait_at - number_at - _NUMBER_BYTES}si"
+            f"{offset_at - wait_at - _NUMBER_BYTES}sq"
+            f"{watermark_at - offset_at - _LONG.size}sq"
             f"{len(frame) - watermark_at - _LONG.size}s"
         )
         self.size = self._struct.size
-        self._head, _, self._before, _, self._between, _, self._behind = self._struct.unpack(frame)
+        self._constants = self._struct.unpack(frame)[::2]
+        """These are the bytes before, between and after the numbers."""
 
-    def write(self, number: int, offset: int, watermark: int) -> bytes:
+    def write(self, number: int, wait_ms: int, offset: int, watermark: int) -> bytes:
+        head, before_wait, before_offset, before_watermark, rest = self._constants
         return self._struct.pack(
-            self._head, number, self._before, offset, self._between, watermark, self._behind
+            head, number, before_wait, wait_ms, before_offset, offset, before_watermark, watermark, rest
         )
 
-    def read(self, frame: bytes) -> tuple[int, int, int] | None:
-        """None: another byte differs. The size must match."""
-        head, number, before, offset, between, watermark, behind = self._struct.unpack(frame)
-        if before != self._before or between != self._between or behind != self._behind or head != self._head:
-            return None
-        return number, offset, watermark
+    def read(self, frame: bytes) -> tuple[int, ...] | None:
+        """Returns the four numbers, or None if another byte differs. The size must match."""
+        fields = self._struct.unpack(frame)
+        return fields[1::2] if fields[::2] == self._constants else None
 
 
 def _request_layout(marked: bytes) -> _RequestLayout:
@@ -195,11 +204,12 @@ def _request_layout(marked: bytes) -> _RequestLayout:
         _NotTemplatable: the version lacks one of the fields, or another field contains a marker.
     """
     number = _place(marked, _MARK_NUMBER.to_bytes(_NUMBER_BYTES))
+    wait = _place(marked, _MARK_WAIT.to_bytes(_NUMBER_BYTES))
     offset = _place(marked, _LONG.pack(_MARK_OFFSET))
     watermark = _place(marked, _LONG.pack(_MARK_WATERMARK))
-    if not number < offset < watermark:
+    if not number < wait < offset < watermark:
         raise _NotTemplatable
-    return _RequestLayout(marked, number, offset, watermark)
+    return _RequestLayout(marked, number, wait, offset, watermark)
 
 
 def _place(frame: bytes, mark: bytes) -> int:
@@ -222,7 +232,6 @@ class _SentTemplate:
             request.replica is like.replica
             and request.epoch == like.epoch
             and request.last_fetched_epoch == like.last_fetched_epoch
-            and request.max_wait_ms == like.max_wait_ms
             and request.max_bytes == like.max_bytes
             and request.history_id == like.history_id
             and request.accepted_by == like.accepted_by
@@ -230,9 +239,6 @@ class _SentTemplate:
             and request.objects is like.objects
             and version == self.version
         )
-
-    def write(self, number: int, offset: int, watermark: int) -> bytes:
-        return self.layout.write(number, offset, watermark)
 
 
 @attrs.frozen
@@ -250,17 +256,17 @@ class _ReceivedTemplate:
         numbers = self.layout.read(frame)
         if numbers is None:
             return None
-        number, offset, watermark = numbers
+        number, wait_ms, offset, watermark = numbers
         return RequestFrame(
             api_key=FETCH,
             api_version=self.version,
             correlation_id=number,
             client_id=self.client_id,
-            body=_with_numbers(self.like, offset, watermark),
-            raft_message=self._message(offset, watermark),
+            body=_with_numbers(self.like, wait_ms, offset, watermark),
+            raft_message=self._message(wait_ms, offset, watermark),
         )
 
-    def _message(self, offset: int, watermark: int) -> FetchRequest | None:
+    def _message(self, wait_ms: int, offset: int, watermark: int) -> FetchRequest | None:
         like = self.raft_message
         if like is None:
             return None
@@ -269,7 +275,7 @@ class _ReceivedTemplate:
             epoch=like.epoch,
             offset=Offset(offset),
             last_fetched_epoch=like.last_fetched_epoch,
-            max_wait_ms=like.max_wait_ms,
+            max_wait_ms=wait_ms,
             max_bytes=like.max_bytes,
             high_watermark=None if watermark == wire.NOT_TRACKED else Offset(watermark),
             history_id=like.history_id,
@@ -285,7 +291,7 @@ def _received_template(frame: bytes, decoded: RequestFrame) -> _ReceivedTemplate
     like: wire.FetchRequest = decoded.body
     if len(like.topics) != 1 or len(like.topics[0].partitions) != 1:
         return None
-    marked = _with_numbers(like, _MARK_OFFSET, _MARK_WATERMARK)
+    marked = _with_numbers(like, _MARK_WAIT, _MARK_OFFSET, _MARK_WATERMARK)
     try:
         written = encode_request(marked, decoded.api_version, _MARK_NUMBER, decoded.client_id)
         layout = _request_layout(written[_SIZE_BYTES:])
@@ -306,7 +312,7 @@ def _received_template(frame: bytes, decoded: RequestFrame) -> _ReceivedTemplate
     )
 
 
-def _with_numbers(like: wire.FetchRequest, offset: int, watermark: int) -> wire.FetchRequest:
+def _with_numbers(like: wire.FetchRequest, wait_ms: int, offset: int, watermark: int) -> wire.FetchRequest:
     """Like three calls of `attrs.evolve`, at a third of the cost."""
     topic = like.topics[0]
     partition = topic.partitions[0]
@@ -323,7 +329,7 @@ def _with_numbers(like: wire.FetchRequest, offset: int, watermark: int) -> wire.
     return wire.FetchRequest(
         cluster_id=like.cluster_id,
         replica_state=like.replica_state,
-        max_wait_ms=like.max_wait_ms,
+        max_wait_ms=wait_ms,
         min_bytes=like.min_bytes,
         max_bytes=like.max_bytes,
         isolation_level=like.isolation_level,

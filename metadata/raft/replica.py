@@ -372,7 +372,7 @@ class Replica(ABC):
         self.submit(ReadRequested(read_id))
 
     def await_commit(self) -> None:
-        """A client of this observer waits to read its own write: the leader must not pace its Fetches."""
+        """Asks the leader not to delay the news of commits for a while, because a client of this replica waits."""
         if self._core.prompt_until_ms - self.now_ms() < pacing.PROMPT_FOR_MS // 2:
             self.submit(CommitAwaited())
 

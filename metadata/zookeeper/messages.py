@@ -14,6 +14,7 @@ import attrs
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.steps import STEP_ZNODES, Steps, is_step_end
 from quorate.metadata.zookeeper import java_text
+from quorate.metadata.values import value_class
 from quorate.metadata.zookeeper.acls import MAX_ACL_ENTRIES, Acl, Identity, shown_name, without_aliases
 from quorate.metadata.zookeeper.jute import Reader, RequestReader, Writer
 from quorate.metadata.zookeeper.pending_write import InvalidCreate, SetAcl, Write
@@ -145,7 +146,7 @@ class Watches:
     kinds: tuple[WatchKind, ...]
 
 
-@attrs.frozen
+@value_class
 class Multi:
     ops: list[Write]
     kinds: list[Kind]
@@ -163,7 +164,7 @@ Body = Write | Read | Multi | MultiRead | Auth | SetWatches | Watches | str | by
 """The body of a request. `str`: its only field, a path; `bytes`: a token of SASL; None: it has no fields."""
 
 
-@attrs.frozen
+@value_class
 class Request:
     xid: int
     kind: Kind

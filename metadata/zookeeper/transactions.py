@@ -6,10 +6,11 @@ and is deterministic.
 
 import attrs
 
+from quorate.metadata.values import value_class
 from quorate.metadata.zookeeper.acls import Acl
 
 
-@attrs.frozen
+@value_class
 class Created:
     path: str
     data: bytes | None
@@ -20,12 +21,12 @@ class Created:
     """See `znodes.CONTAINER`."""
 
 
-@attrs.frozen
+@value_class
 class Deleted:
     path: str
 
 
-@attrs.frozen
+@value_class
 class DataSet:
     path: str
     data: bytes | None
@@ -88,7 +89,7 @@ Change = (
 )
 
 
-@attrs.frozen
+@value_class
 class Transaction:
     """Atomic."""
 

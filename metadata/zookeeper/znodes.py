@@ -9,6 +9,7 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.values import value_class
 from quorate.metadata.zookeeper.acls import OPEN, Acl
 
 ANY_VERSION: Final = -1
@@ -25,7 +26,7 @@ _OP_OVERHEAD: Final = 64
 _SHOWN_CHARACTERS: Final = 300
 
 
-@attrs.frozen
+@value_class
 class Stat:
     """Metadata of a znode; fields in wire order."""
 
@@ -60,7 +61,7 @@ Tree = Mapping[str, Znode]
 """A tree by absolute path, from a dump or a live ensemble."""
 
 
-@attrs.frozen
+@value_class
 class Create:
     path: str
     data: bytes | None = None
@@ -71,20 +72,20 @@ class Create:
     """See `CONTAINER`."""
 
 
-@attrs.frozen
+@value_class
 class SetData:
     path: str
     data: bytes | None
     version: int = ANY_VERSION
 
 
-@attrs.frozen
+@value_class
 class Delete:
     path: str
     version: int = ANY_VERSION
 
 
-@attrs.frozen
+@value_class
 class Check:
     path: str
     version: int

@@ -148,7 +148,7 @@ class ReplayChanged:
 
 @attrs.frozen
 class CommitAwaited:
-    """A client of this observer waits to read its own write (`pacing`)."""
+    """A client of this replica waits for a commit (`pacing`)."""
 
 
 @attrs.frozen

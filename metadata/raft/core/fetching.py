@@ -84,7 +84,7 @@ def _fetch(core: CoreState, now_ms: int) -> None:
         epoch=core.election.epoch,
         offset=core.log.end.offset,
         last_fetched_epoch=core.log.end.epoch,
-        max_wait_ms=pacing.STEP_MS if now_ms < core.prompt_until_ms else core.config.fetch_max_wait_ms,
+        max_wait_ms=_max_wait_ms(core, now_ms),
         max_bytes=core.request_size.of(core.config.fetch_max_bytes),
         high_watermark=Offset(-1) if core.high_watermark is None else core.high_watermark,
         history_id=core.election.history_id,
@@ -93,6 +93,17 @@ def _fetch(core: CoreState, now_ms: int) -> None:
         read_round=role.read_round if isinstance(role, Follower) else 0,
     )
     core.send(peer, request, now_ms)
+
+
+def _max_wait_ms(core: CoreState, now_ms: int) -> int:
+    """A short wait asks the leader not to delay the news of a commit (`pacing`).
+
+    A voter needs that only while it has uncommitted records, because the leader never delays its records.
+    """
+    has_all_commits = core.is_voter and core.log.end.offset == core.high_watermark
+    if now_ms < core.prompt_until_ms and not has_all_commits:
+        return pacing.STEP_MS
+    return core.config.fetch_max_wait_ms
 
 
 def _fetch_peer(core: CoreState, now_ms: int) -> Peer | None:

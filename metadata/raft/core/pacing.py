@@ -2,7 +2,8 @@
 
 A response for each commit and observer would be 100,000 responses a second with a hundred brokers and a thousand
 commits. Never delayed are: voters, errors, an observer that is catching up, and a Fetch that waits no longer than a
-step. A broker sends such Fetches while its clients wait to read their own writes.
+step. A broker sends such Fetches while its clients wait to read their own writes. A member of an ensemble sends them
+too, even as a voter: it then learns at once that its records are committed, and not only with the next records.
 
 Without the steps, writes beside 30 observers take 2.1 to 2.3 times as long.
 """
@@ -14,7 +15,7 @@ import attrs
 STEP_MS: Final = 40
 """The longest delay of committed records on their way to an observer."""
 PROMPT_FOR_MS: Final = 1000
-"""How long an observer fetches without that delay after `CommitAwaited`."""
+"""How long a replica fetches without delays after `CommitAwaited`."""
 _COMMIT_MS: Final = 15
 """Commits are frequent if they follow each other faster than this on average."""
 _RESPONSES_PER_S: Final = 1600

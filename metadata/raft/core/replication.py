@@ -40,7 +40,7 @@ from quorate.metadata.records.declare import Record
 _OBSERVER_FORGOTTEN_MS: Final = 5 * 60 * 1000
 _FORGET_EVERY_MS: Final = 1000
 _HIGH_WATERMARK_DELAY_MS: Final = 10
-"""How long a voter's Fetch waits for records when only the high watermark is new."""
+"""How long a voter's Fetch waits for records when only the high watermark is new, unless its own wait is short."""
 
 
 # ---- appending, on either side -----------------------------------------------------------------------
@@ -466,8 +466,8 @@ def _complete_if_ready(core: CoreState, role: Leader, progress: Progress, now_ms
     known = progress.high_watermark_sent if request.high_watermark is None else request.high_watermark
     # A high watermark beyond the replica's log end offset is not new to it before the records are.
     is_new = reported is not None and (known is None or min(reported, request.offset) > known)
-    if is_new and is_voter:
-        # A voter's high watermark is not urgent: it usually travels with the next records, which saves a request.
+    if is_new and is_voter and request.max_wait_ms > pacing.STEP_MS:
+        # No client of this voter waits. So the high watermark may travel with the next records, which saves a request.
         parked.deadline_ms = min(parked.deadline_ms, now_ms + _HIGH_WATERMARK_DELAY_MS)
         is_new = False
     read_round = _round_to_confirm(role, progress) if is_voter else 0
