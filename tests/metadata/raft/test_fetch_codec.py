@@ -221,7 +221,7 @@ def test_the_fast_path_starts_at_the_second_response_and_the_third_fetch(
             epoch=Epoch(3),
             offset=Offset(number),
             last_fetched_epoch=Epoch(3),
-            max_wait_ms=500,
+            max_wait_ms=500 if number % 2 else 40,
             max_bytes=1 << 20,
             high_watermark=Offset(number),
         )
