@@ -11,7 +11,6 @@ from quorate.metadata.clock import wall_ms
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import ClusterClient
 from quorate.metadata.network.connection import ClientSecurity, Plaintext
-from quorate.metadata.records.mechanism_names import GSSAPI
 
 if TYPE_CHECKING:
     from quorate.metadata.network.security.settings import ClientSettings as SecuritySettings
@@ -38,6 +37,7 @@ class ClientSettings:
             return Plaintext()
         # Imports TLS and SCRAM only where they are used.
         from quorate.metadata.network.security.client_login import ClientLogin
+        from quorate.metadata.records.mechanism_names import GSSAPI
 
         account = None
         if self.security.sasl is not None and self.security.sasl.mechanism == GSSAPI:

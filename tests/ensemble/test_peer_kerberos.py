@@ -3,7 +3,9 @@
 import pytest
 import structlog.testing
 
+from quorate.ensemble.agreement import ask
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
+from quorate.ensemble.peers import PeerSecurity
 from quorate.metadata.network.security.jaas import KERBEROS
 from quorate.metadata.server.config.settings import InvalidSettings
 from tests.ensemble.cluster import members
@@ -57,6 +59,19 @@ async def test_members_log_in_to_the_principal_of_each_peers_host(realm, tmp_pat
 async def test_members_can_share_the_default_principal(realm, tmp_path):
     async with members(tmp_path) as m:
         await m.start_all(keys_of(m, realm, SECOND, service=None), 1, 2)
+
+
+async def test_a_member_with_a_wildcard_in_its_own_line_admits_the_host_that_its_peer_reports(
+    realm, tmp_path
+):
+    async with members(tmp_path) as m:
+        own_line = {"server.1": f"0.0.0.0:{m.ports[1]}:3888", "quorate.quorum.listen.address": m.address(1)}
+        m.start(1, keys_of(m, realm, FIRST) | own_line)
+        m.start(2, keys_of(m, realm, SECOND))
+        await m.until_serving(1, 2)
+        config, _ = read_zoo_cfg(m.write(1, keys_of(m, realm, FIRST)))
+
+        assert (await ask(config, 1, PeerSecurity(config).login, 60_000)).member_id == 1
 
 
 @pytest.mark.parametrize("principal", ["zkquorum/elsewhere", "alice", "localhost"])

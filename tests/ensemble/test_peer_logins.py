@@ -305,6 +305,7 @@ def command_config(directory, password):
     return "--command-config", written(directory, text)
 
 
+@pytest.mark.full
 async def test_a_command_logs_in_with_a_user_of_the_servers_section(tmp_path):
     async with members(tmp_path) as m:
         await m.start_all(m.lines([1]) | sasl_keys(tmp_path, passwords()), 1)

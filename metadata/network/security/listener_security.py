@@ -162,7 +162,7 @@ class ListenerSecurity:
             name: partial(server_mechanism, name, self._credentials, lambda: secrets.token_hex(16))
             for name in settings.mechanisms
         }
-        mechanisms = {**begin, **self._more_mechanisms}
+        mechanisms: Mechanisms = {**begin, **self._more_mechanisms}
         return SaslServer(mechanisms, lifetime_ms=partial(self._lifetime_ms, settings), before=before)
 
     def _lifetime_ms(self, settings: SaslServerSettings, mechanism: str, identity: Identity) -> int:
