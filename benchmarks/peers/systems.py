@@ -48,7 +48,7 @@ _IDS: Final = (1, 2, 3)
 _TIMEOUT_S: Final = 10
 _KEEP_LEADER: Final = {"controller.quorum.fetch.timeout.ms": "3600000"}
 _NO_LINGER: Final = {"controller.quorum.append.linger.ms": "0"}
-_LAST_KAFKA_WITH_ZOOKEEPER: Final = "3.9.2"
+_ZOOKEEPER_POM: Final = pathlib.Path(__file__).with_name("zookeeper.xml")
 
 
 @attrs.frozen(kw_only=True)
@@ -216,7 +216,7 @@ class ZooKeeper(FromZooCfg):
 
     def __init__(self, directory: pathlib.Path) -> None:
         command = [_java(), "-Xmx1000m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
-        class_path = from_maven(_LAST_KAFKA_WITH_ZOOKEEPER)
+        class_path = _zookeeper_class_path(directory)
         command += ["-cp", class_path, "org.apache.zookeeper.server.quorum.QuorumPeerMain"]
         (release,) = re.findall(r"zookeeper-([\d.]+)\.jar", class_path)
         self.version = f"{release}, {_version(_java())}"
@@ -257,6 +257,20 @@ class _Server(ChildProcess[_Files]):
 def _ports(per_node: int) -> list[dict[int, int]]:
     with HeldPorts() as held:
         return [{id: held.reserve(random.Random()) for id in _IDS} for _ in range(per_node)]
+
+
+def _zookeeper_class_path(directory: pathlib.Path) -> str:
+    """Maven downloads the archives the first time."""
+    if shutil.which("mvn") is None:
+        raise Refused("Maven was not found.", remedy="install it (on Debian: maven)")
+    listed = directory.absolute() / "class-path"
+    command = ["mvn", "-q", "-B", "-f", str(_ZOOKEEPER_POM), "dependency:build-classpath"]
+    done = subprocess.run(
+        [*command, f"-Dmdep.outputFile={listed}"], capture_output=True, text=True, check=False
+    )
+    if done.returncode:
+        raise Refused("Maven could not download ZooKeeper.", why=done.stdout + done.stderr)
+    return listed.read_text().strip()
 
 
 def _own_version() -> str:
