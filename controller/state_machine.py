@@ -163,11 +163,19 @@ class ControllerMachine(ImageMachine):
         if self._audit is not None:  # first, so that a change is in the audit log before its response leaves
             self._audit.on_committed(batches, self.node.voters, self.active.active_epoch)
         self._step(Committed(tuple(batches)), self.node.now_ms())
+        if not self._caught_up and self.active.committed_end >= high_watermark:
+            self._on_caught_up()
+
+    def on_snapshot_current(self) -> None:
         if not self._caught_up:
-            self._caught_up = self.image.offset >= 0 and self.active.committed_end >= high_watermark
-            if self._caught_up:
-                for text in unmatched_host_warnings(self.image.acls.ids):
-                    self._log.warning(text)
+            self._on_caught_up()
+
+    def _on_caught_up(self) -> None:
+        """An image without any record does not count."""
+        self._caught_up = self.image.offset >= 0
+        if self._caught_up:
+            for text in unmatched_host_warnings(self.image.acls.ids):
+                self._log.warning(text)
 
     def load_image(self, end: OffsetAndEpoch, image: MetadataImage) -> None:
         if self._audit is not None:

@@ -46,6 +46,8 @@ class Applier:
         self._loading: Iterator[None] | None = self._load_at_start()
         self._loading_end = self.snapshot_end
         self._applying: Iterator[None] | None = None
+        self._has_only_snapshot = False
+        """The state machine has loaded a snapshot, and has been told nothing since."""
 
     @property
     def is_loading(self) -> bool:
@@ -68,6 +70,8 @@ class Applier:
             CannotReplay: a record cannot be replayed, and this replica is a voter or is of no use without its state.
         """
         if self.applied == self.committed and self._loading is None:
+            if self._has_only_snapshot:
+                self._report_current_snapshot()
             return False
         if self.halted_by is None:
             try:
@@ -110,7 +114,13 @@ class Applier:
         if not self.applied:
             return
         self._on_loaded_slice()
-        if self.committed is not None and self.applied >= self._high_watermark():
+        self._has_only_snapshot = True
+        self._report_current_snapshot()
+
+    def _report_current_snapshot(self) -> None:
+        """Only a leader's word counts. `committed` begins at the end of the own snapshot, however old that is."""
+        if self.applied == self.committed == self._core.leader_high_watermark:
+            self._has_only_snapshot = False
             self._machine.on_snapshot_current()
 
     def _high_watermark(self) -> Offset:
@@ -126,6 +136,7 @@ class Applier:
         return self._machine.load_snapshot(snapshot_id, self._log.snapshot_records(snapshot_id))
 
     def _apply(self, batches: Sequence[RecordBatch]) -> Iterator[None]:
+        self._has_only_snapshot = False
         at_once = self._limits.records_at_once
         for group in _in_groups(batches, at_once):
             if group[0].record_count > at_once:

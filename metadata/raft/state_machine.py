@@ -40,7 +40,7 @@ class StateMachine(Protocol):
         ...
 
     def on_snapshot_current(self) -> None:
-        """Reports that the snapshot that was just loaded reaches the high watermark.
+        """Reports that the loaded snapshot reaches the leader's high watermark.
 
         No `on_committed` follows while the log is idle, so a machine that waits to catch up must learn it here.
         """

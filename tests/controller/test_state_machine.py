@@ -122,6 +122,15 @@ async def test_rights_count_once_the_log_was_caught_up_with_and_ever_after() -> 
     assert known == [None, None, 2, 3]
 
 
+async def test_a_snapshot_at_the_end_of_an_idle_log_is_enough_to_be_caught_up() -> None:
+    machine = ControllerMachine(cast(Any, Following(committed_end=9)), wall_ms=lambda: 0)
+    machine.node = cast(Any, Node())
+
+    machine.on_snapshot_current()
+
+    assert machine.caught_up_image is not None
+
+
 async def test_the_log_names_hosts_of_acls_that_match_nobody_once() -> None:
     cluster = ClusterState()
     cluster.replay(

@@ -49,10 +49,13 @@ def test_a_fetched_snapshot_ends_the_replay_of_the_log_that_it_replaces() -> Non
 
 
 @pytest.mark.parametrize(
-    ("committed", "at_the_leader", "is_current"), [(500, 500, True), (500, 501, False), (None, 0, False)]
+    ("committed", "at_the_leader", "is_current"),
+    [(500, 500, True), (500, 501, False), (None, 0, False), (500, 0, False)],
+    ids=["idle log", "longer log", "nothing known", "only the own snapshot is known to be committed"],
 )
+@pytest.mark.parametrize("is_loaded_before", [False, True])
 def test_the_state_machine_is_told_when_a_snapshot_reaches_the_high_watermark(
-    committed, at_the_leader, is_current
+    committed, at_the_leader, is_current, is_loaded_before
 ) -> None:
     log, machine, snapshot_id = MemoryLog(), Machine(), point(500, 1)
     fetch_snapshot(log, snapshot_id, snapshot_bytes(snapshot_id))
@@ -60,6 +63,8 @@ def test_the_state_machine_is_told_when_a_snapshot_reaches_the_high_watermark(
     config = QuorumConfig(replica=ReplicaKey(NodeId(1)), cluster_id="c")
     core = RaftCore(config, ElectionState.primordial(), log.summary(), Random(1))
     applier = Applier(core, log, machine, SnapshotSchedule(1, 0), ReplicaLimits(), lambda: 0)
+    if is_loaded_before:  # A restarted node loads its own snapshot before it hears of a leader.
+        applier.run_slice()
     applier.committed, core.leader_high_watermark = committed, at_the_leader
 
     applier.run_slice()
