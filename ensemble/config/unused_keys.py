@@ -21,6 +21,8 @@ IGNORED: Final[Mapping[str, str]] = {
     "verify theirs",
     r"client\.secure|sasl\.client(config|\..*)?": "only clients read it",
     r"kerberos\.canonicalizeHostNames": "the hosts of the server lines are used as they are written",
+    r"quorum\.auth\.(learner|server)\.loginContext": "Apache's server ignores it too, though many guides have it. The "
+    "key that names the section ends in saslLoginContext",
     r"leaderServes": "the leader serves clients too",
     r"jute\.maxbuffer\.extrasize": "the record of every request within jute.maxbuffer can be read",
     r"(db|datadir)\.autocreate": "an empty member fetches the log before it votes, and only empty ones found an "

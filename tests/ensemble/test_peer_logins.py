@@ -120,6 +120,17 @@ def test_a_key_of_sasl_without_effect_gets_a_warning(tmp_path, keys, key, why):
     assert why in warning.why
 
 
+@pytest.mark.parametrize("step", [0, 3])
+@pytest.mark.parametrize("role", ["learner", "server"])
+def test_the_keys_that_guides_misspell_are_ignored_as_in_apaches_server(tmp_path, role, step):
+    key = f"quorum.auth.{role}.loginContext"
+
+    _, (warning,) = read(tmp_path, sasl_keys(tmp_path, passwords(), step) | {key: f"Quorum{role.title()}"})
+
+    assert warning.key == key
+    assert "saslLoginContext" in warning.why
+
+
 def test_a_member_warns_if_its_own_file_would_reject_its_login(tmp_path):
     _, (warning,) = read(tmp_path, sasl_keys(tmp_path, passwords().replace(PASSWORD, WRONG, 1)))
 
