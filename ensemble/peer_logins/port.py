@@ -20,6 +20,7 @@ from quorate.metadata.network.security.listener_security import ListenerSecurity
 from quorate.metadata.network.security.settings import ListenerSettings, SaslServerSettings
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.protocol.sasl import SaslHandshakeRequest
+from quorate.metadata.records.mechanism_names import GSSAPI
 
 NO_USERS: Final = CredentialStore(image=lambda: MetadataImage.EMPTY, wall_ms=wall_ms)
 """A member has none of the users that a controller has in its configuration and its metadata."""
@@ -48,6 +49,8 @@ class QuorumPortSecurity:
             NO_USERS,
             wall_ms=wall_ms,
             more_mechanisms={logins.admission.mechanism: partial(logins.admission.begin, hosts)},
+            # Kerberos reads the keytab, and locks the replay cache.
+            checks_in_thread=logins.admission.mechanism == GSSAPI,
         )
 
     async def authenticate(

@@ -1,5 +1,7 @@
 """SASL between members, with keytabs and a real KDC."""
 
+import threading
+
 import pytest
 import structlog.testing
 
@@ -8,6 +10,7 @@ from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.peers import PeerSecurity
 from quorate.metadata.network.security.jaas import KERBEROS
 from quorate.metadata.server.config.settings import InvalidSettings
+from quorate.metadata.zookeeper.kerberos.quorum_port import KerberosServer
 from tests.ensemble.cluster import members
 from tests.ensemble.kdc import REALM, running_realm
 from tests.ensemble.operating import run
@@ -54,6 +57,23 @@ async def test_members_log_in_to_the_principal_of_each_peers_host(realm, tmp_pat
         await m.until_serving(1, 2)
 
         await (await m.client(2)).do(create("/forwarded"))
+
+
+async def test_a_peers_ticket_is_checked_outside_the_event_loop(realm, tmp_path, monkeypatch):
+    """The check reads the keytab and locks the replay cache. A stall there must not stop the member."""
+    threads = []
+    respond = KerberosServer.respond
+
+    def noting_thread(self, token):
+        threads.append(threading.current_thread())
+        return respond(self, token)
+
+    monkeypatch.setattr(KerberosServer, "respond", noting_thread)
+    async with members(tmp_path) as m:
+        await m.start_all(keys_of(m, realm, SECOND, service=None), 1, 2)
+
+    assert threads
+    assert threading.current_thread() not in threads
 
 
 async def test_members_can_share_the_default_principal(realm, tmp_path):

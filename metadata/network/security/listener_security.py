@@ -7,7 +7,7 @@ and the connection is closed. Other clients are never affected.
 import secrets
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import attrs
 import structlog
@@ -25,6 +25,7 @@ from quorate.metadata.network.security.sasl_server import SASL_KEYS, Mechanisms,
 from quorate.metadata.network.security.settings import ListenerSettings, SaslServerSettings, TlsUse
 from quorate.metadata.network.security.tls_contexts import TlsContexts
 from quorate.metadata.network.security.tls_stream import TlsStream
+from quorate.metadata.network.workers import run_blocking
 from quorate.metadata.protocol import sasl
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.framing import FrameBuffer, framed
@@ -44,6 +45,8 @@ _MAX_ELEMENTS: Final = 100
 """Of a request before authentication. Those of authentication have no lists."""
 _MAX_WARNINGS: Final = 1_000
 
+_Response = TypeVar("_Response")
+
 _log = structlog.get_logger("tls")
 
 
@@ -62,8 +65,11 @@ class ListenerSecurity:
         wall_ms: Callable[[], int],
         tls: TlsContexts | None = None,
         more_mechanisms: Mechanisms | None = None,
+        checks_in_thread: bool = False,
     ) -> None:
         """`tls`: a node's own contexts for these settings. `more_mechanisms` are offered beside those of the settings.
+
+        `checks_in_thread` is for a mechanism that may wait for a disk. Reauthentication does not follow it.
 
         Raises:
             TlsConfigError: its certificates are unusable.
@@ -71,6 +77,7 @@ class ListenerSecurity:
         self._settings = settings
         self._credentials = credentials
         self._more_mechanisms = more_mechanisms or {}
+        self._thread = trio.CapacityLimiter(1) if checks_in_thread else None
         self._wall_ms = wall_ms
         if tls is None and settings.tls is not None:
             tls = TlsContexts(settings.tls, TlsUse(name=settings.name, serves=True))
@@ -139,10 +146,10 @@ class ListenerSecurity:
         while login.session is None:
             frame = await _next_frame(stream, frames)
             if login.takes_bare_tokens:
-                response = login.bare_token(frame)
+                response = await self._check(partial(login.bare_token, frame))
                 data = b"" if response is None else framed(response)
             else:
-                data = self._respond(frame, login, service)
+                data = await self._respond(frame, login, service)
             if login.failure is not None:
                 await trio.sleep(self._settings.failure_delay_ms / 1000)
             if data:
@@ -172,7 +179,13 @@ class ListenerSecurity:
             ends.append(max(1, identity.expires_ms - self._wall_ms()))
         return min((end for end in ends if end > 0), default=0)
 
-    def _respond(self, frame: bytes, login: SaslServer, service: Service) -> bytes:
+    async def _check(self, step: Callable[[], _Response]) -> _Response:
+        """Runs one step of a login. A step in the thread is abandoned when the time for the login is over."""
+        if self._thread is None:
+            return step()
+        return await run_blocking(step, limiter=self._thread, abandon_on_cancel=True)
+
+    async def _respond(self, frame: bytes, login: SaslServer, service: Service) -> bytes:
         """The response to a request before authentication: only those for authentication are allowed."""
         try:
             request = decode_request(frame, _MAX_ELEMENTS)
@@ -186,7 +199,7 @@ class ListenerSecurity:
                 advertised(service, self._settings.name, request.body, authenticated=False)
             )
         elif request.api_key in SASL_KEYS:
-            response = _step(login, request)
+            response = await self._check(partial(_step, login, request))
         else:
             raise NotLoggedIn(f"the client sent {APIS[request.api_key].name} before it authenticated")
         return encode_response(
