@@ -13,8 +13,8 @@ import attrs
 
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.steps import STEP_ZNODES, Steps, is_step_end
-from quorate.metadata.zookeeper import java_text
 from quorate.metadata.values import value_class
+from quorate.metadata.zookeeper import java_text
 from quorate.metadata.zookeeper.acls import MAX_ACL_ENTRIES, Acl, Identity, shown_name, without_aliases
 from quorate.metadata.zookeeper.jute import Reader, RequestReader, Writer
 from quorate.metadata.zookeeper.pending_write import InvalidCreate, SetAcl, Write
