@@ -8,9 +8,12 @@ import structlog.testing
 from quorate.ensemble.agreement import ask
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.peers import PeerSecurity
-from quorate.metadata.network.security.jaas import KERBEROS
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.connection import AuthenticationFailed
+from quorate.metadata.network.security.jaas import KERBEROS, parse_login
+from quorate.metadata.network.security.settings import SaslClientSettings
 from quorate.metadata.server.config.settings import InvalidSettings
-from quorate.metadata.zookeeper.kerberos.quorum_port import KerberosServer
+from quorate.metadata.zookeeper.kerberos.quorum_port import KerberosServer, client_account
 from tests.ensemble.cluster import members
 from tests.ensemble.kdc import REALM, running_realm
 from tests.ensemble.operating import run
@@ -149,3 +152,15 @@ async def test_a_command_logs_in_with_a_principal_of_a_members_host(realm, tmp_p
 
     assert output in (ran.out + ran.err).lower()
     assert (ran.code == 0) == (principal == FIRST)
+
+
+@pytest.mark.parametrize(
+    ("has_file", "why"), [(False, "cannot be read"), (True, f"no usable key of {FIRST}")]
+)
+async def test_a_command_is_told_what_is_wrong_with_its_keytab(realm, tmp_path, has_file, why):
+    keytab = realm.keytab(SECOND) if has_file else tmp_path / "missing.keytab"
+    login = parse_login(entry(realm, FIRST, keytab), [KERBEROS])
+    account = client_account(SaslClientSettings(mechanism="GSSAPI", login=login, server_principal=FIRST))
+
+    with pytest.raises(AuthenticationFailed, match=why):
+        await account.begin(Address("127.0.0.1", 2888))

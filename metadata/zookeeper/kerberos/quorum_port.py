@@ -64,7 +64,12 @@ class _KerberosClient:
     """The `ClientMechanism` for one login. Creating it may wait for the KDC, and raises KerberosError."""
 
     def __init__(self, key: ClientKey, host: str) -> None:
-        self._login = sasl.ClientLogin(key.new_context(host))
+        try:
+            context = key.new_context(host)
+        except sasl.KerberosError:
+            key.check()  # If the keytab is at fault, this says how. The library only misses a ticket cache.
+            raise
+        self._login = sasl.ClientLogin(context)
         self._ticket = self._login.ticket()
 
     def first(self) -> bytes:
