@@ -10,6 +10,7 @@ Three switches turn SASL on. Each needs the one before it, and a running ensembl
 import itertools
 from typing import Final
 
+from quorate.ensemble.config import unused_keys
 from quorate.ensemble.config.key_reader import KeyReader, read_named_file
 from quorate.ensemble.config.sasl_keys import JAAS_FILE, QUORUM_SERVER_SECTION, checked_key
 from quorate.ensemble.config.values import MAX_INT
@@ -29,6 +30,7 @@ from quorate.metadata.network.security.salted import is_scram_password, is_scram
 from quorate.metadata.zookeeper.kerberos.library import ClientKey
 from quorate.metadata.zookeeper.kerberos.quorum_port import THREADS
 
+_PREFIX: Final = "quorum.auth."
 _SWITCHES: Final = (ENABLE, LEARNER_REQUIRES, SERVER_REQUIRES)
 _LEARNER_SECTION: Final = "quorum.auth.learner.saslLoginContext"
 _THREADS: Final = "quorum.cnxn.threads.size"
@@ -43,7 +45,7 @@ def read_peer_logins(keys: KeyReader, *, has_peers: bool) -> PeerLogins | None:
             keys.problem(switch, f"It needs {needed}=true.")
     other_keys = (QUORUM_SERVER_SECTION, _LEARNER_SECTION, *_KERBEROS_KEYS)
     if not keys.read_switch(ENABLE):
-        _ignore(keys, other_keys, f"{ENABLE} is not true")
+        _ignore(keys, (*other_keys, *_unknown_keys(keys, other_keys)), f"{ENABLE} is not true")
         return None
     if not has_peers:
         _ignore(keys, (ENABLE, *other_keys), "there are no server lines")
@@ -60,6 +62,12 @@ def read_peer_logins(keys: KeyReader, *, has_peers: bool) -> PeerLogins | None:
         keys.problem(ENABLE, why)
     logins: PeerLogins | None = keys.read(JAAS_FILE, lambda path: _read_file(keys, path, sections), None)
     return logins
+
+
+def _unknown_keys(keys: KeyReader, other_keys: tuple[str, ...]) -> list[str]:
+    """Earlier releases ignored these, so a misspelt key of `quorum.auth.*` stops the start only with SASL on."""
+    unknown = [key for key in keys.texts if key.startswith(_PREFIX) and key not in (*_SWITCHES, *other_keys)]
+    return [key for key in unknown if unused_keys.reason(unused_keys.IGNORED, key) is None]
 
 
 def _ignore(keys: KeyReader, names: tuple[str, ...], why: str) -> None:

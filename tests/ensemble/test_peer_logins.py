@@ -131,6 +131,12 @@ def test_the_keys_that_guides_misspell_are_ignored_as_in_apaches_server(tmp_path
     assert "saslLoginContext" in warning.why
 
 
+def test_another_misspelt_key_is_only_a_warning_while_sasl_is_off(tmp_path):
+    _, (warning,) = read(tmp_path, {"quorum.auth.serverRequiresSasl": "true"})
+
+    assert warning.key == "quorum.auth.serverRequiresSasl"
+
+
 def test_a_member_warns_if_its_own_file_would_reject_its_login(tmp_path):
     _, (warning,) = read(tmp_path, sasl_keys(tmp_path, passwords().replace(PASSWORD, WRONG, 1)))
 
