@@ -10,6 +10,7 @@
     offline      drawn clusters of Apache Kafka leave ZooKeeper (JDK 17, Maven)
     disasters    drawn clusters of Kafka's brokers lose their controllers' disks, and are recovered
     suites       Apache Kafka's own tests on our controllers, and then with killed controllers; Kafka replays the logs
+    zookeeper    Apache ZooKeeper's own tests on our members
 
 A failure does not stop the later steps. The exit code is the highest one.
 """
@@ -56,6 +57,8 @@ def matrix(
     fault_minutes: float = FAULT_MINUTES,
     clusters: int = DECK,
     kafka_parts: Sequence[str] = KAFKA_PARTS,
+    *,
+    with_zookeeper_suite: bool = True,
 ) -> tuple[Run, ...]:
     """The commands, in order."""
     everything = {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
@@ -66,6 +69,7 @@ def matrix(
     mixed = ("tests.e2e.mixed", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     deck = ("--seed", str(first_seed - first_seed % DECK), "--count", str(clusters))
     suites = (sys.executable, "-m", "tests.e2e.kafka_suites")
+    zookeeper_suite = Run((sys.executable, "-m", "tests.e2e.zookeeper_suite", "--tries", "3"))
     return (
         Run((sys.executable, "-m", "pytest", *pytest_options), everything),
         Run((*simulator, "--count", str(seeds))),
@@ -92,6 +96,7 @@ def matrix(
             Run((*suites, part, "--replay", "--tries", "1" if part == "kills" else "3"))
             for part in kafka_parts
         ],
+        *([zookeeper_suite] if with_zookeeper_suite else []),
     )
 
 
@@ -129,6 +134,9 @@ def _parser() -> argparse.ArgumentParser:
         help=f"drawn clusters that leave ZooKeeper, and as many disasters (default {DECK}; 0: none)",
     )
     parser.add_argument("--no-kafka-suites", action="store_true", help="leave out Apache Kafka's own tests")
+    parser.add_argument(
+        "--no-zookeeper-suite", action="store_true", help="leave out Apache ZooKeeper's own tests"
+    )
     parser.add_argument("pytest_options", nargs="*", help="options for pytest, after --")
     return parser
 
@@ -146,6 +154,7 @@ def main(words: Sequence[str] | None = None) -> int:
         arguments.fault_minutes,
         arguments.clusters,
         () if arguments.no_kafka_suites else KAFKA_PARTS,
+        with_zookeeper_suite=not arguments.no_zookeeper_suite,
     )
     codes = []
     for run in runs:

@@ -6,14 +6,15 @@ import pytest
 
 from tests import full
 
-ONLY_TWO_STEPS = ("--fuzz-seconds", "0", "--fault-minutes", "0", "--clusters", "0", "--no-kafka-suites")
+ONLY_TWO_STEPS = ("--fuzz-seconds", "0", "--fault-minutes", "0", "--clusters", "0")
+ONLY_TWO_STEPS += ("--no-kafka-suites", "--no-zookeeper-suite")
 
 
 def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_and_the_faults() -> None:
     tests, _, _, _, mixed, model, fuzzer, faults, overload, *with_kafka = full.matrix(
         first_seed=3, seeds=2_000
     )
-    contest, on_apache, one_of_ours, two_of_ours, offline, disasters, *suites = with_kafka
+    contest, on_apache, one_of_ours, two_of_ours, offline, disasters, *suites, zookeeper = with_kafka
 
     assert tests.words == (sys.executable, "-m", "pytest")
     assert tests.environment == {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
@@ -31,6 +32,7 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
     assert [run.words[2:4] for run in suites] == [
         ("tests.e2e.kafka_suites", part) for part in ("whole", "kills")
     ]
+    assert zookeeper.words[2:] == ("tests.e2e.zookeeper_suite", "--tries", "3")
 
 
 @pytest.mark.full

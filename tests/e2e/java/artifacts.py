@@ -36,6 +36,9 @@ CURATOR: Final = "5.9.0"
 SUITES_POM: Final = _POM.with_name("suites.xml")
 SUITES: Final = "4.4.0"
 """The release whose own tests run on our controllers."""
+ZOOKEEPER_SUITE_POM: Final = _POM.with_name("zookeeper-suite.xml")
+ZOOKEEPER_SUITE: Final = "3.9.4"
+"""The release whose own tests run on our members."""
 _TRIES: Final = 3
 """Downloads are retried; Maven keeps what it has fetched."""
 _WITHIN_S: Final = 600.0

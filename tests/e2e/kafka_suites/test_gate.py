@@ -5,8 +5,8 @@ import pathlib
 import pytest
 
 from tests.e2e.conftest import needs, skip
+from tests.e2e.junit.worker import CannotRunError, namespace
 from tests.e2e.kafka_suites.__main__ import main
-from tests.e2e.kafka_suites.worker import CannotRunError, namespace
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 

@@ -5,9 +5,10 @@ import sys
 
 import pytest
 
+from tests.e2e.junit import runner
+from tests.e2e.junit.verdicts import Expectation, Result
 from tests.e2e.kafka_suites import __main__ as command
-from tests.e2e.kafka_suites import runner, verdicts
-from tests.e2e.kafka_suites.verdicts import Expectation, Result
+from tests.e2e.kafka_suites import suite
 
 _JVM = r"""
 import os, sys
@@ -31,9 +32,9 @@ for line in sys.stdin:
 def run(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]):
     def run(pattern: str, *options: str, part: str = "whole", **expected: Expectation) -> tuple[int, str]:
         listed = {f"Suite.{name}": one for name, one in expected.items()}
-        monkeypatch.setattr(command, "java_command", lambda **_: [sys.executable, "-Sc", _JVM])
-        monkeypatch.setattr(verdicts, "part", lambda _: [("Suite", pattern)])
-        monkeypatch.setattr(verdicts, "expectations", lambda **_: listed)
+        monkeypatch.setattr(suite, "java_command", lambda **_: [sys.executable, "-Sc", _JVM])
+        monkeypatch.setattr(suite, "part", lambda _: [("Suite", pattern)])
+        monkeypatch.setattr(suite, "expectations", lambda **_: listed)
         code = command.main([part, "--workers", "1", "--directory", str(tmp_path), *options])
         return code, "".join(capsys.readouterr())
 
@@ -51,7 +52,10 @@ def run(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.
         ("good", {"good": Expectation("wording")}, 1, "(expected: wording): passed"),
         ("good", {"good": Expectation("not-applicable")}, 1, "(expected: not-applicable): passed"),
         ("bad", {"bad": Expectation("not-applicable", says="leader")}, 0, "1 not applicable"),
-        ("traceback", {}, 1, "a controller logged a traceback"),
+        ("good", {"good": Expectation("races", says="leader")}, 0, "1 may fail by a race"),
+        ("bad", {"bad": Expectation("races", says="leader")}, 0, "1 may fail by a race"),
+        ("bad", {"bad": Expectation("races", says="epoch")}, 1, "1 unexpected"),
+        ("traceback", {}, 1, "a node logged a traceback"),
         ("exits|good", {}, 1, "2 methods: 1 passed"),
         ("misspelt", {}, 2, "no method matches misspelt"),
         ("good", {"gone": Expectation("differs")}, 2, "do not run: Suite.gone"),
@@ -89,7 +93,7 @@ def test_more_tries_do_not_excuse_a_traceback(run) -> None:
 
 def test_a_run_is_not_continued_on_other_code(run, monkeypatch: pytest.MonkeyPatch) -> None:
     assert run("good")[0] == 0
-    monkeypatch.setattr(runner, "code_digest", lambda: "changed")
+    monkeypatch.setattr(runner, "code_digest", lambda _: "changed")
 
     code, said = run("good")
 
@@ -118,10 +122,10 @@ def test_a_run_without_a_network_namespace_is_refused(
 
 
 def test_every_expectation_has_a_reason_and_a_class_that_runs() -> None:
-    classes = dict(verdicts.part("whole")).keys()
+    classes = dict(suite.part("whole")).keys()
 
-    assert dict(verdicts.part("gate") + verdicts.part("sample")).keys() <= classes
-    for method, one in verdicts.expectations().items():
+    assert dict(suite.part("gate") + suite.part("sample")).keys() <= classes
+    for method, one in suite.expectations().items():
         assert method.rpartition(".")[0] in classes
         assert one.reason, method
         assert one.says or one.kind == "wording", method

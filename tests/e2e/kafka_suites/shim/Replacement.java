@@ -81,7 +81,7 @@ public final class Replacement {
         running = false;
         for (Node node : nodes) {
             Integer code = Forks.poll(node.pid);
-            if (code != null) Main.report("failed", "a controller exited with " + code + ": " + node.log);
+            if (code != null) Main.report("failed", "a node exited with " + code + ": " + node.log);
             Forks.signal(node.pid, signal);
         }
         for (Node node : nodes) Forks.await(node.pid);

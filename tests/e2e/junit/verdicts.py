@@ -1,4 +1,4 @@
-"""Which methods a part has, what is expected of each, and whether a result meets that."""
+"""Which methods a suite has, what is expected of each, and whether a result meets that."""
 
 import collections
 import pathlib
@@ -9,14 +9,14 @@ from typing import Final
 
 import attrs
 
-_HERE: Final = pathlib.Path(__file__).parent
-PARTS: Final = ("gate", "sample", "kills", "whole")
 _WORST_FIRST: Final = ("failed", "not applicable", "wording", "passed")
+_ALWAYS_SHOWN: Final = ("passed", "unexpected")
 KINDS: Final = {
     "passes": ("passed", "passed"),
     "wording": ("wording", "passed but for an error's text"),
     "differs": ("failed", "expected to differ"),
-    "fails-with-kafka": ("failed", "fail with Kafka's controller too"),
+    "races": ("failed", "may fail by a race"),
+    "fails-in-control": ("failed", "fail in the control too"),
     "not-applicable": ("not applicable", "not applicable"),
 }
 """For each kind of expectation: the outcome with Quorate, and its name in the summary."""
@@ -42,8 +42,8 @@ class Result:
 
     @property
     def is_final(self) -> bool:
-        """Whether a controller exited or logged a traceback. No timeout of a test explains that, so no try follows."""
-        return any(detail.startswith("a controller ") for detail in self.details)
+        """Whether a node exited or logged a traceback. No timeout of a test explains that, so no try follows."""
+        return any(detail.startswith("a node ") for detail in self.details)
 
 
 @attrs.frozen
@@ -54,8 +54,10 @@ class Expectation:
     """A pattern for each message, so that a listed method cannot fail for another reason."""
 
     def is_met(self, result: Result) -> bool:
+        if (self.kind, result.outcome) == ("races", "passed"):
+            return True
         as_said = all(re.search(self.says, detail) for detail in result.details or [""])
-        # The shim does not notice every look inside the controller, such as one at its files or JMX metrics.
+        # The shim does not notice every look inside the server, such as one at its files or JMX metrics.
         is_unnoticed = (self.kind, result.outcome) == ("not-applicable", "failed")
         return as_said and (is_unnoticed or result.outcome == KINDS[self.kind][0])
 
@@ -63,20 +65,20 @@ class Expectation:
 PASSES: Final = Expectation()
 
 
-def expectations(*, control: bool = False) -> dict[str, Expectation]:
-    """By `CLASS.METHOD`. `control`: those that hold with Kafka's own controller."""
+def read_expectations(file: pathlib.Path, *, control: bool = False) -> dict[str, Expectation]:
+    """By `CLASS.METHOD`. `control`: those that hold with the project's own server."""
     found = {}
-    for kind, entries in tomllib.loads((_HERE / "expectations.toml").read_text()).items():
+    for kind, entries in tomllib.loads(file.read_text()).items():
         for entry in entries:
             for method in entry["methods"]:
                 assert method not in found, f"expectations.toml lists {method} twice"
                 found[method] = Expectation(kind, entry["reason"], entry.get("says", ""))
-    return {method: one for method, one in found.items() if not control or one.kind == "fails-with-kafka"}
+    return {method: one for method, one in found.items() if not control or one.kind == "fails-in-control"}
 
 
-def part(name: str) -> list[tuple[str, str]]:
+def read_part(file: pathlib.Path) -> list[tuple[str, str]]:
     """A class and a pattern for its methods, for each line of the part's file."""
-    lines = (_HERE / "parts" / f"{name}.txt").read_text().splitlines()
+    lines = file.read_text().splitlines()
     pairs = [line.partition(" ") for line in lines if line and not line.startswith("#")]
     return [(class_name, pattern or ".*") for class_name, _, pattern in pairs]
 
@@ -96,7 +98,8 @@ def summary(tries: Mapping[str, Sequence[Result]], expected: Mapping[str, Expect
         else:
             counts["unexpected"] += 1
             lines.append(f"UNEXPECTED {method} (expected: {expectation.kind}): {_text(results[-1])}")
-    lines.append(f"{len(tries)} methods: {', '.join(f'{count} {label}' for label, count in counts.items())}")
+    shown = [f"{count} {label}" for label, count in counts.items() if count or label in _ALWAYS_SHOWN]
+    lines.append(f"{len(tries)} methods: {', '.join(shown)}")
     return "\n".join(lines), not counts["unexpected"] and not counts["not run"]
 
 

@@ -1,4 +1,4 @@
-"""A JVM that runs Kafka's tests, one method at a time, in a network namespace of its own."""
+"""A JVM that runs another project's tests, one method at a time, in a network namespace of its own."""
 
 import contextlib
 import hashlib
@@ -11,18 +11,14 @@ import subprocess
 import sys
 import tempfile
 import threading
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
+from tests import ROOT
 from tests.e2e.java import artifacts
 
-_SHIM: Final = pathlib.Path(__file__).resolve().with_name("shim")
+_FORKS: Final = pathlib.Path(__file__).with_name("Forks.java")
 _METHOD_WITHIN_S: Final = 1200.0
-_OPENED: Final = (
-    *(f"java.base/java.{name}" for name in ("io", "lang", "nio", "nio.file", "text", "time", "util")),
-    *(f"java.base/java.util.{name}" for name in ("concurrent", "regex", "stream")),
-    "java.security.jgss/sun.security.krb5",
-)
 
 
 class CannotRunError(Exception):
@@ -41,15 +37,15 @@ def namespace() -> list[str]:
             return words
         problem = done.stderr.strip()
     raise CannotRunError(
-        f"cannot make a network namespace ({problem}). Kafka's tests listen on every interface, so they do "
+        f"cannot make a network namespace ({problem}). These tests listen on every interface, so they do "
         "not run without one. Use Linux with util-linux and iproute2, as root or with user namespaces"
     )
 
 
-def _compiled(jars: str) -> pathlib.Path:
-    sources = sorted(_SHIM.glob("*.java"))
+def _compiled(shim: pathlib.Path, jars: str) -> pathlib.Path:
+    sources = [_FORKS, *sorted(shim.rglob("*.java"))]
     digest = hashlib.sha256(b"".join([jars.encode(), *(path.read_bytes() for path in sources)]))
-    kept = artifacts.cache() / f"kafka-suites-{digest.hexdigest()[:12]}"
+    kept = artifacts.cache() / f"shim-{digest.hexdigest()[:12]}"
     if not kept.exists():
         with tempfile.TemporaryDirectory(dir=kept.parent) as scratch:
             classes = pathlib.Path(scratch, "classes")
@@ -63,20 +59,17 @@ def _compiled(jars: str) -> pathlib.Path:
     return kept
 
 
-def java_command(*, control: bool, kill_ms: int, loose_classes: Iterable[str]) -> list[str]:
+def shim_command(shim: pathlib.Path, release: str, pom: pathlib.Path, options: Sequence[str]) -> list[str]:
     """Fetches the jars and compiles the shim, once. Relative paths are in a worker's directory."""
     isolated = namespace()
     if not all(map(shutil.which, ("javac", "mvn"))):
-        raise CannotRunError("Kafka's tests need JDK 17 or newer and Maven: install them")
-    jars = artifacts.class_path(artifacts.SUITES, artifacts.SUITES_POM)
+        raise CannotRunError("these tests need JDK 17 or newer and Maven: install them")
+    jars = artifacts.class_path(release, pom)
     return [
-        *(*isolated, "java", *artifacts.QUICK_START, "-Xms512m", "-Xmx2g", "-Xss4m", "-ea"),
-        *(f"--add-opens={package}=ALL-UNNAMED" for package in _OPENED),
-        *("-XX:ReservedCodeCacheSize=160m", "-XX:+UseTransparentHugePages", "-Djdk.net.hosts.file=hosts"),
-        *(f"-Dshim.python={sys.executable}", f"-Dshim.root={_SHIM.parents[3]}"),
-        *(f"-Dshim.control={control}", f"-Dshim.kill.ms={kill_ms}"),
-        *("-cp", os.pathsep.join(["patched", str(_compiled(jars)), str(_SHIM), jars])),
-        *("shim.Main", *loose_classes),
+        *(*isolated, "java", *artifacts.QUICK_START, "-ea", "-Djdk.net.hosts.file=hosts", *options),
+        *(f"-Dshim.python={sys.executable}", f"-Dshim.root={ROOT}"),
+        *("-cp", os.pathsep.join(["patched", str(_compiled(shim, jars)), str(shim), jars])),
+        "shim.Main",
     ]
 
 
@@ -89,7 +82,7 @@ class Worker:
         self._jvm: subprocess.Popen[str] | None = None
 
     def ask(self, *words: str) -> list[tuple[str, str]]:
-        """The kinds and texts of the events that shim/Main.java reports for a request."""
+        """The kinds and texts of the events that the shim's Main.java reports for a request."""
         jvm = self._jvm = self._jvm or self._start()
         assert jvm.stdin
         assert jvm.stdout
@@ -130,7 +123,7 @@ class Worker:
             )
 
     def kill(self) -> None:
-        """Kills the JVM and its controllers. Any thread may call it."""
+        """Kills the JVM and its nodes. Any thread may call it."""
         if jvm := self._jvm:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(jvm.pid, signal.SIGKILL)

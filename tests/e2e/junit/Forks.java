@@ -5,12 +5,12 @@ import java.nio.file.Path;
 import java.util.List;
 
 /** The Java end of forks.py. */
-final class Forks {
+public final class Forks {
     private static PrintWriter to;
     private static BufferedReader from;
 
     static void start() throws Exception {
-        Process p = new ProcessBuilder(System.getProperty("shim.python"), "-m", "tests.e2e.kafka_suites.forks")
+        Process p = new ProcessBuilder(System.getProperty("shim.python"), "-m", "tests.e2e.junit.forks")
             .directory(new File(System.getProperty("shim.root")))
             .redirectError(ProcessBuilder.Redirect.INHERIT).start();
         to = new PrintWriter(p.getOutputStream(), true);
@@ -24,21 +24,21 @@ final class Forks {
         return from.readLine();
     }
 
-    static int run(Path log, List<String> words) throws IOException {
+    public static int run(Path log, List<String> words) throws IOException {
         return Integer.parseInt(ask("run\t" + log + "\t" + String.join("\t", words)));
     }
 
     /** The exit code; null while it runs. */
-    static Integer poll(int pid) throws IOException {
+    public static Integer poll(int pid) throws IOException {
         String answer = ask("poll\t" + pid);
         return answer.equals("running") ? null : Integer.valueOf(answer);
     }
 
-    static void signal(int pid, int number) throws IOException {
+    public static void signal(int pid, int number) throws IOException {
         ask("signal\t" + pid + "\t" + number);
     }
 
-    static int await(int pid) throws Exception {
+    public static int await(int pid) throws Exception {
         for (int round = 0; round < 2400; round++, Thread.sleep(50)) {
             Integer code = poll(pid);
             if (code != null) return code;
