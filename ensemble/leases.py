@@ -213,6 +213,10 @@ class Leases:
         if self._touch_due_ms is None or due_ms < self._touch_due_ms:
             self._touch_due_ms = due_ms
 
+    def is_touch_planned(self, connection: Connection) -> bool:
+        """Tells whether the next touches will report this connection, so that `on_heard` would set no timer."""
+        return connection in self._unreported
+
     def on_probe(self, connection: Connection, now_ms: int) -> None:
         """Hurries the touch that a lease probe waits for, since the client's later requests wait behind the probe."""
         if connection in self._unreported and self._touch_due_ms is not None:

@@ -176,14 +176,19 @@ class Member(StateMachine):
             self.connections.close(connection)
         self._settle()
 
-    def receive(self, connection: Connection, frames: Iterable[bytes]) -> None:
+    def receive(self, connection: Connection, frames: Sequence[bytes]) -> None:
         """Takes later messages, without their lengths. The connection may become full.
 
         A part of a message is a sign of life too, so `frames` may be empty.
         """
-        if not connection.is_closed:
-            self.connections.receive(connection, frames)
-            self._settle()
+        if connection.is_closed:
+            return
+        if len(frames) == 1 and not self._is_busy:
+            is_answered = self.connections.answer_at_once(connection, frames[0])
+            if is_answered:
+                return
+        self.connections.receive(connection, frames)
+        self._settle()
 
     def on_writable(self, connection: Connection) -> None:
         """Goes on with a client that has taken output which had to wait."""

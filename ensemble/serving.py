@@ -110,6 +110,19 @@ class Serving:
             self._take_step(self._turn)
         return True
 
+    def respond_at_once(self, connection: Connection, frame: bytes, now_ms: int) -> bytes | None:
+        """Gives a short read that has just arrived a whole turn, if no other turn is due. None: it must be queued."""
+        if self._turn is not None or self._is_paused or self._ready or self.share.is_used():
+            return None
+        if not is_short_read(frame) or not self._reads.logins.admits(connection):
+            return None
+        if not self._may_answer(connection, arrived_by_ms=now_ms, now_ms=now_ms):
+            return None
+        response = self._reads.short.respond(connection, frame)
+        if response is not None:
+            self.share.on_short_turn()
+        return response
+
     def pause(self) -> Steps[None]:
         """Finishes the turn that is under way, and begins no other one until `resume`. Then the tree may change."""
         self._is_paused = True
@@ -221,7 +234,7 @@ class Serving:
         """Answers the short reads at the head of the queue. Returns their work, or 0 if `_serve_next` must decide."""
         if connection.is_gone or not self._reads.logins.admits(connection):
             return 0
-        if not self._may_answer(connection, connection.lease.heard_ms):
+        if not self._may_answer(connection, connection.lease.heard_ms, self._now_ms()):
             return 0
         queue = connection.requests
         respond = self._reads.short.respond
@@ -337,11 +350,11 @@ class Serving:
             return True
         if is_lease_probe(decoded.request) and not is_confirmed(connection, decoded.arrived_by_ms):
             return True
-        return not self._may_answer(connection, decoded.arrived_by_ms)
+        return not self._may_answer(connection, decoded.arrived_by_ms, self._now_ms())
 
-    def _may_answer(self, connection: Connection, arrived_by_ms: int) -> bool:
+    def _may_answer(self, connection: Connection, arrived_by_ms: int, now_ms: int) -> bool:
         """Tells whether the tree is recent enough for a read, and its response could leave."""
         if connection.is_congested or not may_read(connection, arrived_by_ms):
             return False
         # Without a lease the response would wait in the outbox, and grow stale.
-        return may_send(connection, self._now_ms())
+        return may_send(connection, now_ms)

@@ -94,6 +94,12 @@ class Share:
     def on_step(self) -> None:
         self.steps += 1
 
+    def on_short_turn(self) -> None:
+        """Counts a whole turn of one step."""
+        self.on_turn_begun()
+        self.on_step()
+        self.on_turn_ended()
+
     def on_turn_ended(self) -> None:
         """Ends the share if its steps are used. It never ends within a turn, since a request has the tree to itself."""
         if self.steps >= self._last_step:

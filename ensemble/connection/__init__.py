@@ -5,6 +5,7 @@
 
 Requests leave `waiting` in order. So a read sees the client's earlier writes, and none of its later ones. A write may
 take the short reads before it along to `forwarded`; they are answered just before its record is applied.
+A short read that finds the member idle skips all these places (`Connections.answer_at_once`).
 
 Each part of a connection has one owner, and every other module only reads it:
 
@@ -135,6 +136,11 @@ class Connection:
     def read_identities(self) -> tuple[Identity, ...]:
         """The identities against which this member checks a read or a watch event."""
         return (SUPER,) if self.skips_acls else self.identities
+
+    @property
+    def is_idle(self) -> bool:
+        """Tells whether all its requests are answered, and all its output has been passed to the link."""
+        return self.requests.count == 0 and not self.outbox.pieces
 
     @property
     def is_congested(self) -> bool:
