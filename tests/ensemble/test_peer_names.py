@@ -13,6 +13,7 @@ from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Epoch, NodeId
 from quorate.metadata.protocol.ensemble import DescribeMemberResponse, ForwardResponse
+from quorate.metadata.protocol.sasl import SaslHandshakeRequest
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from tests.metadata.network.names import NAME, Stub, names
 
@@ -26,11 +27,17 @@ CONFIG = MemberConfig(
 )
 
 
+class MemberStub(Stub):
+    """A member offers SASL only if it asks for a login."""
+
+    serves = Stub.serves - {SaslHandshakeRequest.api_key}
+
+
 def member(member_id):
-    return Stub(lambda _: DescribeMemberResponse(member_id=member_id))
+    return MemberStub(lambda _: DescribeMemberResponse(member_id=member_id))
 
 
-@pytest.mark.parametrize("first", [member(1), Stub(), "paused"], ids=["itself", "silent", "paused"])
+@pytest.mark.parametrize("first", [member(1), MemberStub(), "paused"], ids=["itself", "silent", "paused"])
 async def test_a_member_finds_each_peer_at_any_address_of_its_name(names, autojump_clock, first):
     names.serve(first, member(3), member(2))
 

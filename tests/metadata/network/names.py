@@ -29,7 +29,7 @@ class Stub:
         self.requests: list[Any] = []
 
     def api_versions(self, listener_name: str, request: object = None) -> ApiVersionsResponse:
-        return ApiVersionsResponse(api_keys=offered(APIS.keys()), **self._identity)
+        return ApiVersionsResponse(api_keys=offered({*self.serves, API_VERSIONS}), **self._identity)
 
     def handle(self, call: Call) -> None:
         self.requests.append(call.request)
