@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from quorate.ensemble.connection import Connection
+from quorate.ensemble.connection.outbox import is_large
 from quorate.ensemble.connection.request_queue import Decoded
 from quorate.ensemble.forwarder import Forwarder
 from quorate.ensemble.leases import is_confirmed, may_read, may_send
@@ -121,6 +122,7 @@ class Serving:
         response = self._reads.short.respond(connection, frame)
         if response is not None:
             self.share.on_short_turn()
+            connection.had_long_turn = is_large(response)
         return response
 
     def pause(self) -> Steps[None]:

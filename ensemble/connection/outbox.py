@@ -15,6 +15,11 @@ _JOINED_BYTES: Final = 2 * _LARGE_BYTES
 """Up to this size, copying all messages into one write costs less than a write for each."""
 
 
+def is_large(message: bytes) -> bool:
+    """Tells whether this message alone would make an outbox large."""
+    return len(message) + MESSAGE_OVERHEAD > _LARGE_BYTES
+
+
 @attrs.define
 class Outbox:
     pieces: list[bytes] = attrs.Factory(list)

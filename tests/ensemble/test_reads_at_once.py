@@ -148,6 +148,17 @@ def test_a_client_cannot_tell_whether_its_read_has_skipped_the_queue(story):
     assert story() == through_the_queue
 
 
+@pytest.mark.parametrize(("paths", "is_heavy"), [(("/a", "/large"), True), (("/large", "/a"), False)])
+def test_the_last_response_decides_whether_the_next_turn_counts_as_heavy(paths, is_heavy):
+    """Otherwise a light client would wait for all readers of large znodes, or among them."""
+    seen = Observed()
+    seen.writer.ask(create("/large"), set_data("/large", bytes(100_000)))
+
+    seen.send(*[kazoo.GetData(path, None) for path in paths])
+
+    assert seen.client.connection.had_long_turn is is_heavy
+
+
 def test_a_read_at_an_idle_member_is_not_queued():
     seen = Observed()
     seen.send(READ)
