@@ -14,8 +14,7 @@ _TUNING: Final = "it tunes Apache's server"
 IGNORED: Final[Mapping[str, str]] = {
     r"(init|sync|connectToLearnerMaster)Limit|cnxTimeout|quorumCnxnTimeoutMs|electionAlg|fastleader\..*": _RAFT,
     r"autopurge\..*|snapCount|snapSizeLimitInKb|preAllocSize|snapshot(SizeFactor|\..*)|txnLogSizeLimitInKb": _SNAPSHOTS,
-    r"admin\..*": "the AdminServer opens only with admin.enableServer=true or admin.serverPort, and only reports, "
-    "in plain HTTP",
+    r"admin\..*": "the AdminServer is closed, or has no such setting: it only reports, in plain HTTP",
     r"forceSync|syncEnabled": "every write is flushed to disk before it is acknowledged",
     r"ssl\.(hostnameVerification|allowReverseDnsLookup)": "clients verify the member's name, and the member does not "
     "verify theirs",

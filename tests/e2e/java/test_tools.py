@@ -95,6 +95,9 @@ def _by_scram(jvm: Jvm, version: str, place: Place, directory: pathlib.Path, sec
 CELLS: Final = (("4.4.0", "sasl_ssl"), ("3.9.2", "plaintext"))
 """Tool versions and security modes. The default run has one cell for each value, the full matrix all pairs."""
 
+ONLY_AT_FULL_SIZE: Final = ("tokens", "users", "client-metrics", "groups", "reassignments", "elections")
+"""These chapters take long. The tests of the controller's handlers cover their rules without a JVM."""
+
 COMPARED: Final = tuple(one for one in CHAPTERS if one not in (EVERY_CONFIG, API_VERSIONS))
 
 
@@ -147,7 +150,7 @@ def cell(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
 @pytest.mark.parametrize(
     ("chapter", "where"),
     [
-        pytest.param(chapter, where, marks=[pytest.mark.full] if chapter.name in ("tokens", "users") else [])
+        pytest.param(chapter, where, marks=[pytest.mark.full] if chapter.name in ONLY_AT_FULL_SIZE else [])
         for chapter in COMPARED
         for where in chapter.where
     ],
