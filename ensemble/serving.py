@@ -25,7 +25,7 @@ from quorate.ensemble.turns import Share, Turns
 from quorate.metadata.errors import FatalError, RemoteProtocolError
 from quorate.metadata.steps import Steps, finish
 from quorate.metadata.zookeeper import messages
-from quorate.metadata.zookeeper.messages import THROUGH_LOG, InvalidRequest, Request
+from quorate.metadata.zookeeper.messages import THROUGH_LOG, InvalidRequest, Kind, Request
 
 _TURN_REQUESTS: Final = 32
 """A connection's turn has at most so many short requests. One step of a long request takes about as long."""
@@ -319,7 +319,8 @@ class Serving:
             connection.requests.on_decoded(request, arrived_by_ms)
             if is_lease_probe(request):
                 self._owner.on_probe(connection)
-            elif isinstance(request, Request) and isinstance(request.body, bytes):
+            elif isinstance(request, Request) and request.kind is Kind.SASL:
+                assert isinstance(request.body, bytes)
                 self._reads.logins.prepare_sasl(connection, request.body)
 
     def _answer(self, connection: Connection, decoded: Decoded) -> Steps[None]:

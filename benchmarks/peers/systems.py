@@ -46,6 +46,7 @@ from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 
 _IDS: Final = (1, 2, 3)
 _TIMEOUT_S: Final = 10
+_DOWNLOAD_S: Final = 900
 _KEEP_LEADER: Final = {"controller.quorum.fetch.timeout.ms": "3600000"}
 _NO_LINGER: Final = {"controller.quorum.append.linger.ms": "0"}
 _ZOOKEEPER_POM: Final = pathlib.Path(__file__).with_name("zookeeper.xml")
@@ -265,9 +266,8 @@ def _zookeeper_class_path(directory: pathlib.Path) -> str:
         raise Refused("Maven was not found.", remedy="install it (on Debian: maven)")
     listed = directory.absolute() / "class-path"
     command = ["mvn", "-q", "-B", "-f", str(_ZOOKEEPER_POM), "dependency:build-classpath"]
-    done = subprocess.run(
-        [*command, f"-Dmdep.outputFile={listed}"], capture_output=True, text=True, check=False
-    )
+    command.append(f"-Dmdep.outputFile={listed}")
+    done = subprocess.run(command, capture_output=True, text=True, timeout=_DOWNLOAD_S, check=False)
     if done.returncode:
         raise Refused("Maven could not download ZooKeeper.", why=done.stdout + done.stderr)
     return listed.read_text().strip()

@@ -27,6 +27,7 @@ from quorate.ensemble.peer_logins.settings import (
 from quorate.metadata.network.security import jaas
 from quorate.metadata.network.security.client_login import Account
 from quorate.metadata.network.security.salted import is_scram_password, is_scram_user
+from quorate.metadata.server.config.settings import closest_key
 from quorate.metadata.zookeeper.kerberos.library import ClientKey
 from quorate.metadata.zookeeper.kerberos.quorum_port import THREADS
 
@@ -45,7 +46,8 @@ def read_peer_logins(keys: KeyReader, *, has_peers: bool) -> PeerLogins | None:
             keys.problem(switch, f"It needs {needed}=true.")
     other_keys = (QUORUM_SERVER_SECTION, _LEARNER_SECTION, *_KERBEROS_KEYS)
     if not keys.read_switch(ENABLE):
-        _ignore(keys, (*other_keys, *_unknown_keys(keys, other_keys)), f"{ENABLE} is not true")
+        _ignore(keys, other_keys, f"{ENABLE} is not true")
+        _ignore_unknown_keys(keys, known=(*_SWITCHES, *other_keys))
         return None
     if not has_peers:
         _ignore(keys, (ENABLE, *other_keys), "there are no server lines")
@@ -64,10 +66,16 @@ def read_peer_logins(keys: KeyReader, *, has_peers: bool) -> PeerLogins | None:
     return logins
 
 
-def _unknown_keys(keys: KeyReader, other_keys: tuple[str, ...]) -> list[str]:
+def _ignore_unknown_keys(keys: KeyReader, known: tuple[str, ...]) -> None:
     """Earlier releases ignored these, so a misspelt key of `quorum.auth.*` stops the start only with SASL on."""
-    unknown = [key for key in keys.texts if key.startswith(_PREFIX) and key not in (*_SWITCHES, *other_keys)]
-    return [key for key in unknown if unused_keys.reason(unused_keys.IGNORED, key) is None]
+    for key in keys.texts:
+        if not key.startswith(_PREFIX) or key in known:
+            continue
+        if unused_keys.reason(unused_keys.IGNORED, key) is not None:
+            continue  # It gets a warning with its own reason.
+        why = "there is no such key, and the members do not log in to each other"
+        meant = closest_key(key, known)
+        keys.ignore(key, why if meant is None else f"{why}. Did you mean {meant}?")
 
 
 def _ignore(keys: KeyReader, names: tuple[str, ...], why: str) -> None:

@@ -14,6 +14,7 @@ from kazoo.protocol import serialization as kazoo
 import quorate
 from quorate.ensemble.config.sasl_keys import JAAS_FILE
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
+from quorate.ensemble.logins.kerberos import KerberosLogin
 from quorate.metadata.server.config.settings import InvalidSettings
 from quorate.metadata.zookeeper.client import CannotConnect, Cause, KazooZooKeeper, connected
 from quorate.metadata.zookeeper.connect_settings import connect_settings
@@ -163,6 +164,19 @@ def test_the_refusal_of_a_cut_ticket_has_a_reason(realm):
 
     with pytest.raises(sasl.KerberosError, match=r"not accepted: (?!Success)"):
         new_login().respond(client.step(b"")[:100])
+
+
+@pytest.mark.parametrize(
+    ("size", "why"), [(64 * 1024, "not accepted"), (64 * 1024 + 1, "more than 65536 bytes")]
+)
+def test_a_ticket_above_64_kib_does_not_reach_the_library(realm, tmp_path, size, why):
+    config, _ = read(tmp_path, AMBARI | {JAAS_FILE: realm.jaas_file("Server", SERVER)})
+    login = KerberosLogin(config.settings.kerberos)
+
+    login.check(bytes(size))
+
+    with pytest.raises(sasl.KerberosError, match=why):
+        login.respond(bytes(size))
 
 
 def test_a_ticket_is_good_for_one_login(realm):

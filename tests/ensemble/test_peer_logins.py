@@ -135,6 +135,7 @@ def test_another_misspelt_key_is_only_a_warning_while_sasl_is_off(tmp_path):
     _, (warning,) = read(tmp_path, {"quorum.auth.serverRequiresSasl": "true"})
 
     assert warning.key == "quorum.auth.serverRequiresSasl"
+    assert warning.why.endswith("do not log in to each other. Did you mean quorum.auth.serverRequireSasl?")
 
 
 def test_a_member_warns_if_its_own_file_would_reject_its_login(tmp_path):
