@@ -19,11 +19,11 @@ import pytest
 import structlog
 from hypothesis import HealthCheck, settings
 
-from tests.browser import browser, page  # noqa: F401 - fixtures
 from tests.e2e.java.artifacts import QUICK_START
-from tests.fork_server import forking
-from tests.ports import release_ports  # noqa: F401 - a fixture
-from tests.sizes import FULL, size
+from tests.rigs.browser import browser, page  # noqa: F401 - fixtures
+from tests.rigs.fork_server import forking
+from tests.rigs.ports import release_ports  # noqa: F401 - a fixture
+from tests.rigs.sizes import FULL, size
 
 # The caller's variables would configure every node, and point commands at the caller's own cluster.
 for _name in [name for name in os.environ if name.startswith("QUORATE_")]:

@@ -14,7 +14,7 @@ from typing import Any
 import attrs
 
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from tests.ports import PORTS
+from tests.rigs.ports import PORTS
 
 GOLDEN = pathlib.Path(__file__).parent / "golden"
 REWRITE = "REWRITE_GOLDEN"

@@ -7,7 +7,7 @@ from quorate.metadata.records import NoOpRecord, TopicRecord
 from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch, read_batch, seal_entries
 from quorate.metadata.records.kafka_records import encode_entries
 from tests.controller.recorded_kafka import standby_of
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 WITHIN_S = 120
 UNKNOWN_RECORD = b"\x01\x7f\x00\x00"

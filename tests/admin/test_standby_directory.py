@@ -25,7 +25,7 @@ from tests.admin.standby_directories import (
 from tests.controller.recorded_kafka import CLUSTER_ID, RecordedKafka, standby_of
 from tests.e2e.scraping import ask, scrape
 from tests.metadata.records.kafka_logs import ARTEFACTS
-from tests.ports import free_port
+from tests.rigs.ports import free_port
 
 
 @pytest.fixture(scope="module", params=["dynamic", "static", "snapshot"])

@@ -18,7 +18,7 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import ClusterClient, open_client
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.metadata.server.startup import Running
-from tests.ports import free_port
+from tests.rigs.ports import free_port
 
 BROKER, CONTROLLER = NodeId(1), NodeId(3001)
 CLUSTER_ID = "abcdefghijklmnopqrstuA"

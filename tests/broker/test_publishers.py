@@ -23,8 +23,8 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.features import format_records
 from tests.broker.logs import sealed
-from tests.counting import lines_executed
 from tests.metadata.network.security.rights import acl_records, on_topic
+from tests.rigs.counting import lines_executed
 
 REGISTER = RegisterBrokerRecord(
     version=3,

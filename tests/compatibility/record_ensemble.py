@@ -27,7 +27,7 @@ from tests.e2e.ensemble.servers import Server, ensemble
 from tests.ensemble.raw_client import Port
 from tests.ensemble.requests import EPHEMERAL, create, create_container, create_with_ttl, delete, set_data
 from tests.ensemble.storage.artefacts import LOGIN, client, served_by
-from tests.waiting import wait_until
+from tests.rigs.waiting import wait_until
 
 SEQUENTIAL: Final = 2
 SESSION_TIMEOUT_MS: Final = 600_000

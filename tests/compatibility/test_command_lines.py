@@ -16,7 +16,7 @@ from tests import ROOT, unpack
 from tests.admin.command import dev_cluster
 from tests.admin.commands.zookeeper.server_process import server
 from tests.compatibility.record_directories import SETTINGS, documents
-from tests.ports import PORTS
+from tests.rigs.ports import PORTS
 
 Run = Callable[[str], list[Any]]
 

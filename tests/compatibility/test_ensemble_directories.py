@@ -13,7 +13,7 @@ from tests.compatibility.record_ensemble import KEYS, PARTS, SEQUENTIAL, SESSION
 from tests.ensemble.cluster import members
 from tests.ensemble.requests import create, digest
 from tests.ensemble.storage.artefacts import LOGIN, of_clients, picture
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 
 @pytest.mark.parametrize("release", ["7ec3180", "2ff1c58"])

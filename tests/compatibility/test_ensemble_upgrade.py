@@ -17,7 +17,7 @@ from tests.e2e.ensemble.servers import WITHIN_S, Server
 from tests.e2e.ensemble_clients.members import Members
 from tests.e2e.ensemble_clients.writer import Writer
 from tests.ensemble.storage.artefacts import client, served_by
-from tests.waiting import wait_until
+from tests.rigs.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 

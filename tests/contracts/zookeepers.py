@@ -26,7 +26,7 @@ from quorate.metadata.zookeeper.interface import ConnectSettings, ZooKeeper
 from tests.e2e.java.artifacts import QUICK_START, class_path, zookeeper_class_path
 from tests.ensemble.raw_client import Port, running_members
 from tests.metadata.zookeeper.faulty import FaultyServer
-from tests.ports import free_port
+from tests.rigs.ports import free_port
 
 TICK_MS: Final = 200
 """So that sessions can be awaited: they end within 2 to 20 of them."""

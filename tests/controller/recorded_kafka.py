@@ -23,8 +23,8 @@ from quorate.metadata.records.kafka_format import read_batches
 from quorate.metadata.server.kafka_brokers.fetch import snapshot_to_kafka
 from tests.metadata.records.kafka_logs import ARTEFACTS
 from tests.metadata.server.listener_ports import config
-from tests.ports import free_port
-from tests.waiting import until
+from tests.rigs.ports import free_port
+from tests.rigs.waiting import until
 
 CLUSTER_ID = "abcdefghijklmnopqrstuA"
 LEADER_ID = 70

@@ -17,7 +17,7 @@ from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_direc
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.server.startup import CannotListen
 from tests.metadata.server.listener_ports import can_be_bound, config
-from tests.ports import free_port
+from tests.rigs.ports import free_port
 
 LONGEST_S = 40
 

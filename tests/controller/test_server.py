@@ -28,7 +28,7 @@ from tests.controller.cluster_state import ClusterState
 from tests.controller.server_rig import CLUSTER, NOW_MS, FakeBackend, Sent, leads, serving
 from tests.metadata.protocol.messages import values
 from tests.paper.rig import KEYS
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 ENVELOPE = EnvelopeRequest.api_key
 LEADER = LeaderAndEpoch(Epoch(4), NodeId(2), Endpoint("CONTROLLER", "host-2", 9002))

@@ -15,7 +15,7 @@ from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from tests.admin.standby_directories import append, append_unknown, make_static
 from tests.controller.recorded_kafka import RecordedKafka, caught_up, fetches, standby_of
 from tests.metadata.records.kafka_logs import ARTEFACTS, load
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 WITHIN_S = 60
 

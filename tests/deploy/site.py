@@ -24,7 +24,7 @@ from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import Address
 from tests.deploy.files import CONTROLLERS, DEPLOY, Deployment, instruction, pod_variables, prometheus_file
 from tests.e2e.scraping import ask
-from tests.waiting import wait_until
+from tests.rigs.waiting import wait_until
 
 PODS: Final = range(CONTROLLERS.stateful_set["replicas"])
 MOST_PODS: Final = 5

@@ -13,7 +13,7 @@ from quorate.admin.directories.backup_file import read_backup_file
 from tests.deploy.files import CONTROLLERS, MEMBERS, alerts
 from tests.deploy.site import PODS, WITHIN_S, Site, wait_for_site
 from tests.e2e.conftest import full, needs
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

@@ -17,9 +17,9 @@ import pytest
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.ports import HeldPorts
-from tests.ports import PORTS
-from tests.secured import Secured, secured
-from tests.sizes import FULL
+from tests.rigs.ports import PORTS
+from tests.rigs.secured import Secured, secured
+from tests.rigs.sizes import FULL
 
 WITHIN_S = 60.0
 """A timeout that only a hang exceeds."""

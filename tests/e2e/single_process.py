@@ -12,7 +12,7 @@ from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.clusters.readiness import poll_readiness
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from tests.e2e.conftest import WITHIN_S
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 QUORATE = [sys.executable, "-m", "quorate.admin"]
 

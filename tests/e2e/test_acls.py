@@ -22,8 +22,8 @@ from quorate.metadata.protocol import acls, brokers, cluster, configs, raft, top
 from quorate.metadata.protocol.table import has_error
 from tests.e2e.conftest import WITHIN_S
 from tests.metadata.server.access import authorizers
-from tests.ports import PORTS
-from tests.secured import USER, login_entry, secured
+from tests.rigs.ports import PORTS
+from tests.rigs.secured import USER, login_entry, secured
 
 _TIMEOUT_MS: Final = 60_000
 _ALICE: Final = f"User:{USER}"

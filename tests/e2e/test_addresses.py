@@ -14,7 +14,7 @@ from quorate.admin.ports import HeldPorts
 from tests import ROOT, unpack
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S
-from tests.secured import Secured
+from tests.rigs.secured import Secured
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

@@ -8,7 +8,7 @@ import pytest
 
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from tests.admin.command import dev_cluster, quorate
-from tests.waiting import wait_until
+from tests.rigs.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

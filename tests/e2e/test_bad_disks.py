@@ -22,8 +22,8 @@ from tests.e2e.commands import quorum
 from tests.e2e.conftest import WITHIN_S, MakeCluster, skip
 from tests.e2e.disks import MEBIBYTE, FaultyFsync, Impossible, SmallDisks, fill
 from tests.e2e.texts import check_golden, last_text
-from tests.fork_server import forking
-from tests.secured import Secured
+from tests.rigs.fork_server import forking
+from tests.rigs.secured import Secured
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

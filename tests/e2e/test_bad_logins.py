@@ -20,7 +20,7 @@ from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from quorate.metadata.protocol.table import decode_response, encode_request
 from tests.e2e.conftest import WITHIN_S, started
-from tests.secured import ADMIN, PASSWORD, Certificates, Secured, secured
+from tests.rigs.secured import ADMIN, PASSWORD, Certificates, Secured, secured
 
 pytestmark = pytest.mark.e2e
 

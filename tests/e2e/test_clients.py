@@ -10,7 +10,7 @@ import pytest
 
 from tests.e2e.clients import librdkafka
 from tests.e2e.conftest import WITHIN_S, needs
-from tests.secured import Secured
+from tests.rigs.secured import Secured
 
 pytestmark = pytest.mark.e2e
 

@@ -15,7 +15,7 @@ from tests.e2e.commands import directory_id, put_new_disk
 from tests.e2e.conftest import WITHIN_S, MakeCluster
 from tests.e2e.progress import caught_up, progress
 from tests.e2e.voters import quorum, registered, voters
-from tests.ports import free_port
+from tests.rigs.ports import free_port
 
 pytestmark = pytest.mark.e2e
 

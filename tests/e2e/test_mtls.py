@@ -13,7 +13,7 @@ import pytest
 
 from tests.e2e.clients import librdkafka
 from tests.e2e.conftest import WITHIN_S, needs, started
-from tests.secured import Certificates, Secured, secured
+from tests.rigs.secured import Certificates, Secured, secured
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

@@ -20,7 +20,7 @@ from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.raft.log.layout import segment_base
 from tests.e2e.conftest import WITHIN_S, full
-from tests.secured import Secured
+from tests.rigs.secured import Secured
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

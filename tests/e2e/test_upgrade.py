@@ -20,7 +20,7 @@ from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.server.snapshot_formats import stored_format
 from tests.e2e.conftest import WITHIN_S
 from tests.e2e.releases import release
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 __all__ = ["release"]  # a fixture
 

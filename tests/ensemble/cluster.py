@@ -17,7 +17,7 @@ from quorate.ensemble.main import Running, running_member
 from quorate.metadata.network.background import background_tasks
 from tests.admin.command import quorate
 from tests.ensemble.raw_client import PATIENCE_S, Port, RawClient
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 _QUICK = {"quorate.election.timeout.ms": 300, "quorate.fetch.timeout.ms": 1000}
 

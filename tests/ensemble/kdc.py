@@ -10,8 +10,8 @@ from collections.abc import Iterator
 import pytest
 
 from tests.e2e.conftest import WITHIN_S, needs, skip
-from tests.ports import free_port
-from tests.waiting import wait_until
+from tests.rigs.ports import free_port
+from tests.rigs.waiting import wait_until
 
 REALM = "EXAMPLE.TEST"
 SERVER = "zookeeper/127.0.0.1"

@@ -20,8 +20,8 @@ from quorate.metadata.raft.log.files import File, Mode, RealFiles
 from quorate.metadata.zookeeper.jute import Reader
 from quorate.metadata.zookeeper.messages import WATCH_XID
 from tests.ensemble.requests import Reply, encoded
-from tests.ports import free_port
-from tests.waiting import until
+from tests.rigs.ports import free_port
+from tests.rigs.waiting import until
 
 TICK_MS: Final = 100
 PATIENCE_S: Final = 60.0

@@ -15,7 +15,7 @@ from quorate.metadata.server.startup import CannotListen
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import members
 from tests.ensemble.requests import create
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 
 @pytest.fixture

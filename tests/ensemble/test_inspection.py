@@ -15,7 +15,7 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.zookeeper.watches import WatchKind
 from tests.ensemble.cluster import members
 from tests.ensemble.requests import create
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 APACHE = json.loads((Path(__file__).parents[1] / "artefacts/zookeeper/inspection-3.9.5.json").read_text())
 NOT_REPORTED = {

@@ -30,7 +30,7 @@ from tests.ensemble.cluster import members
 from tests.ensemble.kdc import AMBARI, REALM, SERVER, run, running_realm
 from tests.ensemble.raw_client import Port
 from tests.ensemble.requests import create
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 pytestmark = pytest.mark.slow
 

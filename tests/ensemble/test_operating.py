@@ -26,7 +26,7 @@ from tests.ensemble.cluster import members
 from tests.ensemble.operating import get
 from tests.ensemble.raw_client import PATIENCE_S
 from tests.ensemble.requests import PING, create, encoded, set_data
-from tests.waiting import until
+from tests.rigs.waiting import until
 from tools.pages.metrics import declared_in
 
 

@@ -36,7 +36,7 @@ from tests.ensemble.requests import (
     multi,
     set_data,
 )
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 LIFE_MS = TIMEOUT_MS + grace_ms(TIMEOUT_MS)
 BULK = multi([set_data("/")] * 50)

@@ -16,7 +16,7 @@ from tests.ensemble.operating import get
 from tests.ensemble.raw_client import PATIENCE_S, Port, RawClient
 from tests.ensemble.requests import create, set_data
 from tests.ensemble.tls_stores import CA, stores
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 KEYS = {"4lw.commands.whitelist": "*", "quorate.fetch.timeout.ms": 4000}
 """No election interrupts a test on a busy machine."""

@@ -25,7 +25,7 @@ from tests.ensemble.operating import PATIENT, choice_of, document, recover_in_pl
 from tests.ensemble.requests import CREATORS, EPHEMERAL, create, digest, multi, set_data
 from tests.ensemble.storage.artefacts import of_clients, picture
 from tests.ensemble.tls_stores import stores
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 SEQUENTIAL = 2
 

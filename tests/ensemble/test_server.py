@@ -20,7 +20,7 @@ from quorate.metadata.zookeeper.pending_write import PendingWrite
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.raw_client import TICK_MS, RawClient, ServerRig, StallingDisk
 from tests.ensemble.requests import PING, create, encoded
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ from quorate.metadata.zookeeper.znodes import Create
 from tests.ensemble.limited_server import KIB, LARGE, large_reads, serving, turns, with_large_znode
 from tests.ensemble.raw_client import PATIENCE_S, StallingDisk
 from tests.ensemble.requests import PING, create, encoded, set_data
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 
 def multi(count: int):

@@ -18,7 +18,7 @@ from tests.ensemble.cluster import Members, members, until_found
 from tests.ensemble.operating import PATIENT, document, recover_in_place
 from tests.ensemble.raw_client import PATIENCE_S, Port
 from tests.ensemble.requests import EPHEMERAL, create
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 REPLACED = "a recovery or a restore has replaced its ensemble"
 

@@ -27,8 +27,8 @@ from tests.ensemble.requests import (
     multi,
     set_data,
 )
-from tests.sizes import size
-from tests.waiting import until
+from tests.rigs.sizes import size
+from tests.rigs.waiting import until
 
 pytestmark = pytest.mark.slow
 

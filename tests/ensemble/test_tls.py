@@ -15,8 +15,8 @@ from tests.ensemble.cluster import members
 from tests.ensemble.raw_client import RawClient
 from tests.ensemble.requests import create
 from tests.ensemble.tls_stores import CA, stores
-from tests.pki import authority, issue
-from tests.waiting import until
+from tests.rigs.pki import authority, issue
+from tests.rigs.waiting import until
 
 
 async def client_of(directory, port, name, issuer=CA):

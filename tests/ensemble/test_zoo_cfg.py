@@ -12,7 +12,7 @@ from quorate.ensemble.limits import ServerLimits
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.server.config.settings import InvalidSettings
 from tests import ROOT
-from tests.pki import authority, issue
+from tests.rigs.pki import authority, issue
 
 SERVERS = "server.1=zk1:2888:3888\nserver.2=zk2:2888:3888\nserver.3=zk3:2888:3888\n"
 HASH = "D/InIHSb7yEEbrWz8b9l71RjZJU="

@@ -1,6 +1,6 @@
 """A certificate authority, and the key stores and settings of members that it signs."""
 
-from tests.pki import authority, issue, p12
+from tests.rigs.pki import authority, issue, p12
 
 CA = authority("ca")
 

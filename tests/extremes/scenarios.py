@@ -16,7 +16,7 @@ from quorate.metadata.protocol.features import FeatureUpdateKey, UpdateFeaturesR
 from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED
 from tests.controller.cluster_state import incarnation
 from tests.controller.stepped_controller import registration
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 STRING_BYTES = 32_767
 INT32_MAX = 2**31 - 1

@@ -22,7 +22,7 @@ from tests.controller.migration.stages import both_sides_are_equal, copied
 from tests.extremes import routes
 from tests.extremes.client import SETTINGS, Client
 from tests.extremes.scenarios import SCENARIOS, SHAPES
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 each_scenario = pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)
 few_examples = settings(max_examples=size(1, full=15), phases=(Phase.explicit, Phase.generate))

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from quorate.metadata.configs.codes import ConfigType, Scope
 from quorate.metadata.configs.keys import BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, TOPIC_KEYS, ConfigKey
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 
 class Case(NamedTuple):

@@ -5,7 +5,7 @@ from playwright.sync_api import sync_playwright
 from quorate.lab.lessons.split_brain import LESSON
 from quorate.lab.state import State
 from tests import ROOT
-from tests.browser import CHROMIUM, served_command
+from tests.rigs.browser import CHROMIUM, served_command
 
 STEP = 2
 

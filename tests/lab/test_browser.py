@@ -6,8 +6,8 @@ from playwright.sync_api import expect
 from quorate.admin import app
 from quorate.lab.lessons.menu import lessons
 from quorate.lab.state import State, from_text
-from tests.browser import served_command
-from tests.sizes import size
+from tests.rigs.browser import served_command
+from tests.rigs.sizes import size
 
 MARKUP = "<!--<script><img src=x>"
 LAPTOP, PHONE = {"width": 1366, "height": 768}, {"width": 380, "height": 800}

@@ -5,7 +5,7 @@ import pytest
 from quorate.lab.lessons.menu import lessons
 from tests.lab.claims import Picture, claims_of
 from tests.lab.moments import captioned
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 STEPS = {
     f"{lesson.name}/{number}": step for lesson in lessons() for number, step in enumerate(lesson.steps, 1)

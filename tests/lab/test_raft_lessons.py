@@ -13,8 +13,8 @@ from quorate.metadata.raft.core import read_index
 from quorate.metadata.raft.core.effects import ReadResult
 from quorate.metadata.raft.core.voters import VoterSet
 from tests.lab.moments import captioned
+from tests.rigs.sizes import size
 from tests.sim import planted_bugs
-from tests.sizes import size
 
 
 @pytest.fixture(params=size((1, 21), full=range(1, 1000, 20)))

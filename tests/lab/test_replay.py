@@ -14,7 +14,7 @@ from quorate.lab.replay import find_step, replay
 from quorate.lab.run import MAX_RUN_MS, Run
 from quorate.lab.state import State, from_document, from_text
 from quorate.metadata.errors import InvariantViolated
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 MENU = lessons()
 STATE = State("cluster", 1, 7, {"voters": 3}, (Click(900, "write", ("n1",), "<ü> ✓"),), 1000)

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from tests import ROOT
-from tests.ports import free_port
+from tests.rigs.ports import free_port
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

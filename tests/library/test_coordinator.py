@@ -19,8 +19,8 @@ import quorate
 from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.testing import ensemble
+from tests.rigs.waiting import wait_until
 from tests.testing.kazoo_client import WITHIN_S
-from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

@@ -48,8 +48,8 @@ from tests.metadata.protocol.messages import MESSAGES, values
 from tests.metadata.raft.log.building import batch, row
 from tests.metadata.raft.node_rig import records_of, running
 from tests.properties.strategies import records
-from tests.secured import Certificates
-from tests.sizes import size
+from tests.rigs.secured import Certificates
+from tests.rigs.sizes import size
 
 PLAIN_FORMS = plain_codecs.record_forms()
 

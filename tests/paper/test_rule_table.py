@@ -81,7 +81,7 @@ def test_the_table_agrees_with_the_tests() -> None:
         ("does not apply: no clients", "", []),
         ("some day", "", ["5.2 has neither a test nor a reason"]),
         ("`test_gone`, scenario `gone`", "", ["test_gone does not exist", "gone does not exist"]),
-        ("`tests/sizes.py::test_gone`", "", ["tests/sizes.py::test_gone does not exist"]),
+        ("`tests/rigs/sizes.py::test_gone`", "", ["tests/rigs/sizes.py::test_gone does not exist"]),
         ("scenario `first_election`", "def test_new(): pass", ["test_new is in no row"]),
         ("`test_vote`", "def test_vote(): pass", ["test_vote is ambiguous"]),
     ],

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from tests.platforms.environments import AS_MACOS
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

@@ -34,7 +34,7 @@ from quorate.metadata.protocol.topics import (
     ReassignableTopic,
 )
 from tests.controller.cluster_state import ClusterState
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 TOPIC = 2
 SET, DELETE, APPEND, SUBTRACT = range(4)

@@ -21,7 +21,7 @@ from quorate.metadata.records.kafka_records import (
     encode_record,
 )
 from tests.properties.strategies import records
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 payloads = st.lists(records(), min_size=1, max_size=4).map(encode_payload)
 

@@ -14,7 +14,7 @@ from quorate.controller.handlers.result import Records
 from quorate.metadata.image.runs import as_record
 from tests.controller.cluster_state import ClusterState
 from tests.controller.drawn_clusters import BROKERS, all_partitions, all_rows, drawn_cluster
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 
 def decided_alone(electorate, topic, index, target, election=None, stopped_uncleanly=()):

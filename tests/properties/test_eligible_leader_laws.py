@@ -15,7 +15,7 @@ from quorate.metadata.records import NO_LEADER, RECOVERING
 from tests.controller.cluster_state import ClusterState
 from tests.controller.handlers.eligible_cluster import cluster_with, fence, in_sync, restart, unfence
 from tests.metadata.records.building import image_of
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 BROKERS = (1, 2, 3)
 STEPS = st.lists(

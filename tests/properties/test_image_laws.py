@@ -27,7 +27,7 @@ from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import decode_payload, encode_payload
 from tests.metadata.records.building import partitions_on
 from tests.properties.strategies import BROKER_IDS, histories, pieces
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 LAW = settings(max_examples=size(20, full=60))
 

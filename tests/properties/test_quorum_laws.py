@@ -15,8 +15,8 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from quorate.metadata.ids import Epoch, NodeId, Offset
 from quorate.metadata.records.batch import RecordBatch
+from tests.rigs.sizes import size
 from tests.scenarios.driver import ScriptedCluster, ScriptedNode
-from tests.sizes import size
 
 NODES = st.sampled_from([None, NodeId(1), NodeId(2), NodeId(3)])
 """None: the current leader."""

@@ -34,7 +34,7 @@ from quorate.metadata.zookeeper.znodes import (
     ZooKeeperError,
 )
 from tests.ensemble.storage.building import journal
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 SESSIONS_HERE: Final = (1, 2)
 State = ServerState[Any]

@@ -8,7 +8,7 @@ import random
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 FAULTS = size(250, full=1000)
 

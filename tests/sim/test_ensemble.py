@@ -6,7 +6,7 @@ import pytest
 
 from quorate.lab.sim.options import WorldOptions, draw_ensemble
 from quorate.lab.sim.world import World
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 
 def calm(seed, **more):

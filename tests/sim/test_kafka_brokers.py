@@ -13,8 +13,8 @@ from quorate.metadata.raft.core import replication
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.roles import Leader
+from tests.rigs.sizes import FULL
 from tests.sim.strict_broker import watch
-from tests.sizes import FULL
 
 SEEDS = range(40)
 ENOUGH = Counter({"new epoch": 101, "batch": 1_001, "snapshot": 1})

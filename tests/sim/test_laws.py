@@ -12,12 +12,12 @@ import pytest
 
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.raft.core import invariants
+from tests.rigs.sizes import size
 from tests.sim.all_bugs import BUGS, BY_NAME
 from tests.sim.classes import known_seed
 from tests.sim.hunting import first_caught, seeds_from, violation
 from tests.sim.law_book import GAP, LAWS, Law, broken_by, law
 from tests.sim.planted_bugs import PlantedBug
-from tests.sizes import size
 
 pytestmark = pytest.mark.slow
 

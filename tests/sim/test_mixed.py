@@ -6,7 +6,7 @@ import pytest
 
 from quorate.lab.sim.kinds import KINDS
 from quorate.lab.sim.world import World
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 
 @pytest.mark.slow

@@ -4,7 +4,7 @@ import pytest
 
 from quorate.lab.sim.options import WorldOptions, draw_narrow
 from quorate.lab.sim.world import World
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 BYTES_PER_S = 50
 """A batch of `write` takes over ten seconds."""

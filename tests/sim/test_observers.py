@@ -6,8 +6,8 @@ import pytest
 
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
+from tests.rigs.sizes import size
 from tests.sim.gaps import keep_writing
-from tests.sizes import size
 
 
 @pytest.mark.slow

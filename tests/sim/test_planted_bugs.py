@@ -13,12 +13,12 @@ import pytest
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
 from quorate.metadata.raft.log.memory import MemoryLog
+from tests.rigs.sizes import size
 from tests.sim import planted_bugs, planted_in_membership, planted_in_services
 from tests.sim.all_bugs import BUGS
 from tests.sim.classes import known_seed
 from tests.sim.hunting import first_caught, violation
 from tests.sim.planted_bugs import PlantedBug
-from tests.sizes import size
 
 
 @pytest.mark.slow

@@ -13,7 +13,7 @@ from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
 from quorate.metadata.errors import LogSetBack
 from quorate.metadata.raft.core.events import RetentionReached
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 
 class SetBack:

@@ -18,9 +18,9 @@ from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.replica import FLOOR_BYTES
 from quorate.lab.sim.world import World
 from quorate.metadata.raft.core.transitions import RoleName
+from tests.rigs.sizes import FULL, size
 from tests.sim.flapping import flap
 from tests.sim.gaps import gap_ms, killed, paused, refused, reset_for_ever, stopped
-from tests.sizes import FULL, size
 
 EXPECTED_MARKS = (
     *(f"becomes {role.value}" for role in RoleName),

@@ -5,7 +5,7 @@ import pytest
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
 from quorate.metadata.raft.core import takeover
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 SEEDS = range(12)
 REPLAY_MS = 8_000

@@ -44,7 +44,7 @@ from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
 from quorate.zookeeper_mode.loading import Loaded, load
 from quorate.zookeeper_mode.registration import Registration, ensure_paths, find_cluster_id
 from tests.metadata.zookeeper.faulty import FaultyServer, FaultyZooKeeper
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 SESSION_MS = 6_000
 LISTENER = "PLAINTEXT"

@@ -1,1 +1,1 @@
-from tests.unexpected_errors import unexpected_errors  # noqa: F401 - a fixture
+from tests.rigs.unexpected_errors import unexpected_errors  # noqa: F401 - a fixture

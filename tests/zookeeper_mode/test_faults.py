@@ -13,7 +13,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
 from tests.metadata.zookeeper.faulty import Call, Fault
-from tests.sizes import size
+from tests.rigs.sizes import size
 from tests.zookeeper_mode.cluster import (
     BrokerCluster,
     NotController,

@@ -22,7 +22,7 @@ from quorate.admin.ports import LOOPBACK
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import DirectoryLock
 from tests.admin.command import Ran, check_golden, quorate
-from tests.ports import PORTS
+from tests.rigs.ports import PORTS
 
 _CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
 _SILENT_PORT = 1

@@ -9,7 +9,7 @@ from quorate.admin.text import value_warnings
 from quorate.broker.config import BrokerConfig
 from quorate.metadata.network.security.jaas import PLAIN, SCRAM
 from quorate.metadata.server.config.settings import InvalidSettings, RawSettings
-from tests.pki import authority, issue
+from tests.rigs.pki import authority, issue
 
 
 def written(directory, *lines):

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from tests.admin.command import environment
-from tests.fork_server import NEW_INTERPRETER
+from tests.rigs.fork_server import NEW_INTERPRETER
 
 OPEN_FILES = 600
 

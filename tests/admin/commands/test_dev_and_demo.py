@@ -17,7 +17,7 @@ from tests.admin.command import Ran, environment, quorate
 from tests.admin.commands.documented_json import check_documented
 from tests.e2e.caught_up import until_caught_up
 from tests.e2e.conftest import needs
-from tests.fork_server import NEW_INTERPRETER
+from tests.rigs.fork_server import NEW_INTERPRETER
 
 pytestmark = pytest.mark.e2e
 

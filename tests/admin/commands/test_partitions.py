@@ -11,7 +11,7 @@ from quorate.admin.commands.partitions import dropped_replica_warnings, offline_
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from quorate.metadata.protocol.topics import OngoingPartitionReassignment
 from tests.e2e.conftest import started
-from tests.waiting import wait_until
+from tests.rigs.waiting import wait_until
 
 
 def test_a_lower_replication_factor_gets_a_warning_and_a_move_gets_none():

@@ -11,8 +11,8 @@ import pytest
 from tests.admin.command import dev_cluster
 from tests.admin.commands.documented_json import EXAMPLES
 from tests.compatibility.record import members
-from tests.secured import PASSWORD, USER, secured
-from tests.waiting import wait_until
+from tests.rigs.secured import PASSWORD, USER, secured
+from tests.rigs.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -16,9 +16,9 @@ from quorate.metadata.image.configs import BROKER
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.admin.command import dev_cluster, quorate
 from tests.admin.console.logs import Log, busy_day, config
-from tests.browser import served_command
 from tests.e2e.kafka.kraft import kraft_cluster
-from tests.sizes import FULL
+from tests.rigs.browser import served_command
+from tests.rigs.sizes import FULL
 
 SCRIPT = """"'><img src=x onerror=alert(1)><!--<script>alert(1)</script>"""
 SECRET = "hunter2-hunter2"

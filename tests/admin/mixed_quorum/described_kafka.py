@@ -15,7 +15,7 @@ from quorate.metadata.raft.core.voters import voter_entry
 from quorate.metadata.records.control import KRaftVersionRecord, VotersRecord
 from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch, read_batch
 from tests.controller.recorded_kafka import CLUSTER_ID, LEADER_ID, RecordedKafka
-from tests.ports import free_port
+from tests.rigs.ports import free_port
 
 NOW_MS = 1_000_000
 LEADERS_DIRECTORY = uuid.UUID(int=1070)

@@ -7,7 +7,7 @@ from quorate.metadata.records.kafka_records import encode_entries
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.mixed_quorum.described_kafka import DescribedKafka, json_beside, run_beside
-from tests.ports import free_port
+from tests.rigs.ports import free_port
 
 SECRET = "s3cret-of-kafka"
 CHECK = ("quorum", "check-controller")

@@ -19,7 +19,7 @@ from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.admin.mixed_quorum.described_kafka import DescribedKafka, json_beside, replica, run_beside
 from tests.admin.standby_directories import until_fetched
 from tests.controller.recorded_kafka import CLUSTER_ID, standby_of
-from tests.ports import free_port
+from tests.rigs.ports import free_port
 
 FORMER_DIRECTORY = uuid.UUID(int=1001)
 STOPPED_DIRECTORY = uuid.UUID(int=2001)

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from quorate.metadata import system
 from tests.admin.offline_migration.finishing import go_back, go_on
 from tests.admin.offline_migration.modelled_site import BROKERS, Site
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 pytestmark = pytest.mark.slow
 

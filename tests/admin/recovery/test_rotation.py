@@ -17,7 +17,7 @@ from quorate.metadata.records import NoOpRecord
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.disks import BATCHES, WALL_MS, Disk
 from tests.controller.cluster_state import ClusterState
-from tests.ports import PORTS
+from tests.rigs.ports import PORTS
 
 HOUR_MS = 3_600_000
 

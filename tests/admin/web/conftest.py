@@ -6,7 +6,7 @@ import pytest
 
 from quorate.admin.web.server import Served
 from quorate.admin.web.site import Site
-from tests.browser import served_site
+from tests.rigs.browser import served_site
 
 TEMPLATE = """{% extends "base.html" %}{% set stylesheet = "notes.css" %}{% set script = "notes.js" %}
 {% block body %}<h1>{{ heading }}</h1>{% endblock %}"""

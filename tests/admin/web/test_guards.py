@@ -10,7 +10,7 @@ from quorate.admin.cli.show_page import show
 from quorate.admin.errors import Refused
 from quorate.admin.web.server import Served, entry_files, serving
 from quorate.admin.web.site import MAX_BODY_BYTES, Site
-from tests.browser import served_site
+from tests.rigs.browser import served_site
 
 
 def ask(served: Served, line: str, body: str | None = None, **headers: str) -> http.client.HTTPResponse:

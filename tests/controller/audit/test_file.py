@@ -12,7 +12,7 @@ from quorate.controller.audit import file as audit_file
 from quorate.controller.audit.file import AuditFile
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.server.log_sink import LogSink
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 
 def test_a_file_that_cannot_be_opened_is_refused_with_its_path(tmp_path: pathlib.Path) -> None:

@@ -18,7 +18,7 @@ from quorate.metadata.records import ConfigRecord, FeatureLevelRecord, Partition
 from quorate.metadata.records.features import ELR_VERSION
 from tests.controller.cluster_state import ClusterState
 from tests.controller.drawn_clusters import BROKERS, all_rows, drawn_cluster
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 OPERATIONS = {
     "_taken_from": lambda context, broker_id, rows: isr._taken_from(context, broker_id, rows),

@@ -31,7 +31,7 @@ from quorate.metadata.records import NO_LEADER, ControlRecord
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
 from tests.controller.cluster_state import config
 from tests.controller.stepped_controller import OTHER, SteppedController, control_batch, create, registration
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 TOPICS = st.sampled_from(["a", "a.b", "a_b", "c"])
 BROKERS = st.integers(1, 4)

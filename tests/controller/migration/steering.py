@@ -16,7 +16,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.protocol.migration import SteerMigrationRequest
 from quorate.metadata.records import MigrationOrder
 from tests.controller.migration.rig import Migration, real_tree
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 S = DriverState
 SMALL = real_tree("small.jsonl")

@@ -20,7 +20,7 @@ from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
 from quorate.metadata.zookeeper.znodes import Znode
 from tests.metadata.zookeeper.kafka_znodes.images import OPTIONS
 from tests.metadata.zookeeper.kafka_znodes.trees import SECRET, entropy, made, real
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 SMALL = real("small")
 PATHS = sorted(path for path, node in SMALL.items() if node.data)

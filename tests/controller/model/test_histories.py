@@ -7,7 +7,7 @@ import pytest
 from quorate.controller.handlers.context import Context
 from tests.controller.model import histories
 from tests.controller.model.planted_bugs import BUGS
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 SEEDS = range(size(300, full=1_000))
 _PER_TEST = 25

@@ -11,7 +11,7 @@ from typing import Any, Final
 from tests.e2e.contest import contender
 from tests.e2e.contest.history import History, Tenure
 from tests.e2e.ensemble.servers import WITHIN_S
-from tests.waiting import wait_until
+from tests.rigs.waiting import wait_until
 
 
 class Contenders:

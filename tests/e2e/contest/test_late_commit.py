@@ -10,7 +10,7 @@ from quorate.metadata.zookeeper.client import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.znodes import SessionState
 from tests.e2e.contest.stage import staged
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 

@@ -21,7 +21,7 @@ from quorate.metadata.ids import random_uuid, uuid_to_text
 from tests.e2e.disasters import jvms
 from tests.e2e.disasters.drawing import THIRD_BROKER, Drawn
 from tests.e2e.offline.site import release
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 METADATA_LOG: Final = "__cluster_metadata-0"
 _WITHIN_S: Final = 600.0

@@ -24,7 +24,7 @@ from typing import Final, NamedTuple
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from tests.e2e.ensemble.servers import Command, Server, apache, quorate
 from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, QUICK_START, class_path
-from tests.fork_server import forking
+from tests.rigs.fork_server import forking
 
 _WITHIN_S: Final = 3600.0
 

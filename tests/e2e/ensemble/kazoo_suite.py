@@ -21,9 +21,9 @@ import kazoo
 import pytest
 
 from quorate.admin.ports import LOOPBACK, HeldPorts
-from tests import pki
 from tests.e2e.ensemble.servers import Server
-from tests.fork_server import forking
+from tests.rigs import pki
+from tests.rigs.fork_server import forking
 
 LEFT_OUT: Final = {
     "TestReadOnlyMode": "read-only mode is not offered",

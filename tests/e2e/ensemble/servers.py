@@ -12,7 +12,7 @@ from typing import Final
 
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, QUICK_START, class_path
-from tests.waiting import wait_until
+from tests.rigs.waiting import wait_until
 
 WITHIN_S: Final = 120.0
 """A timeout that only a hang exceeds."""

@@ -6,7 +6,7 @@ import pytest
 
 from tests.e2e.conftest import needs
 from tests.e2e.ensemble import curator
-from tests.fork_server import forking
+from tests.rigs.fork_server import forking
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

@@ -40,7 +40,7 @@ from tests.ensemble.requests import (
     sasl,
     set_data,
 )
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 pytestmark = pytest.mark.slow
 

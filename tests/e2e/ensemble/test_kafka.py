@@ -15,8 +15,8 @@ from tests.e2e.ensemble.servers import WITHIN_S, Server, ensemble
 from tests.e2e.java.artifacts import class_path
 from tests.e2e.kafka.cluster import FLAGS
 from tests.e2e.kafka.messages import Stream, everything, produce
-from tests.ports import free_port
-from tests.waiting import wait_until
+from tests.rigs.ports import free_port
+from tests.rigs.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 

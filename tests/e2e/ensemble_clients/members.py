@@ -12,9 +12,9 @@ from kazoo.client import KazooClient
 
 from tests.e2e.ensemble import servers
 from tests.e2e.ensemble.servers import WITHIN_S, Server
-from tests.fork_server import forking
-from tests.sizes import FULL
-from tests.waiting import wait_until
+from tests.rigs.fork_server import forking
+from tests.rigs.sizes import FULL
+from tests.rigs.waiting import wait_until
 
 _COMMANDS: Final = {"quorate": servers.quorate, "apache": servers.apache}
 

@@ -26,8 +26,8 @@ from tests.e2e.ensemble_clients.members import Members, running
 from tests.e2e.ensemble_clients.program import Program
 from tests.e2e.ensemble_clients.relay import Relay
 from tests.e2e.ensemble_clients.writer import Writer
-from tests.sizes import size
-from tests.waiting import wait_until
+from tests.rigs.sizes import size
+from tests.rigs.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

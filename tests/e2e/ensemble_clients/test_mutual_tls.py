@@ -6,10 +6,10 @@ from collections.abc import Callable
 import pytest
 
 from quorate.admin.ports import LOOPBACK
-from tests import pki
 from tests.e2e.ensemble_clients import software
 from tests.e2e.ensemble_clients.members import running
 from tests.e2e.ensemble_clients.program import Program
+from tests.rigs import pki
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 

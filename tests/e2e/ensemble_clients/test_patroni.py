@@ -21,7 +21,7 @@ from tests.e2e.ensemble.servers import WITHIN_S
 from tests.e2e.ensemble_clients import software, web
 from tests.e2e.ensemble_clients.members import Members
 from tests.e2e.ensemble_clients.program import Program
-from tests.waiting import wait_until
+from tests.rigs.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 

@@ -19,7 +19,7 @@ from tests.e2e.ensemble_clients.program import Program
 from tests.e2e.ensemble_clients.solr_configset import CONFIGSET
 from tests.e2e.ensemble_clients.writer import Writer
 from tests.ensemble.kdc import AMBARI, SERVER, Realm, running_realm
-from tests.waiting import wait_until
+from tests.rigs.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 

@@ -5,7 +5,7 @@ import threading
 from collections.abc import Callable
 from typing import Self
 
-from tests.waiting import wait_until
+from tests.rigs.waiting import wait_until
 
 _PAUSE_S = 0.1
 

@@ -7,7 +7,7 @@ import pytest
 from quorate.testing import ensemble
 from tests.e2e.ensemble_faults.history import CHECKS, violations
 from tests.e2e.ensemble_faults.run import Plan, under_faults
-from tests.sizes import size
+from tests.rigs.sizes import size
 from tests.testing.kazoo_client import WITHIN_S, client_of
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]

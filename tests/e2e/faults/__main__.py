@@ -18,7 +18,7 @@ import trio
 from tests.e2e.faults import report
 from tests.e2e.faults.harness import Finding, Plan, under_fault
 from tests.e2e.faults.kinds import FAULTS
-from tests.secured import MODES
+from tests.rigs.secured import MODES
 
 
 def _arguments() -> argparse.Namespace:

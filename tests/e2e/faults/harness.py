@@ -37,7 +37,7 @@ from tests.e2e.faults.network_faults import NETWORK_FAULTS
 from tests.e2e.faults.nodes import PipedNode
 from tests.e2e.faults.parties import party_of
 from tests.e2e.faults.settings import Drawn
-from tests.secured import Secured, secured
+from tests.rigs.secured import Secured, secured
 
 HEALED_WITHIN_S: Final = 90.0
 _FLOOR_BYTES: Final = 8 * MEBIBYTE

@@ -13,7 +13,7 @@ from quorate.admin.ports import LOOPBACK
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.protocol.table import encode_request
 from tests.e2e.faults.parties import party_of
-from tests.ports import free_port
+from tests.rigs.ports import free_port
 
 WITHIN_S = 20.0
 ONE = Party("controller-1")

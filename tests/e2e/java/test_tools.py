@@ -32,8 +32,8 @@ from tests.e2e.java.differences import ABOUT_MESSAGES, ELSEWHERE, MORE_TRUTHFUL,
 from tests.e2e.java.jvm import Jvm
 from tests.e2e.java.shape import without_error_texts, without_random_order
 from tests.e2e.java.walk import Place, arguments, golden_path, tell
-from tests.secured import ADMIN, MODES, Secured, secured
-from tests.sizes import size
+from tests.rigs.secured import ADMIN, MODES, Secured, secured
+from tests.rigs.sizes import size
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

@@ -10,7 +10,7 @@ Reads a request a line, with tabs between the words, and responds with a line:
 import subprocess
 import sys
 
-from tests.fork_server import forking
+from tests.rigs.fork_server import forking
 
 
 def _respond(children: dict[str, subprocess.Popen[bytes]], verb: str, subject: str, *words: str) -> object:

@@ -21,7 +21,7 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest, MetadataRequestTopic
 from tests.e2e.java.artifacts import QUICK_START, class_path
 from tests.e2e.java.jvm import Jvm, Ran
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 WITHIN_S: Final = 90.0
 """A timeout that only a hang exceeds."""

@@ -18,7 +18,7 @@ from quorate.admin.entry import main
 from tests.admin.command import Ran, environment
 from tests.e2e.conftest import full, needs
 from tests.e2e.kafka.kraft import Kraft, kraft_cluster
-from tests.waiting import wait_until
+from tests.rigs.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

@@ -27,7 +27,7 @@ from tests.e2e.java.jvm import Jvm, Ran
 from tests.e2e.kafka.cluster import FLAGS
 from tests.e2e.kafka.messages import consume, everything, produce
 from tests.e2e.kafka.scenes import in_thread, values
-from tests.ports import PORTS
+from tests.rigs.ports import PORTS
 
 pytestmark = pytest.mark.e2e
 

@@ -13,8 +13,8 @@ from tests.e2e.conftest import needs
 from tests.e2e.java.jvm import Jvm
 from tests.e2e.kafka.kraft import FIRST_BROKER, kraft_cluster
 from tests.e2e.kafka.messages import everything, produce
-from tests.ports import free_port
-from tests.waiting import wait_until
+from tests.rigs.ports import free_port
+from tests.rigs.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.full]
 

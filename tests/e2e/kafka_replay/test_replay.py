@@ -11,7 +11,7 @@ from tests.controller.model import histories
 from tests.controller.stepped_controller import data_batch
 from tests.e2e.conftest import needs
 from tests.e2e.kafka_replay import judge, saved_logs
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

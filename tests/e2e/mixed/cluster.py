@@ -22,8 +22,8 @@ from tests.e2e.disasters import jvms
 from tests.e2e.faults.parties import party_of
 from tests.e2e.java.jvm import Jvm
 from tests.e2e.mixed.nodes import QUORATE, WITHIN_S, Kind, Node, Place, kafka_launcher
-from tests.secured import secured
-from tests.waiting import until
+from tests.rigs.secured import secured
+from tests.rigs.waiting import until
 
 VOTER_IDS: Final = (1, 2, 3)
 STANDBY_ID: Final = 4

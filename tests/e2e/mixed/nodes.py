@@ -21,7 +21,7 @@ from quorate.metadata.network.addresses import Address
 from tests.e2e.disasters import jvms
 from tests.e2e.java import artifacts
 from tests.e2e.offline.site import release
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 QUORATE: Final = (sys.executable, "-m", "quorate")
 WITHIN_S: Final = 300.0

@@ -11,7 +11,7 @@ from tests.e2e.mixed.elections import leave_behind
 from tests.e2e.mixed.judge import image_of
 from tests.e2e.mixed.nodes import Kind, Node
 from tests.e2e.mixed.one_voter import OneVoter, one_voter
-from tests.secured import NODE_PASSWORD
+from tests.rigs.secured import NODE_PASSWORD
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 

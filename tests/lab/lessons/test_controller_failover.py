@@ -7,7 +7,7 @@ from quorate.lab.run import Run
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.zookeeper.live_tree import _Traversal
 from tests.lab.models.mutation import mutated
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 ZOOKEEPER_MODE, KRAFT, GROWTH = LESSON.steps
 

@@ -6,7 +6,7 @@ from quorate.metadata.errors import InvariantViolated
 from tests.lab.models.mutation import mutated
 from tests.lab.models.paxos_bugs import BUGS
 from tests.lab.models.paxos_seeds import run_seed
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 
 def first_violation(seeds: range) -> str | None:

@@ -23,7 +23,7 @@ from tests.library.feed.workload import (
     check_ends_with_the_clusters_metadata,
     command,
 )
-from tests.waiting import wait_until
+from tests.rigs.waiting import wait_until
 
 AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",

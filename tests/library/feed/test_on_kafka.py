@@ -7,7 +7,7 @@ from tests.e2e.conftest import needs
 from tests.e2e.kafka.kraft import kraft_cluster
 from tests.library.feed.model import WITHIN_S, Model
 from tests.library.feed.workload import asking, change_everything, check_ends_with_the_clusters_metadata
-from tests.waiting import wait_until
+from tests.rigs.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.full]
 

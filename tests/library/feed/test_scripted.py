@@ -46,7 +46,7 @@ from tests.library.feed.scripted_kafka import (
     three_voters,
     topic,
 )
-from tests.waiting import until
+from tests.rigs.waiting import until
 
 
 @pytest.fixture(autouse=True)

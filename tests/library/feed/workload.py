@@ -6,7 +6,7 @@ import json
 
 from quorate.admin.entry import main
 from tests.library.feed.model import WITHIN_S, Model, as_described, described
-from tests.waiting import wait_until
+from tests.rigs.waiting import wait_until
 
 
 def command(*words):

@@ -24,7 +24,7 @@ from quorate.metadata.records.kafka_records import count_whole_entries, encode_e
 from tests.metadata.image.sample_records import TOPIC
 from tests.metadata.records.kafka_logs import ARTEFACTS
 from tests.properties.strategies import UUIDS, records_of
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 _PLACE = KafkaBatch(base_offset=Offset(9), epoch=Epoch(1), append_time_ms=0, is_control=False, records=())
 _NUMBERS = st.integers(-1, 2**31 - 1)

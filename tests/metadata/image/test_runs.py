@@ -38,7 +38,7 @@ from quorate.metadata.steps import finish
 from tests.metadata.image.sample_records import TOPIC, change, varied
 from tests.metadata.records.building import image_of, run_of
 from tests.properties.strategies import histories
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 
 def sealed(payload: bytes, count: int) -> RecordBatch:

@@ -40,7 +40,7 @@ from quorate.metadata.records import (
 )
 from tests.metadata.image.snapshots import LEVEL, loaded, snapshot
 from tests.metadata.records.building import image_of, run_of
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 BROKERS = [0, 1, 2, 256, 65_536, 2**24, 2**31 - 1]
 """Several of these have the bytes of another, shifted."""

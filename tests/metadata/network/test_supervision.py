@@ -14,7 +14,7 @@ from quorate.metadata.protocol.convert import UnencodableValue
 from quorate.metadata.raft.core.log_interface import StorageFailed
 from tests.metadata.network.listener_rig import UNREGISTER, respond, serving, unregister
 from tests.metadata.network.streams import settled
-from tests.unexpected_errors import unexpected_errors
+from tests.rigs.unexpected_errors import unexpected_errors
 
 __all__ = ["unexpected_errors"]
 

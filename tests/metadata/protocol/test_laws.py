@@ -28,7 +28,7 @@ from quorate.metadata.protocol.table import (
 )
 from quorate.metadata.protocol.writing import write_message
 from tests.metadata.protocol.messages import IDS, MESSAGES, values
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 _EPOCH = datetime.datetime.fromtimestamp(0, datetime.UTC)
 EVERY_MESSAGE = pytest.mark.parametrize(("api", "version", "is_request"), MESSAGES, ids=IDS)

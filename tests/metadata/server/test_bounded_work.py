@@ -19,8 +19,8 @@ from quorate.metadata.server.queries.cost import SLOW_PARTITIONS, cost_of
 from quorate.metadata.server.queries.read_scheduler import MAX_COST_PER_TURN
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from tests.controller.cluster_state import ClusterState
-from tests.counting import lines_executed
 from tests.paper.rig import CoreRig
+from tests.rigs.counting import lines_executed
 
 
 def leader_with_observers(count: int) -> CoreRig:

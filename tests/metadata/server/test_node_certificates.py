@@ -24,7 +24,7 @@ from quorate.zookeeper_mode.node import run_zookeeper_node, zookeeper_node
 from tests.broker.running_nodes import formatted
 from tests.e2e.scraping import running, scrape
 from tests.metadata.records.building import image_of
-from tests.pki import DAY, NOW, SERVER, authority, issue, presented_by
+from tests.rigs.pki import DAY, NOW, SERVER, authority, issue, presented_by
 
 CA = authority("ca")
 OLD, NEW, EXPIRED = issue("node", CA), issue("node", CA, days=(-1, 200)), issue("node", CA, days=(-5, -1))

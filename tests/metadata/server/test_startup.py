@@ -19,7 +19,7 @@ from quorate.metadata.server.startup import (
     open_node_directory,
 )
 from tests.metadata.server.listener_ports import can_be_bound, config
-from tests.ports import free_port
+from tests.rigs.ports import free_port
 
 
 async def test_port_0_is_advertised_as_the_bound_port(tmp_path: pathlib.Path) -> None:

@@ -33,7 +33,7 @@ from quorate.metadata.zookeeper.znodes import (
     ZooKeeperError,
 )
 from quorate.zookeeper_mode.candidacy import CANDIDATES, Candidacy
-from tests import pkcs12_stores, pki
+from tests.rigs import pkcs12_stores, pki
 
 PATIENCE_S: Final = 30.0
 

@@ -42,8 +42,8 @@ from tests.metadata.zookeeper.kafka_znodes.trees import (
     real,
     with_lightweight_brokers,
 )
-from tests.ports import PORTS
-from tests.waiting import wait_until
+from tests.rigs.ports import PORTS
+from tests.rigs.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

@@ -25,7 +25,7 @@ from tests.compatibility.releases import check_out, command_of
 from tests.controller.recorded_kafka import RecordedKafka
 from tests.e2e.conftest import needs
 from tests.metadata.records.kafka_logs import ARTEFACTS
-from tests.ports import free_port
+from tests.rigs.ports import free_port
 
 LARGE = (NoOpRecord(),) * 10_001
 

@@ -9,7 +9,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID as Purpose
 
 from tests.e2e.java.security.names import drawn_subject
 from tests.e2e.java.security.sides import CALLERS, Peer
-from tests.odd_certificates import (
+from tests.rigs.odd_certificates import (
     AUTHORITY,
     KEYS,
     Plan,
@@ -20,8 +20,8 @@ from tests.odd_certificates import (
     name,
     oid,
 )
-from tests.pkcs12_stores import CIPHERS, PASSWORD, certificate_bag, key_bag, store, truststore
-from tests.pki import authority, issue
+from tests.rigs.pkcs12_stores import CIPHERS, PASSWORD, certificate_bag, key_bag, store, truststore
+from tests.rigs.pki import authority, issue
 
 AUTHORITIES = {one: authority(one) for one in ("a", "b", "c", "system")}
 LEAVES = {one: issue(f"of-{one}", ca) for one, ca in AUTHORITIES.items()}

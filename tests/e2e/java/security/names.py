@@ -1,7 +1,7 @@
 """Draws subjects, mapping rules and login entries."""
 
 from quorate.metadata.network.security.jaas import PLAIN
-from tests.odd_certificates import BMP, CN, IA5, PRINTABLE, TELETEX, UTF8, name
+from tests.rigs.odd_certificates import BMP, CN, IA5, PRINTABLE, TELETEX, UTF8, name
 
 _ATTRIBUTES = (
     CN, CN, CN, "2.5.4.11", "2.5.4.10", "2.5.4.6", "2.5.4.17", "0.9.2342.19200300.100.1.25",

@@ -22,7 +22,7 @@ from quorate.metadata.server.config.settings import InvalidSettings
 from quorate.metadata.zookeeper.connect_settings import connect_settings
 from quorate.metadata.zookeeper.tls_settings import tls_settings
 from tests.e2e.java.artifacts import QUICK_START, VERSIONS, class_path
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 CONNECTED = "connected"
 """What a client gets of a server that it accepts. A server gets the client's principal."""

@@ -18,9 +18,9 @@ from tests.e2e.java.security import handshakes
 from tests.e2e.java.security.names import drawn_login, drawn_rules
 from tests.e2e.java.security.sides import Java, Peer, Quorate, Refused
 from tests.metadata.network.security.java_cases import CA, HOSTS, RULES, SUBJECTS, server_certificate
-from tests.pkcs12_stores import truststore
-from tests.pki import issue
-from tests.sizes import FULL, size
+from tests.rigs.pkcs12_stores import truststore
+from tests.rigs.pki import issue
+from tests.rigs.sizes import FULL, size
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

@@ -8,7 +8,7 @@ import ipaddress
 from cryptography import x509
 from cryptography.x509.name import _ASN1Type as Type
 
-from tests.pki import authority, issue
+from tests.rigs.pki import authority, issue
 
 CA = authority("ca")
 

@@ -9,7 +9,7 @@ import pytest
 from quorate.metadata.network.security.settings import StoreSource, TlsSettings
 from quorate.metadata.network.security.tls import make_context, read_stores
 from tests.metadata.network.security.java_cases import CA, HOSTS, server_certificate
-from tests.pki import handshake
+from tests.rigs.pki import handshake
 
 
 def contexts(common_name, names, **settings):

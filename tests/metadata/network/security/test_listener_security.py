@@ -36,7 +36,7 @@ from quorate.metadata.protocol.table import API_VERSIONS
 from tests.metadata.network.listener_rig import unregister
 from tests.metadata.network.security.secured_listener import ALL, HERE, RunningListener, sasl, serving
 from tests.metadata.network.streams import Client, settled
-from tests.secured import Certificates
+from tests.rigs.secured import Certificates
 
 ALICE = LoginEntry(PLAIN_MODULE, {"username": "alice", "password": "secret"})
 

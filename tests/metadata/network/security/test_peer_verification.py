@@ -15,8 +15,8 @@ from quorate.metadata.network.security.host_names import host_mismatch
 from quorate.metadata.network.security.peer_chains import chain_refusal
 from quorate.metadata.network.security.settings import StoreSource, TlsSettings
 from quorate.metadata.network.security.tls import make_context, read_stores
-from tests.odd_certificates import AUTHORITY, Plan, extension, key_usage, name
-from tests.pki import handshake
+from tests.rigs.odd_certificates import AUTHORITY, Plan, extension, key_usage, name
+from tests.rigs.pki import handshake
 
 GOOD = Plan(name("good")).signed()
 

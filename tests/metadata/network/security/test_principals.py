@@ -10,7 +10,7 @@ from quorate.metadata.network.security.settings import StoreSource, TlsSettings
 from quorate.metadata.network.security.tls import make_context, read_stores
 from quorate.metadata.network.security.tls_stream import client_name
 from tests.metadata.network.security.java_cases import ALICE, CA, CN, RULES, SUBJECTS, Type, subject
-from tests.pki import handshake, issue
+from tests.rigs.pki import handshake, issue
 
 
 def name_at_server(name):

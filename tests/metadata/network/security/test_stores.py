@@ -17,9 +17,9 @@ from quorate.metadata.network.security.tls_contexts import TlsContexts
 from quorate.metadata.server.config.settings import InvalidSettings
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.tls_settings import tls_settings
-from tests.pkcs12_stores import CIPHERS, certificate_bag, key_bag, truststore
-from tests.pkcs12_stores import store as pkcs12
-from tests.pki import NOW, authority, handshake, issue, p12, presented_by
+from tests.rigs.pkcs12_stores import CIPHERS, certificate_bag, key_bag, truststore
+from tests.rigs.pkcs12_stores import store as pkcs12
+from tests.rigs.pki import NOW, authority, handshake, issue, p12, presented_by
 
 ROOT, STRANGER = authority("root"), authority("stranger")
 ISSUING = authority("issuing", ROOT)

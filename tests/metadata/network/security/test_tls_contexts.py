@@ -18,7 +18,7 @@ from quorate.metadata.network.security.tls import TlsConfigError
 from quorate.metadata.network.security.tls_contexts import TlsContexts
 from tests.metadata.network.listener_rig import RecordingService
 from tests.metadata.network.security.fake_credentials import FakeCredentials
-from tests.pki import CLIENT, DAY, NOW, SERVER, authority, issue, presented_by
+from tests.rigs.pki import CLIENT, DAY, NOW, SERVER, authority, issue, presented_by
 
 CA, OTHER_CA = authority("ca"), authority("other")
 INTERMEDIATE = authority("intermediate", CA)

@@ -12,7 +12,7 @@ import trio.testing
 from quorate.metadata.network.direct_socket import DirectSocket
 from quorate.metadata.network.security.tls_stream import TlsStream
 from tests.metadata.network.streams import socket_pair
-from tests.secured import Certificates
+from tests.rigs.secured import Certificates
 
 _PATIENCE_S = 10.0
 Contexts = tuple[ssl.SSLContext, ssl.SSLContext]

@@ -28,7 +28,7 @@ from quorate.metadata.zookeeper.kafka_znodes.writer import writes
 from quorate.metadata.zookeeper.znodes import Tree
 from tests.metadata.zookeeper.kafka_znodes.applying import applied_writes, is_done, new_cluster
 from tests.metadata.zookeeper.kafka_znodes.images import OPTIONS, image_of, without_epochs
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 NAMES = ["a", "<default>", "ü/x", "100%", "%2F", "*", "+ ~", "b'\""]
 _BROKERS = st.integers(0, 3)

@@ -16,7 +16,7 @@ from quorate.metadata.zookeeper.znodes import Tree
 from tests.metadata.zookeeper.kafka_znodes.applying import applied_writes, new_cluster
 from tests.metadata.zookeeper.kafka_znodes.images import OPTIONS, image_of, real_image, without_epochs
 from tests.metadata.zookeeper.kafka_znodes.trees import REAL, real
-from tests.sizes import size
+from tests.rigs.sizes import size
 
 TREES = size([name for name in REAL if name != "large"], full=REAL)
 

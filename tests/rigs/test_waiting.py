@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from tests.waiting import until, wait_until
+from tests.rigs.waiting import until, wait_until
 
 
 def test_wait_until_returns_the_first_true_result() -> None:

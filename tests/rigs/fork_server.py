@@ -54,7 +54,7 @@ _execute_child: Final = subprocess.Popen._execute_child
 @contextlib.contextmanager
 def forking(*, even_at_full_size: bool = False) -> Iterator[None]:
     """Within the block `subprocess` and trio use a server, which starts at its first use."""
-    from tests.sizes import FULL  # the server runs this file outside of its package
+    from tests.rigs.sizes import FULL  # the server runs this file outside of its package
 
     environment = dict(os.environ)
     with contextlib.ExitStack() as stack:

@@ -8,8 +8,8 @@ import sys
 import pytest
 
 from tests.admin.command import environment, quorate
-from tests.fork_server import NEW_INTERPRETER
-from tests.sizes import FULL
+from tests.rigs.fork_server import NEW_INTERPRETER
+from tests.rigs.sizes import FULL
 
 
 @pytest.mark.slow
