@@ -4,7 +4,6 @@
 """
 
 import ast
-import collections
 import functools
 import graphlib
 import pathlib
@@ -15,7 +14,6 @@ from typing import Any, Final
 
 LINES_OF_A_FUNCTION: Final = 60
 LINES_OF_A_FILE: Final = 660
-MODULES_OF_A_FOLDER: Final = 30
 
 PURE_MARK: Final = re.compile(r"\([^()]*\bpure\b[^()]*\)|^Pure:", re.MULTILINE)
 """In a module's docstring: `(pure)`, `(pure; KIP-595)`, or a paragraph that begins with `Pure:`."""
@@ -170,14 +168,6 @@ def files_have_at_most_660_lines(repository: Repository) -> Iterator[str]:
             yield f"{module.path} has {lines} lines"
 
 
-@rule
-def folders_have_at_most_30_modules(repository: Repository) -> Iterator[str]:
-    folders = [module.path.parent for module in repository.source if not module.path.name.startswith("_")]
-    for folder, modules in collections.Counter(folders).items():
-        if modules > MODULES_OF_A_FOLDER:
-            yield f"{folder} has {modules} modules"
-
-
 # --- purity
 
 
@@ -255,17 +245,22 @@ def only_a_benchmarks_own_tests_import_it(repository: Repository) -> Iterator[st
 
 
 @rule
-def every_folder_with_subfolders_has_exhaustive_layers(repository: Repository) -> Iterator[str]:
-    contracts = [
-        contract for contract in repository.tools["importlinter"]["contracts"] if contract.get("exhaustive")
-    ]
-    layered = {name for contract in contracts for name in contract["containers"]}
-    parents = {_import_name(folder.parent) for folder in repository.source_folders}
-    parents -= {"quorate", *CYCLES_ALLOWED}
-    for name in sorted(parents - layered):
-        yield f"{name} has subfolders, but no exhaustive layers"
-    for name in sorted(layered - parents):
-        yield f"{name} has exhaustive layers, but no subfolders"
+def import_contracts_name_folders(repository: Repository) -> Iterator[str]:
+    """So a new module needs no entry. Only the rules of Raft are ordered module by module."""
+    files = {module.import_name for module in repository.source if module.path.name != "__init__.py"}
+    for contract in repository.tools["importlinter"]["contracts"]:
+        for name in _names_in(contract):
+            if name in files and not _is_within(name, ["quorate.metadata.raft.core"]):
+                yield f"the contract {contract['name']!r} names the module {name}"
+
+
+def _names_in(contract: dict[str, Any]) -> Iterator[str]:
+    for key in ("modules", "source_modules", "forbidden_modules"):
+        yield from contract.get(key, [])
+    prefixes = [f"{container}." for container in contract.get("containers", [])]
+    for name in re.findall(r"[\w.]+", " ".join(contract.get("layers", []))):
+        for prefix in prefixes or [""]:
+            yield prefix + name
 
 
 # --- packaging

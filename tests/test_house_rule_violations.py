@@ -18,7 +18,9 @@ mypy.packages = ["quorate.controller", "quorate.metadata"]
 pyright.include = ["tools/quorate/controller", "tools/quorate/metadata"]
 importlinter.root_packages = ["quorate.controller", "quorate.metadata"]
 importlinter.contracts = [
-    { exhaustive = true, containers = ["quorate.controller", "quorate.metadata", "quorate.metadata.raft"] },
+    { name = "Layers", containers = ["quorate.metadata"], layers = ["raft", "image | records"] },
+    { name = "Rules", containers = ["quorate.metadata.raft.core"], layers = ["elections"] },
+    { name = "Apart", modules = ["quorate.controller.engine"] },
 ]
 """
 
@@ -41,7 +43,8 @@ CLEAN: Final = {
         f"{folder}/__init__.py": SHELL
         for folder in ("controller", "metadata", "metadata/network", "metadata/raft")
     },
-    **{f"metadata/image/part{number}.py": SHELL for number in range(30)},
+    **{f"metadata/image/part{number}.py": SHELL for number in range(10)},
+    "metadata/raft/core/elections.py": SHELL,
     "metadata/image/defaults.json": "{}",
     "controller/server.py": SHELL + "from quorate.metadata import clock\nterminal = 1\n" + function_of(60),
     "controller/long.py": SHELL + "\n" * 659,
@@ -77,11 +80,6 @@ VIOLATIONS: Final = [
         rules.files_have_at_most_660_lines,
         {"benchmarks/load.py": "\n" * 661},
         ["benchmarks/load.py has 661 lines"],
-    ),
-    Violation(
-        rules.folders_have_at_most_30_modules,
-        {"metadata/image/more.py": SHELL},
-        ["metadata/image has 31 modules"],
     ),
     Violation(
         rules.the_cores_are_marked_pure,
@@ -128,11 +126,11 @@ VIOLATIONS: Final = [
         ["tests/rig.py imports benchmarks.load.write"],
     ),
     Violation(
-        rules.every_folder_with_subfolders_has_exhaustive_layers,
-        {"metadata/image/pages/__init__.py": SHELL, "metadata/raft/core/__init__.py": None},
+        rules.import_contracts_name_folders,
+        {"pyproject.toml": PROJECT.replace("| records", "| clock").replace(".engine", ".server")},
         [
-            "quorate.metadata.image has subfolders, but no exhaustive layers",
-            "quorate.metadata.raft has exhaustive layers, but no subfolders",
+            "the contract 'Layers' names the module quorate.metadata.clock",
+            "the contract 'Apart' names the module quorate.controller.server",
         ],
     ),
     Violation(
