@@ -256,7 +256,7 @@ TRANSLATIONS: Final[Mapping[str, Callable[[Any], CommandError]]] = {
     "quorate.metadata.raft.log.errors.StorageRefused": _storage,
     "quorate.metadata.network.security.tls.TlsConfigError": _with_own_text,
     "quorate.metadata.server.config.settings.InvalidSettings": _with_own_text,
-    "quorate.metadata.zookeeper.client.CannotConnect": lambda error: TimedOut(
+    "quorate.metadata.zookeeper.client.session.CannotConnect": lambda error: TimedOut(
         error.what, why=error.why, remedy=error.remedy
     ),
     "quorate.metadata.zookeeper.tree_dump.DumpUnreadable": lambda error: Refused(

@@ -16,7 +16,7 @@ from benchmarks.commands import measured
 from benchmarks.options import InvalidOptions
 from quorate.admin.clusters.ensemble import Ensemble, MemberFiles, plan_members, write_members
 from quorate.admin.ports import LOOPBACK, HeldPorts
-from quorate.metadata.zookeeper.client import KazooZooKeeper, connected
+from quorate.metadata.zookeeper.client.session import KazooZooKeeper, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.znodes import Create, SessionState
 

@@ -33,7 +33,7 @@ from quorate.admin.clusters.kafka_process import MAIN_CLASS
 from quorate.admin.clusters.moving_kafka import Release
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.ensemble import child
-from quorate.metadata.zookeeper.client import connected
+from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.znodes import Create
 

@@ -20,7 +20,7 @@ from quorate.metadata.server.config.settings import (
     seconds_as_ms,
     setting,
 )
-from quorate.metadata.zookeeper.connect_settings import KEYS, SECRET, connect_settings
+from quorate.metadata.zookeeper.client.connect_settings import KEYS, SECRET, connect_settings
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
 

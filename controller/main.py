@@ -14,19 +14,19 @@ from quorate.controller.audit.file import AuditLog
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import BootstrapRead
-from quorate.controller.findings_peers import MixedQuorumWatch
 from quorate.controller.findings_watch import FindingsWatch
 from quorate.controller.founder_check import FounderCheck, explaining_second_founding
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.metrics import controller_samples
+from quorate.controller.mixed.peer_watch import MixedQuorumWatch
+from quorate.controller.mixed.standby import StandbyIdentity
+from quorate.controller.mixed.unreachable_leader import hand_over_if_unreachable
 from quorate.controller.partition_health import IsrCounter, health_samples
 from quorate.controller.policy_loading import load_policies
 from quorate.controller.recovery_guard import RecoveryGuard
 from quorate.controller.self_registration import keep_registered
 from quorate.controller.server import ControllerServer
-from quorate.controller.standby import StandbyIdentity
 from quorate.controller.state_machine import ControllerMachine
-from quorate.controller.unreachable_leader import hand_over_if_unreachable
 from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.ids import Endpoint, random_uuid
 from quorate.metadata.network.addresses import is_wildcard
@@ -64,7 +64,7 @@ from quorate.metadata.server.startup import (
     restart_after_recovery,
     stop_listeners,
 )
-from quorate.metadata.zookeeper.tls_settings import tls_settings
+from quorate.metadata.zookeeper.client.tls_settings import tls_settings
 
 if TYPE_CHECKING:
     from quorate.controller.migration.driver import ConnectZooKeeper
@@ -324,7 +324,7 @@ def _migration(
     from quorate.controller.migration.driver import MigrationDriver
     from quorate.controller.migration.requests import MigrationRequests
     from quorate.controller.migration.settings import DriverSettings
-    from quorate.metadata.zookeeper.client import connected
+    from quorate.metadata.zookeeper.client.session import connected
 
     connect = zookeeper or partial(connected, config.zookeeper, certificates.zookeeper)
     controller = MachineAccess(machine, config.node_id)

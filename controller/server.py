@@ -16,11 +16,11 @@ import attrs
 
 from quorate.controller.audit.trail import AuditTrail
 from quorate.controller.config import ControllerConfig
-from quorate.controller.denied_voters import DeniedVoters
 from quorate.controller.engine.requests import PendingRequest, timeout_ms
 from quorate.controller.findings import Finding
 from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.loggers import alter_log_levels, is_about_loggers
+from quorate.controller.mixed.denied_voters import DeniedVoters
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode

@@ -25,8 +25,8 @@ from quorate.controller.engine.events import (
 )
 from quorate.controller.engine.long_request import LongRequest
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest
+from quorate.controller.mixed.voter_admission import VoterAdmission
 from quorate.controller.unclean_elections import UncleanElectionLog
-from quorate.controller.voter_admission import VoterAdmission
 from quorate.metadata.acls.hosts import unmatched_host_warnings
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch, ReplicaKey

@@ -30,9 +30,9 @@ from quorate.metadata.server.startup import (
     make_listeners,
     stop_listeners,
 )
+from quorate.metadata.zookeeper.client.tls_settings import tls_settings
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes.nodes import BrokerListener
-from quorate.metadata.zookeeper.tls_settings import tls_settings
 from quorate.metadata.zookeeper.znodes import SessionState, ZooKeeperError
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 from quorate.zookeeper_mode.broker_server import (

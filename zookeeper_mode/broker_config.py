@@ -22,7 +22,7 @@ from quorate.metadata.network.security.settings import (
 )
 from quorate.metadata.server.config.node import directory
 from quorate.metadata.server.config.settings import Reader, plugin_setting, setting
-from quorate.metadata.zookeeper.connect_settings import KEYS, SECRET, SET_ACL, connect_settings
+from quorate.metadata.zookeeper.client.connect_settings import KEYS, SECRET, SET_ACL, connect_settings
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.zookeeper_mode import settings as zookeeper
 

@@ -18,7 +18,7 @@ from quorate.metadata.server.config import files as config_files
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config import settings
 from quorate.metadata.server.config.settings import InvalidSettings, Problem, RawSettings, SettingsWarning
-from quorate.metadata.zookeeper.client import connected
+from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.zookeeper_mode.broker import load_certificates, run_zookeeper_broker
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig

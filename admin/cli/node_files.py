@@ -11,9 +11,9 @@ from typing import TypeVar
 from quorate.admin.cli.output import warn
 from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
+from quorate.ensemble.config.jvm_flags import unused_jvm_flags
 from quorate.metadata.configs.keys import BROKER_KEYS
 from quorate.metadata.server.config.files import read
-from quorate.metadata.server.config.jvm_flags import unused_jvm_flags
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.config.node_checks import process_roles
 from quorate.metadata.server.config.settings import InvalidSettings, RawSettings, environment_name, overlay

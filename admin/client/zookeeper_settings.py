@@ -9,8 +9,8 @@ from quorate.admin.timeouts import DEFAULT_TIMEOUT_S, timeout_ms
 from quorate.library.coordination.zookeeper_settings import zookeeper_settings
 from quorate.library.reporting import Warn
 from quorate.metadata.server.config.files import read
+from quorate.metadata.zookeeper.client.server_addresses import why_invalid_hosts
 from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.server_addresses import why_invalid_hosts
 
 
 def load_zookeeper_settings(

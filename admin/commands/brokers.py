@@ -14,13 +14,13 @@ from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.make_command import OptionGroup, confirm
 from quorate.admin.cli.options import YesOption, command_group
 from quorate.admin.cli.output import announce
+from quorate.admin.client import running_brokers
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.drain.plan import Move
 from quorate.admin.drain.requests import read_partitions
 from quorate.admin.drain.run import Brokers, Drain
 from quorate.admin.drain.state import DrainState, StateFile, open_state, read_state
 from quorate.admin.errors import Refused, WrongUsage
-from quorate.admin.offline_migration import running_brokers
 from quorate.admin.text import parsing
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural

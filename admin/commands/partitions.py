@@ -16,9 +16,9 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
+from quorate.admin.client import running_brokers
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.errors import Refused, Unhealthy, WrongUsage
-from quorate.admin.offline_migration import running_brokers
 from quorate.admin.text import parsing
 from quorate.admin.text.partition_files import (
     Assignments,

@@ -26,7 +26,7 @@ from quorate.admin.demos.election_worker import ELECTION, SESSION_S
 from quorate.admin.demos.runs import chapter, run_until_stopped
 from quorate.admin.errors import Refused
 from quorate.admin.ports import HeldPorts
-from quorate.metadata.zookeeper.client import connected
+from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.paths import child_of
 from quorate.metadata.zookeeper.tree_loading import ensure_path

@@ -20,9 +20,9 @@ from quorate.admin.error_translation import as_command_error
 from quorate.admin.errors import CommandError
 from quorate.admin.mixed_quorum.kafka_files import KafkaFile
 from quorate.admin.mixed_quorum.nodes import AskedNode, ask_voters, place_findings, unasked
-from quorate.controller.compared_settings import ComparedSettings
 from quorate.controller.config import ControllerConfig
-from quorate.controller.findings_mixed import (
+from quorate.controller.mixed.compared_settings import ComparedSettings
+from quorate.controller.mixed.findings import (
     MixedFinding,
     Severity,
     image_findings,
@@ -30,7 +30,7 @@ from quorate.controller.findings_mixed import (
     unreadable_log,
     worst_first,
 )
-from quorate.controller.findings_settings import settings_findings
+from quorate.controller.mixed.settings_check import settings_findings
 from quorate.controller.policy_loading import load_policies
 from quorate.library.cluster.refusals import LogRefused
 from quorate.metadata.errors import RequestRejected

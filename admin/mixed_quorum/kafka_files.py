@@ -10,8 +10,8 @@ import attrs
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text.config_text import properties_text, toml_text
 from quorate.admin.text.wording import printable
-from quorate.controller.compared_settings import AUTO_JOIN, Texts
 from quorate.controller.config import ControllerConfig
+from quorate.controller.mixed.compared_settings import AUTO_JOIN, Texts
 from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.network.addresses import Address, servers_of_voters
 from quorate.metadata.server.config import providers

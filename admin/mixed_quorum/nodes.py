@@ -8,7 +8,7 @@ from quorate.admin.client.quorum_health import Kind
 from quorate.admin.client.quorum_view import call_nodes, kind_of
 from quorate.admin.client.quorum_voters import VoterReport
 from quorate.admin.client.session import Session
-from quorate.controller.compared_settings import (
+from quorate.controller.mixed.compared_settings import (
     AUTO_JOIN,
     OBSERVED_REPORT,
     ComparedSettings,
@@ -17,7 +17,7 @@ from quorate.controller.compared_settings import (
     described_texts,
     settings_request,
 )
-from quorate.controller.findings_mixed import MixedFinding, Severity
+from quorate.controller.mixed.findings import MixedFinding, Severity
 from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address

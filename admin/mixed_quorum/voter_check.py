@@ -15,9 +15,9 @@ from quorate.admin.client.quorum_voters import Step, VoterReport, describe_voter
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused, TimedOut
 from quorate.admin.mixed_quorum.nodes import AskedNode, ask_nodes, ask_voters, place_findings, unasked
-from quorate.controller.compared_settings import ComparedSettings
-from quorate.controller.findings_mixed import MixedFinding, Severity, denied_voters, worst_first
-from quorate.controller.findings_settings import settings_findings
+from quorate.controller.mixed.compared_settings import ComparedSettings
+from quorate.controller.mixed.findings import MixedFinding, Severity, denied_voters, worst_first
+from quorate.controller.mixed.settings_check import settings_findings
 from quorate.metadata.ids import ReplicaKey, uuid_to_text
 from quorate.metadata.network.addresses import Address
 

@@ -8,5 +8,6 @@
     repair    each broker host   after an early start       -> the replicas that it has emptied
     revert    the way back
 
-`formats` has the files that travel between hosts. No step writes to a segment, and every step can be repeated.
+`formats` has the manifest, and `admin/kafka_disks/` reads the disks.
+No step writes to a segment, and every step can be repeated.
 """

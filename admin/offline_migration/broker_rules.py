@@ -5,10 +5,10 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
+from quorate.admin.kafka_disks.coordinator_logs import release_text
+from quorate.admin.kafka_disks.effective import OldConfig, is_true, known
+from quorate.admin.kafka_disks.inventory import Inventory
 from quorate.admin.offline_migration.config_rules import VENDORS_TIERING, block_tiered_storage
-from quorate.admin.offline_migration.coordinator_logs import release_text
-from quorate.admin.offline_migration.effective import OldConfig, is_true, known
-from quorate.admin.offline_migration.formats import Inventory
 from quorate.admin.offline_migration.lost_brokers import check_lost, declare
 from quorate.admin.offline_migration.survey import Survey
 from quorate.metadata.acls.permissions import Operation, Pattern, Permission, Resource

@@ -11,11 +11,11 @@ import trio
 from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
 from quorate.admin.directories.zookeeper_trees import encoder_secrets
 from quorate.admin.errors import Refused, WrongUsage
-from quorate.admin.offline_migration import log_dirs
-from quorate.admin.offline_migration.host_blockers import Blocked
+from quorate.admin.kafka_disks import log_dirs
+from quorate.admin.kafka_disks.host_blockers import Blocked
 from quorate.library.reporting import Warn
 from quorate.metadata.server.config.settings import InvalidSettings
-from quorate.metadata.zookeeper.client import CannotConnect, connected
+from quorate.metadata.zookeeper.client.session import CannotConnect, connected
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.znodes import ZooKeeperError
 

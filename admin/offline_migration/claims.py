@@ -10,7 +10,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.offline_migration.typed_json import Mismatch, decoder, plain
+from quorate.admin.kafka_disks.typed_json import Mismatch, decoder, plain
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError, decoded
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector

@@ -6,6 +6,15 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.kafka_disks.effective import (
+    CHOSEN,
+    HOLD,
+    HOLD_MS,
+    LISTENER_KEYS,
+    ONLY_DYNAMIC,
+    Configs,
+    known,
+)
 from quorate.admin.offline_migration import controller_config, server_properties
 from quorate.admin.offline_migration.controller_config import (
     AUTHORIZER,
@@ -14,15 +23,6 @@ from quorate.admin.offline_migration.controller_config import (
     SUPER_USERS,
     TOKEN_SECRET,
     principals,
-)
-from quorate.admin.offline_migration.effective import (
-    CHOSEN,
-    HOLD,
-    HOLD_MS,
-    LISTENER_KEYS,
-    ONLY_DYNAMIC,
-    Configs,
-    known,
 )
 from quorate.admin.offline_migration.formats import BrokerPlan, Manifest
 from quorate.metadata.configs.codes import ResourceType

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from quorate.admin.offline_migration.effective import HOLD, LISTENER_KEYS, is_true
+from quorate.admin.kafka_disks.effective import HOLD, LISTENER_KEYS, is_true
 from quorate.admin.offline_migration.formats import Target
 from quorate.metadata.configs.codes import ConfigType, ResourceType
 from quorate.metadata.configs.java_values import BLANKS

@@ -13,8 +13,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.offline_migration import server_properties
-from quorate.admin.offline_migration.effective import (
+from quorate.admin.kafka_disks.effective import (
     UNCLEAN_ELECTION,
     Configs,
     OldConfig,
@@ -22,7 +21,9 @@ from quorate.admin.offline_migration.effective import (
     known,
     without_secrets,
 )
-from quorate.admin.offline_migration.formats import Controller, ControllersOf, Inventory, Target, secret_mark
+from quorate.admin.kafka_disks.inventory import Inventory, secret_mark
+from quorate.admin.offline_migration import server_properties
+from quorate.admin.offline_migration.formats import Controller, ControllersOf, Target
 from quorate.admin.offline_migration.server_properties import Choices, Protocol
 from quorate.admin.offline_migration.survey import Survey
 from quorate.admin.text.config_text import properties_text

@@ -9,6 +9,8 @@ from typing import Final
 
 import attrs
 
+from quorate.admin.kafka_disks.effective import UNCLEAN_ELECTION, is_true
+from quorate.admin.kafka_disks.inventory import NONE, DirectoryInventory, Inventory
 from quorate.admin.offline_migration import claims
 from quorate.admin.offline_migration.broker_rules import (
     check_brokers,
@@ -24,16 +26,12 @@ from quorate.admin.offline_migration.controller_config import (
     controller_settings,
     old_brokers,
 )
-from quorate.admin.offline_migration.effective import UNCLEAN_ELECTION, is_true
 from quorate.admin.offline_migration.formats import (
-    NONE,
     Acl,
     BrokerPlan,
     Controller,
     ControllersOf,
-    DirectoryInventory,
     DirectoryPlan,
-    Inventory,
     Manifest,
     Notice,
     PartitionPlan,

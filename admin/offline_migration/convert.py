@@ -14,6 +14,7 @@ import attrs
 
 from quorate.admin.directories.backup import backup_bytes, read_backup
 from quorate.admin.errors import Refused
+from quorate.admin.kafka_disks.checked_files import content_digest
 from quorate.admin.offline_migration import controller_config, conversion, server_properties
 from quorate.admin.offline_migration.claims import Claim, claim_in
 from quorate.admin.offline_migration.formats import (
@@ -21,7 +22,6 @@ from quorate.admin.offline_migration.formats import (
     MANIFEST_FILE,
     ControllersOf,
     Manifest,
-    content_digest,
     read_manifest,
     write_manifest,
 )

@@ -20,28 +20,23 @@ from typing import Protocol, TypeVar
 
 import attrs
 
-from quorate.admin.offline_migration import (
-    coordinator_logs,
-    host_files,
-    log_dirs,
-    segments,
-    server_properties,
-)
-from quorate.admin.offline_migration.broker_rules import oldest_possible
-from quorate.admin.offline_migration.claims import Claim
-from quorate.admin.offline_migration.coordinator_logs import (
+from quorate.admin.kafka_disks import coordinator_logs, log_dirs, segments
+from quorate.admin.kafka_disks.coordinator_logs import (
     OFFSETS,
     TOLERANT,
     TRANSACTIONS,
     Release,
     release_text,
 )
-from quorate.admin.offline_migration.effective import CHOSEN
-from quorate.admin.offline_migration.host_blockers import REPAIR, Blocker, raise_if_any
+from quorate.admin.kafka_disks.effective import CHOSEN
+from quorate.admin.kafka_disks.host_blockers import REPAIR, Blocker, raise_if_any
+from quorate.admin.kafka_disks.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
+from quorate.admin.kafka_disks.log_dirs import META, METADATA_LOG, Broker, LogDir, Progress
+from quorate.admin.kafka_disks.segments import TOPIC_ID_FILE, Unreadable
+from quorate.admin.offline_migration import host_files, server_properties
+from quorate.admin.offline_migration.broker_rules import oldest_possible
+from quorate.admin.offline_migration.claims import Claim
 from quorate.admin.offline_migration.inspection import started_unprepared
-from quorate.admin.offline_migration.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
-from quorate.admin.offline_migration.log_dirs import META, METADATA_LOG, Broker, LogDir, Progress
-from quorate.admin.offline_migration.segments import TOPIC_ID_FILE, Unreadable
 from quorate.admin.offline_migration.way_back import compare_disks, report_reverted
 from quorate.admin.offline_migration.way_back_rules import OwnDisks, unfit
 from quorate.metadata.zookeeper.interface import ZooKeeper

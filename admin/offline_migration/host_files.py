@@ -10,8 +10,8 @@ import stat
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from quorate.admin.offline_migration.host_blockers import Blocked, Blocker, raise_if_any
-from quorate.admin.offline_migration.log_dirs import (
+from quorate.admin.kafka_disks.host_blockers import Blocked, Blocker, raise_if_any
+from quorate.admin.kafka_disks.log_dirs import (
     LOCK,
     META,
     Broker,

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from quorate.admin.offline_migration.formats import Replica
+from quorate.admin.kafka_disks.inventory import Replica
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.records import PartitionRecord
 

@@ -9,7 +9,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.offline_migration.coordinator_logs import OFFSETS, TRANSACTIONS
+from quorate.admin.kafka_disks.coordinator_logs import OFFSETS, TRANSACTIONS
 from quorate.admin.offline_migration.leaders import Copy
 from quorate.metadata.records import PartitionRecord, TopicRecord
 from quorate.metadata.zookeeper.kafka_znodes import paths

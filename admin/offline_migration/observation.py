@@ -11,8 +11,8 @@ from quorate.admin.client.quorum_view import call_nodes
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused
+from quorate.admin.kafka_disks.effective import Configs
 from quorate.admin.offline_migration.config_checks import Running
-from quorate.admin.offline_migration.effective import Configs
 from quorate.admin.offline_migration.formats import Acl, Manifest
 from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions
 from quorate.metadata.configs.codes import ConfigSource, ResourceType

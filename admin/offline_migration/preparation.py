@@ -17,20 +17,16 @@ import attrs
 
 from quorate.admin.directories.backup import read_backup
 from quorate.admin.errors import Refused
-from quorate.admin.offline_migration import host_files, log_dirs, segments, server_properties
-from quorate.admin.offline_migration.effective import HOLD, Configs, OldConfig, ran_with
-from quorate.admin.offline_migration.formats import (
-    BACKUP_FILE,
-    BrokerPlan,
-    DirectoryPlan,
-    Manifest,
-    content_digest,
-)
-from quorate.admin.offline_migration.host_blockers import REPAIR, Blocked, Blocker, raise_if_any
+from quorate.admin.kafka_disks import log_dirs, segments
+from quorate.admin.kafka_disks.checked_files import content_digest
+from quorate.admin.kafka_disks.effective import HOLD, Configs, OldConfig, ran_with
+from quorate.admin.kafka_disks.host_blockers import REPAIR, Blocked, Blocker, raise_if_any
+from quorate.admin.kafka_disks.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
+from quorate.admin.kafka_disks.log_dirs import META, Broker, LogDir, Progress
+from quorate.admin.kafka_disks.segments import TOPIC_ID_FILE, Unreadable
+from quorate.admin.offline_migration import host_files, server_properties
+from quorate.admin.offline_migration.formats import BACKUP_FILE, BrokerPlan, DirectoryPlan, Manifest
 from quorate.admin.offline_migration.inspection import relevant, started_unprepared
-from quorate.admin.offline_migration.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
-from quorate.admin.offline_migration.log_dirs import META, Broker, LogDir, Progress
-from quorate.admin.offline_migration.segments import TOPIC_ID_FILE, Unreadable
 from quorate.admin.offline_migration.server_properties import Choices, NewConfig
 from quorate.admin.offline_migration.survey import survey
 from quorate.admin.offline_migration.way_back import read_claim, require_claim

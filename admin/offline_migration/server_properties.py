@@ -13,8 +13,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.offline_migration.config_rules import JMX_REPORTER
-from quorate.admin.offline_migration.effective import (
+from quorate.admin.kafka_disks.effective import (
     CHOSEN,
     HOLD,
     HOLD_MS,
@@ -24,8 +23,9 @@ from quorate.admin.offline_migration.effective import (
     known,
     without_secrets,
 )
+from quorate.admin.kafka_disks.host_blockers import Blocker
+from quorate.admin.offline_migration.config_rules import JMX_REPORTER
 from quorate.admin.offline_migration.formats import Manifest, Target
-from quorate.admin.offline_migration.host_blockers import Blocker
 from quorate.admin.text.config_text import properties_text
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import InvalidConfigValue, base_name, key_for

@@ -8,9 +8,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.offline_migration import claims
-from quorate.admin.offline_migration.config_rules import converted_configs, is_for_the_file
-from quorate.admin.offline_migration.effective import (
+from quorate.admin.kafka_disks.effective import (
     UNCLEAN_ELECTION,
     Configs,
     OldConfig,
@@ -18,7 +16,10 @@ from quorate.admin.offline_migration.effective import (
     is_true,
     ran_with,
 )
-from quorate.admin.offline_migration.formats import Inventory, Replica, Target
+from quorate.admin.kafka_disks.inventory import Inventory, Replica
+from quorate.admin.offline_migration import claims
+from quorate.admin.offline_migration.config_rules import converted_configs, is_for_the_file
+from quorate.admin.offline_migration.formats import Target
 from quorate.metadata.ids import FIRST_FREE_UUID, uuid_from_text, uuid_to_text
 from quorate.metadata.image.configs import BROKER, TOPIC, Resource
 from quorate.metadata.records import ConfigRecord, DelegationTokenRecord

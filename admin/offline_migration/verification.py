@@ -7,15 +7,15 @@ from typing import Any, Final
 
 import attrs
 
+from quorate.admin.kafka_disks.effective import Configs
+from quorate.admin.kafka_disks.log_dirs import name_in_stray
 from quorate.admin.offline_migration.broker_rules import place
 from quorate.admin.offline_migration.config_checks import (
     BrokerCheck,
     controller_differences,
     is_about_retention,
 )
-from quorate.admin.offline_migration.effective import Configs
 from quorate.admin.offline_migration.formats import Acl, DirectoryPlan, Manifest
-from quorate.admin.offline_migration.log_dirs import name_in_stray
 from quorate.admin.offline_migration.observation import Controllers, Entity, Placement, Settings
 from quorate.controller.migration.checks import Outcome
 from quorate.metadata.acls.permissions import Operation, Permission, Resource

@@ -14,13 +14,14 @@ import attrs
 
 from quorate.admin.directories.backup import Backup
 from quorate.admin.errors import Refused
+from quorate.admin.kafka_disks.checked_files import content_digest
+from quorate.admin.kafka_disks.coordinator_logs import OFFSETS, TOLERANT, Release, release_text
+from quorate.admin.kafka_disks.effective import ran_with
+from quorate.admin.kafka_disks.host_blockers import raise_if_any
 from quorate.admin.offline_migration.broker_rules import parse_release
 from quorate.admin.offline_migration.claims import Claim, Wait, check_no_quorum, check_stopped, claim_in
 from quorate.admin.offline_migration.config_rules import converted_configs
-from quorate.admin.offline_migration.coordinator_logs import OFFSETS, TOLERANT, Release, release_text
-from quorate.admin.offline_migration.effective import ran_with
-from quorate.admin.offline_migration.formats import Manifest, Target, content_digest
-from quorate.admin.offline_migration.host_blockers import raise_if_any
+from quorate.admin.offline_migration.formats import Manifest, Target
 from quorate.admin.offline_migration.survey import GIVE_SECRET
 from quorate.admin.offline_migration.way_back_rules import (
     Disks,

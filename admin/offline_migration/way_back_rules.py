@@ -11,12 +11,14 @@ from typing import Final
 import attrs
 
 from quorate.admin.directories.backup import Backup
+from quorate.admin.kafka_disks.checked_files import content_digest
+from quorate.admin.kafka_disks.coordinator_logs import Release, release_text
+from quorate.admin.kafka_disks.effective import Configs
+from quorate.admin.kafka_disks.host_blockers import Blocker
+from quorate.admin.kafka_disks.inventory import Inventory
 from quorate.admin.offline_migration.broker_rules import parse_release, place
 from quorate.admin.offline_migration.claims import UNKNOWN, UNSTARTED, Claim, Wait
-from quorate.admin.offline_migration.coordinator_logs import Release, release_text
-from quorate.admin.offline_migration.effective import Configs
-from quorate.admin.offline_migration.formats import BrokerPlan, Inventory, Manifest, content_digest
-from quorate.admin.offline_migration.host_blockers import Blocker
+from quorate.admin.offline_migration.formats import BrokerPlan, Manifest
 from quorate.admin.offline_migration.leaders import Copy, Undecided, choose
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.configs import BROKER

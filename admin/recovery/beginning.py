@@ -10,7 +10,7 @@ from typing import Any, Final
 import attrs
 
 from quorate.admin.errors import Refused
-from quorate.admin.offline_migration.formats import Inventory
+from quorate.admin.kafka_disks.inventory import Inventory
 from quorate.admin.recovery import disks_comparison
 from quorate.admin.recovery.disks import Disks, kafka_brokers
 from quorate.admin.recovery.remarks import Kind, Remark, remark_lines

@@ -9,8 +9,8 @@ from typing import Final
 import attrs
 
 from quorate.admin.errors import Refused
-from quorate.admin.offline_migration.effective import is_true
-from quorate.admin.offline_migration.formats import Extent, Inventory, Replica
+from quorate.admin.kafka_disks.effective import is_true
+from quorate.admin.kafka_disks.inventory import Extent, Inventory, Replica
 from quorate.metadata.ids import UNASSIGNED_DIRECTORY, uuid_from_text
 from quorate.metadata.image.image import MetadataImage
 

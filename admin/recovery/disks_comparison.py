@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 import attrs
 
 from quorate.admin.errors import Refused
-from quorate.admin.offline_migration.log_dirs import replica_of
+from quorate.admin.kafka_disks.log_dirs import replica_of
 from quorate.admin.recovery.disks import Disks, StoredReplica
 from quorate.admin.recovery.disks_configs import (
     TIERED,

@@ -5,9 +5,9 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.offline_migration.coordinator_logs import OFFSETS, TRANSACTIONS
-from quorate.admin.offline_migration.effective import is_too_far, is_true, known
-from quorate.admin.offline_migration.formats import Inventory
+from quorate.admin.kafka_disks.coordinator_logs import OFFSETS, TRANSACTIONS
+from quorate.admin.kafka_disks.effective import is_too_far, is_true, known
+from quorate.admin.kafka_disks.inventory import Inventory
 from quorate.admin.recovery.disks import Disks, StoredReplica
 from quorate.admin.recovery.remarks import Kind, Remark, partitions_text
 from quorate.metadata.configs.codes import ResourceType

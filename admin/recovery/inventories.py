@@ -13,19 +13,19 @@ from typing import Final
 import attrs
 
 from quorate.admin.errors import Refused
-from quorate.admin.offline_migration import log_dirs, segments
-from quorate.admin.offline_migration.effective import without_secrets
-from quorate.admin.offline_migration.formats import (
+from quorate.admin.kafka_disks import log_dirs, segments
+from quorate.admin.kafka_disks.effective import without_secrets
+from quorate.admin.kafka_disks.host_blockers import Blocked, Blocker, raise_if_any
+from quorate.admin.kafka_disks.inspection import Inspection, ReplicaReader
+from quorate.admin.kafka_disks.inventory import (
     DirectoryInventory,
     EpochStart,
     Extent,
     Inventory,
     read_inventory,
 )
-from quorate.admin.offline_migration.host_blockers import Blocked, Blocker, raise_if_any
-from quorate.admin.offline_migration.inspection import Inspection, ReplicaReader
-from quorate.admin.offline_migration.log_dirs import Broker, LogDir, Progress
-from quorate.admin.offline_migration.segments import Unreadable
+from quorate.admin.kafka_disks.log_dirs import Broker, LogDir, Progress
+from quorate.admin.kafka_disks.segments import Unreadable
 from quorate.metadata.raft.log.layout import snapshot_id_of
 from quorate.metadata.server.config.settings import InvalidSettings
 

@@ -37,7 +37,7 @@ from quorate.metadata.ids import ZERO_UUID, Epoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.supervision import survive
 from quorate.metadata.records import MigrationOrder, MigrationState
-from quorate.metadata.zookeeper.client import CannotConnect
+from quorate.metadata.zookeeper.client.session import CannotConnect
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.reading import Batch, Reading

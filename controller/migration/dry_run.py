@@ -13,7 +13,7 @@ from quorate.controller.migration.ownership import ClaimZnodes, LoggedClaims, ow
 from quorate.controller.migration.readiness import blockers
 from quorate.controller.migration.reconciler import Reconciler
 from quorate.metadata.records import MigrationOrder, MigrationState
-from quorate.metadata.zookeeper.client import CannotConnect
+from quorate.metadata.zookeeper.client.session import CannotConnect
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
 from quorate.metadata.zookeeper.live_tree import read_tree

@@ -7,6 +7,7 @@ client_keys.py     the client ports, session timeouts, authentication and limits
 sasl_keys.py       the JAAS file, and the keys of Kerberos
 peer_sasl_keys.py  the logins between members, and their sections of that file
 tls_keys.py        the keystores of both kinds of ports
+jvm_flags.py       the system properties that zkServer.sh would pass
 key_reader.py      gives those modules the keys, and collects their problems and warnings
 unused_keys.py     the keys of Apache's server that are ignored or refused here, each with the reason
 values.py          parses single values

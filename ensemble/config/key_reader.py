@@ -18,10 +18,10 @@ from typing import Any, Final, NamedTuple, TypeVar
 import attrs
 
 from quorate.ensemble.config import unused_keys
+from quorate.ensemble.config.jvm_flags import read_jvm_flags
 from quorate.ensemble.config.values import MAX_INT, parse_number, parse_switch
 from quorate.metadata.network.security.file_names import parse_path
 from quorate.metadata.server.config import files
-from quorate.metadata.server.config.jvm_flags import read_jvm_flags
 from quorate.metadata.server.config.settings import (
     InvalidSettings,
     Problem,

@@ -26,10 +26,10 @@ from quorate.ensemble.peer_logins.settings import (
 )
 from quorate.metadata.network.security import jaas
 from quorate.metadata.network.security.client_login import Account
+from quorate.metadata.network.security.kerberos.library import ClientKey
+from quorate.metadata.network.security.kerberos.quorum_port import THREADS
 from quorate.metadata.network.security.salted import is_scram_password, is_scram_user
 from quorate.metadata.server.config.settings import closest_key
-from quorate.metadata.zookeeper.kerberos.library import ClientKey
-from quorate.metadata.zookeeper.kerberos.quorum_port import THREADS
 
 _PREFIX: Final = "quorum.auth."
 _SWITCHES: Final = (ENABLE, LEARNER_REQUIRES, SERVER_REQUIRES)

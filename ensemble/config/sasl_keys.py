@@ -12,9 +12,9 @@ from quorate.ensemble.config.key_reader import KeyReader, read_named_file
 from quorate.ensemble.peer_logins.settings import Sections
 from quorate.ensemble.settings import KerberosSettings
 from quorate.metadata.network.security import jaas
-from quorate.metadata.zookeeper.kerberos import library
-from quorate.metadata.zookeeper.kerberos.names import DEFAULT_RULES, NameMapping, Rules, parse_rules
-from quorate.metadata.zookeeper.kerberos.sasl import KerberosError
+from quorate.metadata.network.security.kerberos import library
+from quorate.metadata.network.security.kerberos.names import DEFAULT_RULES, NameMapping, Rules, parse_rules
+from quorate.metadata.network.security.kerberos.sasl import KerberosError
 
 JAAS_FILE: Final = "java.security.auth.login.config"
 QUORUM_SERVER_SECTION: Final = "quorum.auth.server.saslLoginContext"

@@ -7,7 +7,7 @@ with that lock would stop every session of the member. The later messages of a l
 from typing import Final
 
 from quorate.ensemble.settings import KerberosSettings
-from quorate.metadata.zookeeper.kerberos.sasl import KerberosError, ServerLogin
+from quorate.metadata.network.security.kerberos.sasl import KerberosError, ServerLogin
 
 _MAX_TICKET_BYTES: Final = 64 * 1024
 """Active Directory has the largest tickets, and the same limit."""

@@ -12,6 +12,8 @@ import attrs
 from quorate.metadata.image.security import ScramCredential
 from quorate.metadata.network.security.client_login import Account, LoginAdvice, password_account
 from quorate.metadata.network.security.jaas import LoginEntry
+from quorate.metadata.network.security.kerberos.library import ClientKey, ServerKey
+from quorate.metadata.network.security.kerberos.quorum_port import KerberosServer, kerberos_account
 from quorate.metadata.network.security.sasl_mechanisms import (
     ServerMechanism,
     TokenLogin,
@@ -20,8 +22,6 @@ from quorate.metadata.network.security.sasl_mechanisms import (
 )
 from quorate.metadata.network.security.settings import SaslClientSettings
 from quorate.metadata.records.mechanism_names import GSSAPI, SCRAM_MECHANISMS, SCRAM_SHA_256
-from quorate.metadata.zookeeper.kerberos.library import ClientKey, ServerKey
-from quorate.metadata.zookeeper.kerberos.quorum_port import KerberosServer, kerberos_account
 
 ENABLE: Final = "quorum.auth.enableSasl"
 LEARNER_REQUIRES: Final = "quorum.auth.learnerRequireSasl"

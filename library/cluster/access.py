@@ -41,7 +41,7 @@ class ClientSettings:
 
         account = None
         if self.security.sasl is not None and self.security.sasl.mechanism == GSSAPI:
-            from quorate.metadata.zookeeper.kerberos.quorum_port import client_account
+            from quorate.metadata.network.security.kerberos.quorum_port import client_account
 
             account = client_account(self.security.sasl)
         login = ClientLogin(self.security, logger=renewals, account=account)

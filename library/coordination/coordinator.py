@@ -21,9 +21,9 @@ from quorate.library.coordination.locks import Election, Lock
 from quorate.library.errors import InvalidArgument, explained
 from quorate.library.loop_thread import LoopThread
 from quorate.library.settings import Config, check_seconds, log_warnings, raw_settings
+from quorate.metadata.zookeeper.client.server_addresses import why_invalid_hosts
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.paths import is_reserved, why_invalid
-from quorate.metadata.zookeeper.server_addresses import why_invalid_hosts
 
 _LONGEST_S: Final = 3600
 _DEFAULT_TIMEOUT_MS: Final = 10_000

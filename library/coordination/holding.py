@@ -16,7 +16,7 @@ from quorate.library.errors import InvalidArgument, LockTimeout, Rejected, Unrea
 from quorate.library.pending import Pending
 from quorate.library.settings import log
 from quorate.metadata.network.background import background_tasks
-from quorate.metadata.zookeeper.client import CannotConnect, Cause, connected
+from quorate.metadata.zookeeper.client.session import CannotConnect, Cause, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.lock_queue import Place
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError

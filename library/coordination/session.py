@@ -6,7 +6,7 @@ from typing import Final, TypeVar
 import trio
 
 from quorate.metadata import system
-from quorate.metadata.zookeeper.client import KazooZooKeeper
+from quorate.metadata.zookeeper.client.session import KazooZooKeeper
 from quorate.metadata.zookeeper.lock_queue import Alarms
 from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState, ZooKeeperError
 

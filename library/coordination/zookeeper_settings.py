@@ -12,7 +12,13 @@ import attrs
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config.settings import InvalidSettings, Problem, RawSettings, Reader, closest_key
 from quorate.metadata.server.config.unused_keys import check_unknown
-from quorate.metadata.zookeeper.connect_settings import IGNORED, KEYS, SECRET, SET_ACL, connect_settings
+from quorate.metadata.zookeeper.client.connect_settings import (
+    IGNORED,
+    KEYS,
+    SECRET,
+    SET_ACL,
+    connect_settings,
+)
 from quorate.metadata.zookeeper.interface import ConnectSettings
 
 _PREFIXES = ("zookeeper.", "quorate.zookeeper.")

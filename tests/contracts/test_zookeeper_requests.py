@@ -21,7 +21,7 @@ from kazoo.security import ACL, Id, make_digest_acl, make_digest_acl_credential
 from puresasl.client import SASLClient
 
 from quorate.ensemble.settings import MemberSettings
-from quorate.metadata.zookeeper.client import CannotConnect, connected
+from quorate.metadata.zookeeper.client.session import CannotConnect, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
 from quorate.metadata.zookeeper.znodes import Create, ErrorCode, EventType, SetData, ZooKeeperError

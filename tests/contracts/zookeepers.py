@@ -21,7 +21,7 @@ from kazoo.protocol.serialization import CloseInstance
 
 from quorate.ensemble.main import running_server
 from quorate.ensemble.settings import MemberSettings
-from quorate.metadata.zookeeper.client import KazooZooKeeper, connected
+from quorate.metadata.zookeeper.client.session import KazooZooKeeper, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings, ZooKeeper
 from tests.e2e.java.artifacts import QUICK_START, class_path, zookeeper_class_path
 from tests.ensemble.raw_client import Port, running_members

@@ -15,12 +15,12 @@ import quorate
 from quorate.ensemble.config.sasl_keys import JAAS_FILE
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.logins.kerberos import KerberosLogin
+from quorate.metadata.network.security.kerberos import sasl
+from quorate.metadata.network.security.kerberos.library import ClientKey, ServerKey
+from quorate.metadata.network.security.kerberos.names import NameMapping
 from quorate.metadata.server.config.settings import InvalidSettings
-from quorate.metadata.zookeeper.client import CannotConnect, Cause, KazooZooKeeper, connected
-from quorate.metadata.zookeeper.connect_settings import connect_settings
-from quorate.metadata.zookeeper.kerberos import sasl
-from quorate.metadata.zookeeper.kerberos.library import ClientKey, ServerKey
-from quorate.metadata.zookeeper.kerberos.names import NameMapping
+from quorate.metadata.zookeeper.client.connect_settings import connect_settings
+from quorate.metadata.zookeeper.client.session import CannotConnect, Cause, KazooZooKeeper, connected
 from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState
 from quorate.testing import ensemble
 from tests.admin.command import quorate as command

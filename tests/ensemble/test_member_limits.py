@@ -9,8 +9,8 @@ from quorate.ensemble.records import Entry, read_entry, write_entry
 from quorate.ensemble.snapshot import BLOCK_BYTES, SnapshotEncoder
 from quorate.metadata.steps import finish
 from quorate.metadata.zookeeper.acls import MAX_ACL_BYTES, MAX_ACL_ENTRIES, Acl, Identity
+from quorate.metadata.zookeeper.client.multi_read import MultiRead
 from quorate.metadata.zookeeper.messages import Kind
-from quorate.metadata.zookeeper.multi_read import MultiRead
 from quorate.metadata.zookeeper.paths import MAX_PATH_BYTES, MAX_PATH_NAMES
 from quorate.metadata.zookeeper.transactions import Created, Transaction
 from quorate.metadata.zookeeper.watches import WatchKind, watch_bytes

@@ -11,9 +11,9 @@ from quorate.ensemble.peers import PeerSecurity
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import AuthenticationFailed
 from quorate.metadata.network.security.jaas import KERBEROS, parse_login
+from quorate.metadata.network.security.kerberos.quorum_port import KerberosServer, client_account
 from quorate.metadata.network.security.settings import SaslClientSettings
 from quorate.metadata.server.config.settings import InvalidSettings
-from quorate.metadata.zookeeper.kerberos.quorum_port import KerberosServer, client_account
 from tests.ensemble.cluster import members
 from tests.ensemble.kdc import REALM, running_realm
 from tests.ensemble.operating import run

@@ -10,7 +10,7 @@ from kazoo.protocol import serialization as kazoo
 
 from quorate.ensemble.inspection import four_letter_words
 from quorate.metadata.raft import node
-from quorate.metadata.zookeeper.client import connected
+from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.jute import Reader
 from quorate.metadata.zookeeper.messages import PING_XID, WATCH_XID

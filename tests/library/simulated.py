@@ -8,7 +8,7 @@ import trio.testing
 
 from quorate.library.coordination.holding import Attempt, Holder
 from quorate.library.coordination.session import Session
-from quorate.metadata.zookeeper.client import KazooZooKeeper
+from quorate.metadata.zookeeper.client.session import KazooZooKeeper
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
 from tests.metadata.zookeeper.faulty import FaultyServer, FaultyZooKeeper
 

@@ -16,7 +16,7 @@ from kazoo.protocol.serialization import SASL
 from kazoo.security import make_digest_acl
 
 import quorate
-from quorate.metadata.zookeeper.client import connected
+from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.testing import ensemble
 from tests.rigs.waiting import wait_until

@@ -6,7 +6,7 @@ from kazoo.protocol.serialization import Exists
 from quorate.library.coordination.proofs import PlaceGone, Proofs
 from quorate.library.coordination.session import Session
 from quorate.metadata.zookeeper import lease_probe
-from quorate.metadata.zookeeper.client import connected
+from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.lock_queue import Place
 from tests.ensemble.memory_rig import MemoryRig

@@ -4,9 +4,10 @@ from types import ModuleType
 from typing import Final, Literal
 
 from quorate.broker import metrics as broker
-from quorate.controller import findings_peers, partition_health
 from quorate.controller import metrics as controller
+from quorate.controller import partition_health
 from quorate.controller.audit import file as audit_file
+from quorate.controller.mixed import peer_watch
 from quorate.ensemble import metrics as member
 from quorate.metadata.server.metrics import (
     certificate_metrics,
@@ -50,7 +51,7 @@ _SECTIONS: Final[tuple[tuple[str, str, tuple[Family, ...]], ...]] = (
         declared_in(controller)
         + declared_in(partition_health)
         + declared_in(audit_file)
-        + declared_in(findings_peers),
+        + declared_in(peer_watch),
     ),
     ("broker", "Brokers only", declared_in(broker)),
     ("member", "Members of a ZooKeeper ensemble only", declared_in(member)),

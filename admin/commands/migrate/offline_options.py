@@ -8,9 +8,9 @@ from typing import Annotated
 import typer
 
 from quorate.admin.errors import WrongUsage
+from quorate.admin.kafka_disks.segments import Unreadable, read_small
 from quorate.admin.offline_migration.controller_config import OWN_KEYS, ControllerChoices
 from quorate.admin.offline_migration.formats import ControllersOf
-from quorate.admin.offline_migration.segments import Unreadable, read_small
 from quorate.admin.offline_migration.server_properties import Protocol
 from quorate.admin.text.parsing import one_pair_each
 from quorate.metadata.network.security import store_formats

@@ -23,7 +23,9 @@ from quorate.admin.commands.migrate.offline_options import (
 )
 from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.admin.errors import WrongUsage
-from quorate.admin.offline_migration import log_dirs, server_properties
+from quorate.admin.kafka_disks import log_dirs
+from quorate.admin.kafka_disks.effective import UNSEEN
+from quorate.admin.offline_migration import server_properties
 from quorate.admin.offline_migration.broker_rules import check_settings
 from quorate.admin.offline_migration.brokers_zookeeper import secrets_of
 from quorate.admin.offline_migration.controller_config import (
@@ -32,7 +34,6 @@ from quorate.admin.offline_migration.controller_config import (
     check_stores,
     controller_settings,
 )
-from quorate.admin.offline_migration.effective import UNSEEN
 from quorate.admin.offline_migration.formats import ControllersOf, Target
 from quorate.admin.offline_migration.issue_text import issue_lines, issues_document, raise_blockers
 from quorate.admin.offline_migration.lost_brokers import check_absent, check_lost

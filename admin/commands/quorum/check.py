@@ -15,7 +15,7 @@ from quorate.admin.errors import Unhealthy, WrongUsage, option_value
 from quorate.admin.mixed_quorum.file_check import ControllerFile, Verdict, check_file, load_file
 from quorate.admin.mixed_quorum.kafka_files import KafkaFile, Place, WrittenFile, read_kafka_file, write_from
 from quorate.admin.text.wording import printable
-from quorate.controller.findings_mixed import Severity
+from quorate.controller.mixed.findings import Severity
 from quorate.library.cluster.access import ClientSettings
 from quorate.metadata.network.addresses import parse_server
 

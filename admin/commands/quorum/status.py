@@ -12,8 +12,8 @@ from quorate.admin.cli.command import CommandSession, cluster_command, login_fro
 from quorate.admin.cli.explain import translate
 from quorate.admin.client.quorum_health import SHOWN_WORDS, Kind, QuorumView, Replica
 from quorate.admin.client.quorum_view import quorum_view
+from quorate.admin.client.running_brokers import with_broker_findings
 from quorate.admin.errors import CommandError, TimedOut, Unhealthy
-from quorate.admin.offline_migration.running_brokers import with_broker_findings
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.metadata.errors import RequestRejected

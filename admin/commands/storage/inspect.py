@@ -9,8 +9,8 @@ import typer
 
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Printer
-from quorate.admin.offline_migration.formats import write_inventory
-from quorate.admin.offline_migration.inspection import check_outside, check_replaceable
+from quorate.admin.kafka_disks.inspection import check_outside, check_replaceable
+from quorate.admin.kafka_disks.inventory import write_inventory
 from quorate.admin.recovery.inventories import inspect_kraft_broker, metadata_log_of
 from quorate.admin.text.table import Table
 from quorate.metadata.clock import wall_ms

@@ -32,7 +32,7 @@ from quorate.library.coordination.coordinator import default_name
 from quorate.library.coordination.proofs import PlaceGone, Proofs
 from quorate.library.coordination.session import Session
 from quorate.metadata.network.background import background_tasks
-from quorate.metadata.zookeeper.client import connected
+from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.lock_queue import Place
 from quorate.metadata.zookeeper.paths import why_invalid

@@ -15,11 +15,11 @@ from quorate.admin.cli.serving import StopAtEof, serve
 from quorate.admin.errors import WrongUsage
 from quorate.admin.logs import LogForm, configure_process_logs
 from quorate.admin.text.wording import plural
+from quorate.ensemble.config.jvm_flags import unused_jvm_flags
 from quorate.ensemble.config.member_config import MemberConfig, standalone_config
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.main import Running, run_member
 from quorate.metadata.network.addresses import Address, parse_listeners
-from quorate.metadata.server.config.jvm_flags import unused_jvm_flags
 from quorate.metadata.zookeeper.sessions import TICK_MS
 
 _LISTEN: Final = "127.0.0.1:2181"

@@ -26,7 +26,7 @@ from quorate.admin.text.wording import plural, printable
 from quorate.ensemble.storage.log_trace import traced_directory
 from quorate.metadata.raft.log.files import RealFiles, replace_file
 from quorate.metadata.raft.log.layout import META_PROPERTIES
-from quorate.metadata.zookeeper.client import KazooZooKeeper, connected
+from quorate.metadata.zookeeper.client.session import KazooZooKeeper, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.paths import ROOT, child_of
 from quorate.metadata.zookeeper.tree import ZnodeTree

@@ -12,9 +12,9 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.offline_migration import log_dirs, segments
+from quorate.admin.kafka_disks import log_dirs, segments
+from quorate.admin.kafka_disks.log_dirs import Broker, Progress
 from quorate.admin.offline_migration.formats import BrokerPlan, Manifest
-from quorate.admin.offline_migration.log_dirs import Broker, Progress
 from quorate.metadata.ids import uuid_to_text
 
 LEAVING: Final = ".quorate-leaving"

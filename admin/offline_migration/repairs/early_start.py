@@ -17,17 +17,19 @@ import attrs
 
 from quorate.admin.directories.backup import read_backup
 from quorate.admin.errors import Refused, WrongUsage
-from quorate.admin.offline_migration import host_files, log_dirs, segments
-from quorate.admin.offline_migration.formats import BACKUP_FILE, BrokerPlan, Manifest, content_digest
-from quorate.admin.offline_migration.host_blockers import Blocked, Blocker, raise_if_any
-from quorate.admin.offline_migration.journal import REVERTED, Journal, journal_bytes
-from quorate.admin.offline_migration.log_dirs import META, METADATA_LOG, Broker, LogDir, Progress
+from quorate.admin.kafka_disks import log_dirs, segments
+from quorate.admin.kafka_disks.checked_files import content_digest
+from quorate.admin.kafka_disks.host_blockers import Blocked, Blocker, raise_if_any
+from quorate.admin.kafka_disks.journal import REVERTED, Journal, journal_bytes
+from quorate.admin.kafka_disks.log_dirs import META, METADATA_LOG, Broker, LogDir, Progress
+from quorate.admin.kafka_disks.segments import Unreadable
+from quorate.admin.offline_migration import host_files
+from quorate.admin.offline_migration.formats import BACKUP_FILE, BrokerPlan, Manifest
 from quorate.admin.offline_migration.preparation import raised_start_offsets
 from quorate.admin.offline_migration.repairs import replacement
 from quorate.admin.offline_migration.repairs.damage import Holding, Log, read_holdings
 from quorate.admin.offline_migration.repairs.exchange import Exchange
 from quorate.admin.offline_migration.repairs.replacement import Replacement
-from quorate.admin.offline_migration.segments import Unreadable
 from quorate.admin.text.wording import plural
 
 

@@ -12,10 +12,10 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 from quorate.admin.errors import Refused
+from quorate.admin.kafka_disks.checked_files import content_digest
 from quorate.admin.offline_migration.formats import (
     Manifest,
     RepairReport,
-    content_digest,
     read_repair_report,
     write_repair_report,
 )

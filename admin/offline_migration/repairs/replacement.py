@@ -12,8 +12,9 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.offline_migration import host_files, log_dirs, segments
-from quorate.admin.offline_migration.log_dirs import CLEAN_SHUTDOWN, LogDir
+from quorate.admin.kafka_disks import log_dirs, segments
+from quorate.admin.kafka_disks.log_dirs import CLEAN_SHUTDOWN, LogDir
+from quorate.admin.offline_migration import host_files
 from quorate.admin.offline_migration.repairs.damage import LEAVING, Holding, Log, leaving_name
 from quorate.metadata.ids import uuid_from_text
 

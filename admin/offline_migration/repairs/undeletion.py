@@ -14,11 +14,13 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.offline_migration import host_files, log_dirs, segments
-from quorate.admin.offline_migration.formats import Manifest, content_digest
-from quorate.admin.offline_migration.host_blockers import Blocker, raise_if_any
-from quorate.admin.offline_migration.log_dirs import START_OFFSETS, LogDir, Progress
-from quorate.admin.offline_migration.segments import Batch, Unreadable
+from quorate.admin.kafka_disks import log_dirs, segments
+from quorate.admin.kafka_disks.checked_files import content_digest
+from quorate.admin.kafka_disks.host_blockers import Blocker, raise_if_any
+from quorate.admin.kafka_disks.log_dirs import START_OFFSETS, LogDir, Progress
+from quorate.admin.kafka_disks.segments import Batch, Unreadable
+from quorate.admin.offline_migration import host_files
+from quorate.admin.offline_migration.formats import Manifest
 
 _DELETED: Final = ".deleted"
 _OF_A_SEGMENT: Final = (".index", ".timeindex", ".txnindex", ".log")

@@ -25,10 +25,10 @@ from kazoo.security import ACL
 from quorate.metadata import system
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.handshakes import explain_handshake
+from quorate.metadata.network.security.kerberos.sasl import KerberosError
 from quorate.metadata.zookeeper.client.kerberos_login import client_key, log_in_by_kerberos
+from quorate.metadata.zookeeper.client.server_addresses import ServerAddresses
 from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.kerberos.sasl import KerberosError
-from quorate.metadata.zookeeper.server_addresses import ServerAddresses
 from quorate.metadata.zookeeper.znodes import (
     Check,
     Create,
@@ -91,7 +91,7 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not
             return self._tls.client_in_use()
         # Certificates take long to import, and most programs that take a lock use none.
         from quorate.metadata.network.security.tls import make_context, read_stores
-        from quorate.metadata.zookeeper.tls_settings import tls_settings
+        from quorate.metadata.zookeeper.client.tls_settings import tls_settings
 
         settings = tls_settings(self._settings)
         return None if settings is None else make_context(settings, read_stores(settings), serves=False)

@@ -10,8 +10,8 @@ from typing import Any
 from kazoo.exceptions import EXCEPTIONS, AuthFailedError, ConnectionDropped
 from kazoo.protocol.serialization import SASL
 
-from quorate.metadata.zookeeper.kerberos import sasl
-from quorate.metadata.zookeeper.kerberos.library import ClientKey
+from quorate.metadata.network.security.kerberos import sasl
+from quorate.metadata.network.security.kerberos.library import ClientKey
 
 
 def client_key(options: Mapping[str, str] | None) -> ClientKey | None:

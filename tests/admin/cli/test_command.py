@@ -6,7 +6,7 @@ from quorate.admin.client.session import Session
 from quorate.admin.console.actions import Actions
 from quorate.admin.errors import Refused
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.zookeeper.client import KazooZooKeeper
+from quorate.metadata.zookeeper.client.session import KazooZooKeeper
 
 TIMEOUTS = pytest.mark.parametrize(
     ("option", "configured_ms", "expected_ms"),

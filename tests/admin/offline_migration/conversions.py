@@ -8,8 +8,9 @@ import attrs
 import trio
 
 from quorate.admin.directories.backup import Backup, read_backup
+from quorate.admin.kafka_disks.inventory import Inventory, Replica
 from quorate.admin.offline_migration.convert import converted, publish
-from quorate.admin.offline_migration.formats import BACKUP_FILE, Inventory, Manifest, Replica
+from quorate.admin.offline_migration.formats import BACKUP_FILE, Manifest
 from quorate.admin.offline_migration.way_back import Return, WayBack, go_back, plan_way_back
 from quorate.admin.offline_migration.way_back_rules import Disks
 from quorate.metadata.ids import uuid_from_text

@@ -13,6 +13,7 @@ import attrs
 import pytest
 from crc32c import crc32c
 
+from quorate.admin.kafka_disks.host_blockers import Blocked
 from quorate.admin.offline_migration.disk_revert import revert_broker
 from quorate.admin.offline_migration.formats import (
     BrokerPlan,
@@ -22,7 +23,6 @@ from quorate.admin.offline_migration.formats import (
     Target,
     TopicPlan,
 )
-from quorate.admin.offline_migration.host_blockers import Blocked
 from quorate.admin.offline_migration.inspection import inspect_broker
 from quorate.admin.offline_migration.preparation import passwords_in_backup, prepare_broker
 from quorate.admin.offline_migration.server_properties import Choices

@@ -4,15 +4,9 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
+from quorate.admin.kafka_disks.inventory import DirectoryInventory, Inventory, Replica
 from quorate.admin.offline_migration.conversion import Conversion, Order, convert
-from quorate.admin.offline_migration.formats import (
-    Controller,
-    ControllersOf,
-    DirectoryInventory,
-    Inventory,
-    Replica,
-    Target,
-)
+from quorate.admin.offline_migration.formats import Controller, ControllersOf, Target
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.zookeeper.kafka_znodes.issues import Issue, Severity
 from quorate.metadata.zookeeper.znodes import Znode

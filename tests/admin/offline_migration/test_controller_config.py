@@ -2,9 +2,10 @@
 
 import pytest
 
+from quorate.admin.kafka_disks.effective import without_secrets
+from quorate.admin.kafka_disks.inventory import secret_mark
 from quorate.admin.offline_migration.controller_config import ControllerChoices, controller_file
-from quorate.admin.offline_migration.effective import without_secrets
-from quorate.admin.offline_migration.formats import Controller, ControllersOf, secret_mark
+from quorate.admin.offline_migration.formats import Controller, ControllersOf
 from quorate.admin.offline_migration.inspection import relevant
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.zookeeper.kafka_znodes.issues import Severity

@@ -5,8 +5,10 @@ import json
 import attrs
 import pytest
 
+from quorate.admin.kafka_disks.checked_files import content_digest
+from quorate.admin.kafka_disks.inventory import Replica
 from quorate.admin.offline_migration import survey
-from quorate.admin.offline_migration.formats import Controller, ControllersOf, Replica, Target, content_digest
+from quorate.admin.offline_migration.formats import Controller, ControllersOf, Target
 from quorate.metadata.ids import MIGRATING_DIRECTORY, uuid_to_text
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.records import NO_LEADER, PartitionRecord, TopicRecord

@@ -14,14 +14,9 @@ import trio
 from quorate.admin.directories import kraft_export
 from quorate.admin.directories.backup import read_backup
 from quorate.admin.errors import Refused
-from quorate.admin.offline_migration.formats import (
-    BACKUP_FILE,
-    MANIFEST_FILE,
-    Replica,
-    Target,
-    content_digest,
-    read_manifest,
-)
+from quorate.admin.kafka_disks.checked_files import content_digest
+from quorate.admin.kafka_disks.inventory import Replica
+from quorate.admin.offline_migration.formats import BACKUP_FILE, MANIFEST_FILE, Target, read_manifest
 from quorate.admin.recovery.new_quorum import with_recovery
 from quorate.admin.recovery.restore import beginning_of, restore
 from quorate.metadata.ids import Endpoint, NodeId, uuid_from_text

@@ -6,12 +6,14 @@ import pathlib
 import attrs
 import pytest
 
+from quorate.admin.kafka_disks.checked_files import content_digest
+from quorate.admin.kafka_disks.inventory import read_inventory
+from quorate.admin.kafka_disks.journal import JOURNAL, journal_bytes, read_journal
+from quorate.admin.kafka_disks.log_dirs import read_settings
 from quorate.admin.offline_migration.claims import claim_in
 from quorate.admin.offline_migration.conversion import Order
 from quorate.admin.offline_migration.convert import converted
-from quorate.admin.offline_migration.formats import content_digest, read_inventory, read_manifest
-from quorate.admin.offline_migration.journal import JOURNAL, journal_bytes, read_journal
-from quorate.admin.offline_migration.log_dirs import read_settings
+from quorate.admin.offline_migration.formats import read_manifest
 from quorate.metadata.zookeeper.tree_dump import load_lines
 from tests import unpack
 from tests.admin.offline_migration.hosts import FIRST, Host

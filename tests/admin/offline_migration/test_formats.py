@@ -6,13 +6,8 @@ import attrs
 import pytest
 
 from quorate.admin.errors import Refused
-from quorate.admin.offline_migration.formats import (
-    Replica,
-    read_inventory,
-    read_manifest,
-    write_inventory,
-    write_manifest,
-)
+from quorate.admin.kafka_disks.inventory import Replica, read_inventory, write_inventory
+from quorate.admin.offline_migration.formats import read_manifest, write_manifest
 from tests.admin.offline_migration.stopped import broker, converting
 
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from quorate.admin.offline_migration.effective import ran_with
+from quorate.admin.kafka_disks.effective import ran_with
+from quorate.admin.kafka_disks.log_dirs import read_settings
 from quorate.admin.offline_migration.formats import Target
-from quorate.admin.offline_migration.log_dirs import read_settings
 from quorate.admin.offline_migration.server_properties import Choices, Protocol, forecast, rewrite
 from quorate.metadata.server.config.files import escaped, read_statements
 from quorate.metadata.server.config.unused_keys import REMOVED_KEYS

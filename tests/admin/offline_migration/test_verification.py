@@ -3,9 +3,10 @@
 import attrs
 import pytest
 
+from quorate.admin.kafka_disks.effective import without_secrets
+from quorate.admin.kafka_disks.inventory import Replica
 from quorate.admin.offline_migration.config_checks import Running
-from quorate.admin.offline_migration.effective import without_secrets
-from quorate.admin.offline_migration.formats import Acl, Quota, Replica
+from quorate.admin.offline_migration.formats import Acl, Quota
 from quorate.admin.offline_migration.observation import Controllers, Placement, Settings
 from quorate.admin.offline_migration.verification import (
     findings,

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from quorate.admin.clusters.proxy import Rule
-from quorate.metadata.zookeeper.client import connected
+from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.znodes import SessionState
 from tests.e2e.contest.stage import staged

@@ -12,7 +12,7 @@ from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.ensemble import Ensemble
 from quorate.admin.clusters.zookeeper_cluster import CHROOT, lay_out, running_on_zookeeper
 from quorate.admin.ports import HeldPorts
-from quorate.metadata.zookeeper.client import connected
+from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_controller

@@ -14,7 +14,7 @@ from quorate.ensemble.storage.log_trace import TRACE, leave_trace, traced_direct
 from quorate.ensemble.storage.source import SourceRefused
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.zookeeper.client import connected
+from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from tests.ensemble.storage.conversion_rig import CONFIG, source
 

@@ -16,7 +16,7 @@ from quorate.metadata.network.cluster_client import NoResponse, open_client
 from quorate.metadata.network.connection import ConnectFailed, connect
 from quorate.metadata.network.lookups import MAX_RUNNING, addresses_of, addresses_of_all, name_of
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataResponse
-from quorate.metadata.zookeeper.client import CannotConnect, connected
+from quorate.metadata.zookeeper.client.session import CannotConnect, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from tests.metadata.network.names import NAME, Stub, names
 

@@ -18,7 +18,7 @@ from quorate.metadata.records import ConfigRecord
 from quorate.metadata.server.config.settings import RawSettings
 from quorate.metadata.server.metrics.certificate_metrics import certificate_samples
 from quorate.metadata.server.node_certificates import NodeCertificates
-from quorate.metadata.zookeeper.client import connected
+from quorate.metadata.zookeeper.client.session import connected
 from quorate.zookeeper_mode.broker import load_certificates
 from quorate.zookeeper_mode.node import run_zookeeper_node, zookeeper_node
 from tests.broker.running_nodes import formatted

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.metadata.zookeeper.client import connected
+from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.tree_loading import read_dump
 from quorate.metadata.zookeeper.znodes import Create

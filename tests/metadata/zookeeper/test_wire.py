@@ -8,6 +8,7 @@ from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.steps import finish
 from quorate.metadata.zookeeper.acls import OPEN, Acl
+from quorate.metadata.zookeeper.client.multi_read import MultiRead as Theirs
 from quorate.metadata.zookeeper.messages import (
     Connect,
     InvalidRequest,
@@ -19,7 +20,6 @@ from quorate.metadata.zookeeper.messages import (
     read_request,
     write_synced,
 )
-from quorate.metadata.zookeeper.multi_read import MultiRead as Theirs
 from quorate.metadata.zookeeper.pending_write import InvalidCreate, SetAcl
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER, Check, Create, Delete, ErrorCode, SetData
 

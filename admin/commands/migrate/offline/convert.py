@@ -28,7 +28,9 @@ from quorate.admin.commands.migrate.offline_options import (
 )
 from quorate.admin.directories.zookeeper_trees import encoder_secrets, read_with_progress
 from quorate.admin.errors import WrongUsage, option_value
-from quorate.admin.offline_migration import controller_config, log_dirs
+from quorate.admin.kafka_disks import log_dirs
+from quorate.admin.kafka_disks.inventory import Inventory, read_inventory
+from quorate.admin.offline_migration import controller_config
 from quorate.admin.offline_migration.brokers_zookeeper import secrets_of
 from quorate.admin.offline_migration.conversion import Order
 from quorate.admin.offline_migration.convert import (
@@ -45,10 +47,8 @@ from quorate.admin.offline_migration.formats import (
     MANIFEST_FILE,
     Controller,
     ControllersOf,
-    Inventory,
     Manifest,
     Target,
-    read_inventory,
 )
 from quorate.admin.offline_migration.issue_text import issue_lines, issues_document, raise_blockers
 from quorate.admin.offline_migration.survey import derived_id
@@ -57,7 +57,7 @@ from quorate.admin.text.wording import plural
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.network.addresses import parse_server
 from quorate.metadata.server.config.settings import InvalidSettings
-from quorate.metadata.zookeeper.client import connected
+from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 
 _COMPLETE_FILES: Final = (

@@ -10,8 +10,9 @@ import typer
 
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Printer
-from quorate.admin.offline_migration.formats import Inventory, write_inventory
-from quorate.admin.offline_migration.inspection import check_outside, check_replaceable, inspect_broker
+from quorate.admin.kafka_disks.inspection import check_outside, check_replaceable
+from quorate.admin.kafka_disks.inventory import Inventory, write_inventory
+from quorate.admin.offline_migration.inspection import inspect_broker
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.metadata.clock import wall_ms

@@ -18,7 +18,8 @@ from quorate.admin.directories.backup import Backup
 from quorate.admin.directories.live_image import committed_image
 from quorate.admin.directories.salvage import salvage
 from quorate.admin.errors import Fault, Refused
-from quorate.admin.offline_migration import controller_config, log_dirs
+from quorate.admin.kafka_disks import log_dirs
+from quorate.admin.offline_migration import controller_config
 from quorate.admin.offline_migration.formats import Controller, Manifest
 from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions
 from quorate.metadata.image.image import MetadataImage

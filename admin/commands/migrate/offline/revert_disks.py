@@ -8,8 +8,8 @@ from typing import Annotated, Final, TypeVar
 import typer
 
 from quorate.admin.cli.output import Printer
+from quorate.admin.kafka_disks.coordinator_logs import Release
 from quorate.admin.offline_migration.brokers_zookeeper import BrokersZooKeeper
-from quorate.admin.offline_migration.coordinator_logs import Release
 from quorate.admin.offline_migration.disk_revert import Reversal, revert_broker
 from quorate.admin.text.wording import plural
 from quorate.metadata.zookeeper.interface import ZooKeeper

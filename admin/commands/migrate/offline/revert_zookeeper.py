@@ -20,11 +20,12 @@ from quorate.admin.commands.migrate.offline.newer_quorum import (
 from quorate.admin.directories.backup import read_backup
 from quorate.admin.directories.zookeeper_trees import encoder_secrets, read_with_progress
 from quorate.admin.errors import Refused
-from quorate.admin.offline_migration import log_dirs
+from quorate.admin.kafka_disks import log_dirs
+from quorate.admin.kafka_disks.coordinator_logs import Release
+from quorate.admin.kafka_disks.inventory import read_inventory
 from quorate.admin.offline_migration.brokers_zookeeper import secrets_of
 from quorate.admin.offline_migration.claims import Claim, claim_in
-from quorate.admin.offline_migration.coordinator_logs import Release
-from quorate.admin.offline_migration.formats import Manifest, read_inventory, read_manifest
+from quorate.admin.offline_migration.formats import Manifest, read_manifest
 from quorate.admin.offline_migration.inspection import inspect_broker, local_brokers
 from quorate.admin.offline_migration.issue_text import issue_lines, issues_document, raise_blockers
 from quorate.admin.offline_migration.way_back import Return, WayBack, go_back, plan_way_back, read_claim
@@ -32,7 +33,7 @@ from quorate.admin.offline_migration.way_back_rules import Disks
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.metadata.clock import wall_ms
-from quorate.metadata.zookeeper.client import connected
+from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 
 _SAVE: Final = "stop the brokers, run `quorate snapshot save`, and add --backup FILE"

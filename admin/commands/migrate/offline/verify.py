@@ -13,8 +13,9 @@ import typer
 from quorate.admin.cli.command import CommandSession, cluster_command, login_from
 from quorate.admin.commands.migrate.offline_options import ManifestOption
 from quorate.admin.errors import Refused, Unhealthy
-from quorate.admin.offline_migration.effective import HOLD, UNSEEN
-from quorate.admin.offline_migration.formats import Manifest, read_inventory, read_manifest
+from quorate.admin.kafka_disks.effective import HOLD, UNSEEN
+from quorate.admin.kafka_disks.inventory import read_inventory
+from quorate.admin.offline_migration.formats import Manifest, read_manifest
 from quorate.admin.offline_migration.inspection import local_brokers
 from quorate.admin.offline_migration.observation import (
     Placement,

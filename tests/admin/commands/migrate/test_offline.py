@@ -14,22 +14,21 @@ from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.directories.backup import backup_bytes, read_backup
 from quorate.admin.entry import main
+from quorate.admin.kafka_disks.checked_files import content_digest
+from quorate.admin.kafka_disks.inventory import read_inventory, write_inventory
 from quorate.admin.offline_migration.claims import Claim
 from quorate.admin.offline_migration.formats import (
     Acl,
     BrokerPlan,
     Controller,
     Quota,
-    content_digest,
-    read_inventory,
     read_manifest,
-    write_inventory,
     write_manifest,
 )
 from quorate.ensemble import child
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
-from quorate.metadata.zookeeper.client import connected
+from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
 from quorate.metadata.zookeeper.tree_dump import Dump, dump_lines

@@ -19,8 +19,8 @@ from quorate.metadata.network.security.settings import SecurityValues, client_se
 from quorate.metadata.network.security.tls import TlsConfigError, make_context, read_stores
 from quorate.metadata.network.security.tls_stream import client_name
 from quorate.metadata.server.config.settings import InvalidSettings
-from quorate.metadata.zookeeper.connect_settings import connect_settings
-from quorate.metadata.zookeeper.tls_settings import tls_settings
+from quorate.metadata.zookeeper.client.connect_settings import connect_settings
+from quorate.metadata.zookeeper.client.tls_settings import tls_settings
 from tests.e2e.java.artifacts import QUICK_START, VERSIONS, class_path
 from tests.rigs.sizes import size
 

@@ -15,8 +15,8 @@ from quorate.metadata.network.security.settings import TlsUse
 from quorate.metadata.network.security.tls import TlsConfigError, make_context, read_stores
 from quorate.metadata.network.security.tls_contexts import TlsContexts
 from quorate.metadata.server.config.settings import InvalidSettings
+from quorate.metadata.zookeeper.client.tls_settings import tls_settings
 from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.tls_settings import tls_settings
 from tests.rigs.pkcs12_stores import CIPHERS, certificate_bag, key_bag, truststore
 from tests.rigs.pkcs12_stores import store as pkcs12
 from tests.rigs.pki import NOW, authority, handshake, issue, p12, presented_by

@@ -7,7 +7,7 @@ import pytest
 
 from quorate.ensemble.main import running_server
 from quorate.metadata.zookeeper.acls import OPEN, Acl
-from quorate.metadata.zookeeper.client import connected
+from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings, ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
 from quorate.metadata.zookeeper.tree_loading import load_tree

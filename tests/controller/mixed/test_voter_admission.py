@@ -9,7 +9,7 @@ import pytest
 from quorate.controller.engine.activation import activate
 from quorate.controller.handlers.feature_levels import UPGRADE
 from quorate.controller.migration.operations import give_order
-from quorate.controller.voter_admission import VoterAdmission, lasting_obstacle
+from quorate.controller.mixed.voter_admission import VoterAdmission, lasting_obstacle
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.image.image import MetadataImage

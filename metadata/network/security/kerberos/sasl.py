@@ -14,7 +14,7 @@ a `SecurityContext`, which the shell provides.
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from quorate.metadata.zookeeper.kerberos.names import NameMapping
+from quorate.metadata.network.security.kerberos.names import NameMapping
 
 MECHANISM: Final = "GSSAPI"
 _NO_LAYER: Final = 1

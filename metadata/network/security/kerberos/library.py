@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.metadata.zookeeper.kerberos.sasl import KerberosError, SecurityContext
+from quorate.metadata.network.security.kerberos.sasl import KerberosError, SecurityContext
 
 _HOST_PATTERN: Final = "_HOST"
 _SERVICE: Final = "zookeeper"

@@ -13,17 +13,17 @@ from typing import Final, NamedTuple
 import structlog
 import trio
 
-from quorate.controller.compared_settings import (
+from quorate.controller.config import ControllerConfig
+from quorate.controller.findings import Finding
+from quorate.controller.mixed.compared_settings import (
     OBSERVED_REPORT,
     ComparedSettings,
     NodeReport,
     described_texts,
     settings_request,
 )
-from quorate.controller.config import ControllerConfig
-from quorate.controller.denied_voters import DeniedVoters
-from quorate.controller.findings import Finding
-from quorate.controller.findings_mixed import (
+from quorate.controller.mixed.denied_voters import DeniedVoters
+from quorate.controller.mixed.findings import (
     MixedFinding,
     Severity,
     image_findings,
@@ -32,7 +32,7 @@ from quorate.controller.findings_mixed import (
     unreadable_log,
     worst_first,
 )
-from quorate.controller.findings_settings import settings_findings
+from quorate.controller.mixed.settings_check import settings_findings
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import Endpoint, NodeId

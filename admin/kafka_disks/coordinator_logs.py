@@ -9,8 +9,8 @@ import zlib
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from quorate.admin.offline_migration import segments
-from quorate.admin.offline_migration.segments import Batch, Unreadable
+from quorate.admin.kafka_disks import segments
+from quorate.admin.kafka_disks.segments import Batch, Unreadable
 from quorate.metadata.varints import LONG_BYTES, read_varint, signed
 
 Release = tuple[int, int, int]

@@ -16,10 +16,11 @@ import trustme
 from kazoo.security import make_digest_acl
 
 from quorate.ensemble.main import running_server
-from quorate.metadata.zookeeper import messages, multi_read
+from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.acls import Acl
-from quorate.metadata.zookeeper.client import CannotConnect, connected
+from quorate.metadata.zookeeper.client import multi_read
 from quorate.metadata.zookeeper.client.kazoo_changes import Handler
+from quorate.metadata.zookeeper.client.session import CannotConnect, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.lock_queue import Place
 from quorate.metadata.zookeeper.tree_loading import Ephemerals, load_tree, read_dump, read_tree

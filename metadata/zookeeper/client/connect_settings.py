@@ -8,9 +8,9 @@ mechanism GSSAPI is Kerberos, and has `keytab`, `principal` and `server.principa
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from quorate.metadata.network.security.kerberos.sasl import MECHANISM as KERBEROS
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
-from quorate.metadata.zookeeper.kerberos.sasl import MECHANISM as KERBEROS
 
 _OF_PASSWORDS: Final = ("username", "password")
 _OF_KERBEROS: Final = ("keytab", "principal", "server.principal")

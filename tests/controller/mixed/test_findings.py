@@ -4,9 +4,9 @@ import attrs
 import pytest
 from immutables import Map
 
-from quorate.controller.compared_settings import ComparedSettings, NodeReport
-from quorate.controller.findings_mixed import image_findings, static_voters
-from quorate.controller.findings_settings import settings_findings
+from quorate.controller.mixed.compared_settings import ComparedSettings, NodeReport
+from quorate.controller.mixed.findings import image_findings, static_voters
+from quorate.controller.mixed.settings_check import settings_findings
 from quorate.metadata.ids import ZERO_UUID, NodeId
 from quorate.metadata.image.cluster import BrokerRegistration, ClusterImage
 from quorate.metadata.image.image import MetadataImage

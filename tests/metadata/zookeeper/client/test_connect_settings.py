@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.metadata.zookeeper.connect_settings import KEYS, SECRET, connect_settings
+from quorate.metadata.zookeeper.client.connect_settings import KEYS, SECRET, connect_settings
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
 

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from quorate.controller.engine.sessions import BrokerSessions
-from quorate.controller.unreachable_leader import hand_over_if_unreachable
+from quorate.controller.mixed.unreachable_leader import hand_over_if_unreachable
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.server.voter_kinds import Fetchers

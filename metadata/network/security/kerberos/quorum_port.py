@@ -12,12 +12,12 @@ import trio
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import AuthenticationFailed
 from quorate.metadata.network.security.client_login import Account, LoginAdvice
+from quorate.metadata.network.security.kerberos import sasl
+from quorate.metadata.network.security.kerberos.library import ClientKey
+from quorate.metadata.network.security.kerberos.names import NameMapping
 from quorate.metadata.network.security.sasl_mechanisms import Identity, SaslAuthenticationError
 from quorate.metadata.network.security.settings import SaslClientSettings
 from quorate.metadata.network.workers import run_blocking
-from quorate.metadata.zookeeper.kerberos import sasl
-from quorate.metadata.zookeeper.kerberos.library import ClientKey
-from quorate.metadata.zookeeper.kerberos.names import NameMapping
 
 THREADS: Final = 20
 """How many logins may wait for the KDC at once, by default."""

@@ -1,6 +1,6 @@
 """The guards that outlast a migration: `quorum status` and `reassign execute` ask the brokers what they run with.
 
-A KRaft broker rejects all dynamic configs together if one is too far from its file (see `effective`), and says so only
+A KRaft broker rejects all dynamic configs together if one is too far from its file (`kafka_disks`), and says so only
 in its own log. It then applies the retention of its file, and as a leader makes its followers delete too. `prepare`
 prevents that for the brokers of the move, but not for one that is added later, or whose file is written anew.
 """
@@ -13,7 +13,7 @@ import attrs
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.quorum_view import call_nodes
 from quorate.admin.client.session import Session
-from quorate.admin.offline_migration.effective import HOLD, HOLD_MS
+from quorate.admin.kafka_disks.effective import HOLD, HOLD_MS
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.configs.keys import key_for
 from quorate.metadata.errors import ErrorCode, RequestRejected

@@ -20,10 +20,10 @@ from typing import Final, NoReturn
 
 import attrs
 
-from quorate.admin.offline_migration import segments
-from quorate.admin.offline_migration.host_blockers import Blocked, Blocker
-from quorate.admin.offline_migration.journal import REVERTED, Journal, read_journal
-from quorate.admin.offline_migration.segments import EPOCHS_FILE, Unreadable, read_small
+from quorate.admin.kafka_disks import segments
+from quorate.admin.kafka_disks.host_blockers import Blocked, Blocker
+from quorate.admin.kafka_disks.journal import REVERTED, Journal, read_journal
+from quorate.admin.kafka_disks.segments import EPOCHS_FILE, Unreadable, read_small
 from quorate.metadata import system
 from quorate.metadata.configs.java_values import BLANKS
 from quorate.metadata.ids import METADATA_TOPIC, is_uuid_text

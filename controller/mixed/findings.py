@@ -1,6 +1,6 @@
 """What keeps a controller of Quorate and one of Apache Kafka from sharing a quorum, as far as the log says (pure).
 
-`findings_settings` compares their settings. The commands that check a controller and the running node use both.
+`settings_check` compares their settings. The commands that check a controller and the running node use both.
 """
 
 import enum

@@ -4,7 +4,7 @@ import struct
 
 import pytest
 
-from quorate.admin.offline_migration.formats import Replica
+from quorate.admin.kafka_disks.inventory import Replica
 from tests.admin.offline_migration.hosts import FIRST, HEX, Host, batch, id_of, message, producers, tree
 
 THREE = ((None, b"a"), (None, b"b"), (None, b"c"))

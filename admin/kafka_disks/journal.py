@@ -11,9 +11,9 @@ from typing import Annotated, Final
 
 import attrs
 
-from quorate.admin.offline_migration.formats import FileName, Id, Int64
-from quorate.admin.offline_migration.segments import Unreadable, read_small
-from quorate.admin.offline_migration.typed_json import ADDED, Rule, decoder, plain
+from quorate.admin.kafka_disks.inventory import FileName, Id, Int64
+from quorate.admin.kafka_disks.segments import Unreadable, read_small
+from quorate.admin.kafka_disks.typed_json import ADDED, Rule, decoder, plain
 
 JOURNAL: Final = "quorate-offline.journal"
 REVERTED: Final = "quorate-offline.reverted"

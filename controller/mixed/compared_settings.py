@@ -10,7 +10,7 @@ from typing import Final
 
 import attrs
 
-from quorate.controller.findings_mixed import MixedFinding
+from quorate.controller.mixed.findings import MixedFinding
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.configs.effective import NodeConfigs, topic_defaults
 from quorate.metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigKey, InvalidConfigValue

@@ -7,7 +7,7 @@ differences are warnings, as they would be between two of Kafka's controllers.
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from quorate.controller.compared_settings import (
+from quorate.controller.mixed.compared_settings import (
     ALLOW_EVERYONE,
     AUTHORIZER,
     DECISIVE,
@@ -22,7 +22,7 @@ from quorate.controller.compared_settings import (
     ComparedSettings,
     ListenerView,
 )
-from quorate.controller.findings_mixed import MixedFinding, Severity
+from quorate.controller.mixed.findings import MixedFinding, Severity
 from quorate.controller.wording import listed, one_line
 from quorate.metadata.configs.keys import TOPIC_KEYS
 from quorate.metadata.records import mechanism_names

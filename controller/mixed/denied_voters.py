@@ -7,7 +7,7 @@ when the next leader dies. Kafka's nodes cannot report it, because they get UNKN
 from collections.abc import Iterator
 
 from quorate.controller.config import ControllerConfig
-from quorate.controller.findings_mixed import MixedFinding, denied_voters
+from quorate.controller.mixed.findings import MixedFinding, denied_voters
 from quorate.controller.state_machine import ControllerMachine
 from quorate.controller.wording import one_line
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource

@@ -1,0 +1,14 @@
+"""What a controller does beside Apache Kafka's controllers, as their standby or in a mixed quorum.
+
+findings.py             what the log rules out; read it first
+compared_settings.py    the settings by which a controller of either kind decides
+settings_check.py       which of them must be equal
+denied_voters.py        notices that Kafka's voters lack a permission here
+peer_watch.py           applies these rules while the controller runs, and reports the result
+voter_admission.py      whether one of Kafka's controllers may become a voter now
+standby.py              keeps a standby from being counted as a voter
+unreachable_leader.py   hands the leadership over if no broker can reach this controller
+
+`admin/mixed_quorum/` applies the same rules before a controller joins. Kafka's form of the log is served by
+`metadata/server/kafka_brokers/`, and followed by `metadata/server/kafka_controllers/`.
+"""

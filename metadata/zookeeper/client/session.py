@@ -1,0 +1,578 @@
+"""A ZooKeeper client for trio, based on kazoo (shell).
+
+kazoo has its own threads. Its responses, watch events and state changes pass through one queue into the event loop, so
+they arrive in the order in which the server sent them. Nothing is retried: while disconnected, every call fails at
+once, and the caller decides. kazoo reconnects, and opens a new session after an expired one.
+"""
+
+import contextlib
+import enum
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+import attrs
+import trio
+from kazoo.exceptions import (
+    WriterNotClosedException,
+)
+from kazoo.protocol.connection import PURESASL_AVAILABLE
+from kazoo.protocol.serialization import (
+    Exists,
+    GetChildren,
+    GetData,
+)
+from kazoo.protocol.states import EventType as KazooEventType
+from kazoo.protocol.states import KazooState, KeeperState
+from kazoo.retry import KazooRetry
+from kazoo.security import ACL, Id
+
+from quorate.metadata.network.security.kerberos.library import ClientKey
+from quorate.metadata.network.security.kerberos.sasl import KerberosError
+from quorate.metadata.network.workers import run_blocking
+from quorate.metadata.zookeeper import lease_probe
+from quorate.metadata.zookeeper.acls import OPEN, Acl
+from quorate.metadata.zookeeper.client.kazoo_changes import Client, Handler, Transaction
+from quorate.metadata.zookeeper.client.kazoo_errors import known_code, raise_first_error, reading, translated
+from quorate.metadata.zookeeper.client.multi_read import (
+    MultiRead,
+    batches,
+    paths_to_measure,
+    split_by_response_size,
+)
+from quorate.metadata.zookeeper.interface import ConnectSettings, Watcher
+from quorate.metadata.zookeeper.paths import CONFIG, parent_of
+from quorate.metadata.zookeeper.tree_loading import ensure_path
+from quorate.metadata.zookeeper.znodes import (
+    ANY_VERSION,
+    Create,
+    ErrorCode,
+    EventType,
+    Op,
+    Result,
+    SessionState,
+    SetData,
+    Stat,
+    WatchEvent,
+    Znode,
+    ZooKeeperError,
+)
+
+if TYPE_CHECKING:
+    from quorate.metadata.network.security.tls_contexts import TlsContexts
+
+_STATES: Final = {
+    KazooState.CONNECTED: SessionState.CONNECTED,
+    KazooState.SUSPENDED: SessionState.SUSPENDED,
+    KazooState.LOST: SessionState.LOST,
+}
+_EVENTS: Final = {
+    KazooEventType.CREATED: EventType.CREATED,
+    KazooEventType.DELETED: EventType.DELETED,
+    KazooEventType.CHANGED: EventType.DATA_CHANGED,
+    KazooEventType.CHILD: EventType.CHILDREN_CHANGED,
+}
+
+
+class Cause(enum.Enum):
+    """Why no session was established."""
+
+    SILENCE = enum.auto()
+    LOGIN = enum.auto()
+    SETTINGS = enum.auto()
+
+
+class CannotConnect(Exception):
+    """No session was established: what, why, what to do."""
+
+    def __init__(self, what: str, *, why: str, remedy: str, cause: Cause) -> None:
+        super().__init__(f"{what}\n  why: {why}\n  what to do: {remedy}")
+        self.what: Final = what
+        self.why: Final = why
+        self.remedy: Final = remedy
+        self.cause: Final = cause
+
+
+@contextlib.asynccontextmanager
+async def connected(
+    settings: ConnectSettings, tls: "TlsContexts | None" = None
+) -> AsyncIterator["KazooZooKeeper"]:
+    """A session for the duration of the block.
+
+    `tls`: a node's checked certificates. Without them the files are read, unchecked, for each connection.
+
+    Raises:
+        CannotConnect: timeout, or authentication failed.
+    """
+    session = KazooZooKeeper(settings, tls)
+    try:
+        await session.start()
+        yield session
+    finally:
+        with trio.CancelScope(shield=True):
+            await session.close()
+
+
+@attrs.frozen
+class _Watch:
+    """Those of one watcher object are equal, so kazoo keeps one for a path, however often it is set."""
+
+    watcher: Watcher = attrs.field(eq=id)  # it need not be hashable
+    run_in_loop: Callable[[Callable[[], None]], None]
+
+    def __call__(self, event: Any) -> None:
+        kind = _EVENTS.get(event.type)
+        if kind is not None:  # NONE: the connection is lost, and with it the watch
+            self.run_in_loop(partial(self.watcher, WatchEvent(kind, event.path)))
+
+
+class KazooZooKeeper:
+    """An `interface.ZooKeeper`; created by `connected`."""
+
+    def __init__(self, settings: ConnectSettings, tls: "TlsContexts | None" = None) -> None:
+        self._settings = settings
+        self._tls = tls
+        self._token = trio.lowlevel.current_trio_token()
+        self._listeners: list[Callable[[SessionState], None]] = []
+        self._state = SessionState.LOST
+        self._state_changed = trio.Event()
+        self._auth_failed = False
+        """Whether authentication failed. kazoo does not retry then."""
+        self._multi_reads = False
+        """Whether the ensemble supports them, and has rejected none."""
+        self._patience: dict[trio.CancelScope, float] = {}
+        """It has the blocks of `leaving_silent_server`."""
+        self._handler = Handler(settings, tls)
+        self._client = Client(
+            hosts=settings.hosts,
+            timeout=settings.session_timeout_ms / 1000,
+            handler=self._handler,
+            auth_data=None if settings.digest is None else [("digest", settings.digest)],
+            sasl_options=None if settings.sasl is None else dict(settings.sasl),
+            connection_retry=KazooRetry(
+                max_tries=-1, delay=0.05, max_delay=1.0, sleep_func=self._handler.sleep_func
+            ),
+            use_ssl=settings.tls,
+        )
+        self._client.add_listener(self._on_kazoo_state)
+
+    async def start(self) -> None:
+        """Raises CannotConnect; call `close` even then."""
+        timeout_s = self._settings.connect_timeout_ms / 1000
+        if self._client.kerberos_key is not None:
+            await self._check_kerberos(self._client.kerberos_key)
+        elif self._settings.sasl is not None and not PURESASL_AVAILABLE:
+            await trio.lowlevel.checkpoint()
+            raise CannotConnect(
+                f"No ZooKeeper session at {self._settings.hosts}.",
+                why="SASL is configured, and the package pure-sasl is not installed",
+                remedy="install it: pip install pure-sasl",
+                cause=Cause.SETTINGS,
+            )
+        if self._settings.tls:
+            await self._check_stores()
+        self._client.start_async()
+        with trio.move_on_after(timeout_s):
+            await self._authenticated()
+            await self._detect_multi_reads()
+            return
+        problems = [
+            f"no response within {self._settings.connect_timeout_ms} ms",
+            *self._client.servers.problems,
+        ]
+        if self._handler.tls_problem is not None:
+            problems.append(self._handler.tls_problem)
+        if self._client.kerberos_key is not None and self._client.is_logging_in:
+            problems.append("a server has answered, but the login by Kerberos waits, usually for the KDC")
+        raise CannotConnect(
+            f"No ZooKeeper session at {self._settings.hosts}.",
+            why="; ".join(problems),
+            remedy="check the addresses, that the servers run, and whether they require TLS or authentication",
+            cause=Cause.SILENCE,
+        )
+
+    async def _check_kerberos(self, key: ClientKey) -> None:
+        try:
+            await trio.to_thread.run_sync(key.check, abandon_on_cancel=True)
+        except KerberosError as error:
+            raise CannotConnect(
+                f"No ZooKeeper session at {self._settings.hosts}.",
+                why=str(error),
+                remedy="correct that, or log in with another mechanism than GSSAPI",
+                cause=Cause.SETTINGS,
+            ) from None
+
+    def _failed_login(self) -> CannotConnect:
+        remedy = "check user, password and mechanism"
+        if self._client.kerberos_key is not None:
+            remedy = "check the keytab or run kinit, and check the server's principal and its log"
+        return CannotConnect(
+            f"No ZooKeeper session at {self._settings.hosts}.",
+            why=self._client.kerberos_problem or "authentication failed",
+            remedy=remedy,
+            cause=Cause.LOGIN,
+        )
+
+    async def _check_stores(self) -> None:
+        from quorate.metadata.network.security.tls import TlsConfigError
+
+        try:
+            await trio.to_thread.run_sync(self._handler.tls_context, abandon_on_cancel=True)
+        except TlsConfigError as error:
+            raise CannotConnect(
+                f"No ZooKeeper session at {self._settings.hosts}. {error.what}.",
+                why=error.why,
+                remedy=error.remedy,
+                cause=Cause.SETTINGS,
+            ) from None
+
+    async def _authenticated(self, *, confirm: bool = False) -> None:
+        """Waits for an authenticated session. kazoo reports CONNECTED before authentication, so a read confirms it.
+
+        `confirm`: also without SASL, because the server may be closing the connection.
+        """
+        while True:
+            changed = self._state_changed = trio.Event()
+            if self._auth_failed:
+                raise self._failed_login()
+            if self._state is SessionState.CONNECTED:
+                if self._settings.sasl is None and not confirm:
+                    return
+                with contextlib.suppress(ZooKeeperError):
+                    await self.exists("/")
+                    return
+            await changed.wait()
+
+    async def _detect_multi_reads(self) -> None:
+        """Tries one before anyone relies on the connection: ZooKeeper 3.5 closes it after an unknown request.
+
+        ZooKeeper 3.4, which has no /zookeeper/config, is not asked: its early releases never respond.
+        """
+        try:
+            if await self._call(CONFIG, self._client.call_async, Exists(CONFIG, None)) is not None:
+                await self._call(CONFIG, self._client.call_async, MultiRead(GetData.type, [CONFIG]))
+                self._multi_reads = True
+        except ZooKeeperError:
+            await self._authenticated(confirm=True)
+
+    async def ensure_chroot(self) -> None:
+        """Creates the chroot if it is missing, as Kafka's brokers do."""
+        servers, _, chroot = self._settings.hosts.partition("/")
+        if chroot and await self.exists("/") is None:
+            async with connected(attrs.evolve(self._settings, hosts=servers), self._tls) as whole:
+                await ensure_path(whole, f"/{chroot}")
+
+    @contextlib.contextmanager
+    def leaving_silent_server(self, patience_s: float) -> Iterator[None]:
+        """Moves the session to another server if no request gets a response for that long while the block runs.
+
+        kazoo would wait for 2/3 of the timeout, or for ever while it sends requests. From now on, an attempt to connect
+        gets no more time either.
+
+        Raises:
+            ZooKeeperError: OPERATION_TIMEOUT.
+        """
+        self._handler.longest_attempt_s = patience_s
+        with trio.move_on_after(patience_s) as waiting:
+            self._patience[waiting] = patience_s
+            try:
+                yield
+            finally:
+                del self._patience[waiting]
+        if waiting.cancelled_caught:
+            self.reconnect()
+            raise ZooKeeperError(ErrorCode.OPERATION_TIMEOUT, "")
+
+    def reconnect(self) -> None:
+        """Drops the connection, if there is one. The session goes on at another server."""
+        if self._state is SessionState.CONNECTED:
+            self._client.drop_connection()
+
+    def forget_zxid(self) -> None:
+        """Lets the next connection be to a server that has not seen all that this client has."""
+        self._client.last_zxid = 0
+
+    @property
+    def silence_ended_s(self) -> float:
+        """When this connection last began to send again after it had missed a ping, on `system.elapsed_s`."""
+        return self._client.silence_ended_s
+
+    async def confirm_session(self) -> int | None:
+        """The id of the session, once the leader has extended it. None: this server cannot confirm that."""
+        stat = await self._call(lease_probe.PATH, self._client.call_async, Exists(lease_probe.PATH, None))
+        return lease_probe.confirmed_session(None if stat is None else Stat(*stat))
+
+    async def close(self) -> None:
+        await run_blocking(self._stop)
+
+    def _stop(self) -> None:
+        with contextlib.suppress(WriterNotClosedException):  # a server hangs; the thread ends at its timeout
+            self._client.stop()
+            self._client.close()
+
+    # -- the interface
+
+    @property
+    def session_id(self) -> int:
+        return self.session[0]
+
+    @property
+    def session(self) -> tuple[int, bytes]:
+        """Id and password, with which another client can resume or close the session."""
+        session = self._client.client_id
+        return (0, b"") if session is None or session[0] is None else (int(session[0]), bytes(session[1]))
+
+    @property
+    def granted_timeout_ms(self) -> int:
+        """The server may grant less than was requested. It is known after the first response."""
+        return self._client.granted_timeout_ms
+
+    @property
+    def has_failed_login(self) -> bool:
+        """Whether a server has refused the login. The client then connects no more."""
+        return self._auth_failed
+
+    @property
+    def state(self) -> SessionState:
+        return self._state
+
+    def on_state(self, listener: Callable[[SessionState], None]) -> None:
+        self._listeners.append(listener)
+
+    async def get(self, path: str, watch: Watcher | None = None) -> Znode:
+        data, stat = await self._read(path, self._client.get_async, path, self._watcher(watch))
+        return Znode(path, data, Stat(*stat))
+
+    async def exists(self, path: str, watch: Watcher | None = None) -> Stat | None:
+        stat = await self._read(path, self._client.exists_async, path, self._watcher(watch))
+        return None if stat is None else Stat(*stat)
+
+    async def children(self, path: str, watch: Watcher | None = None) -> list[str]:
+        names: list[str] = await self._read(path, self._client.get_children_async, path, self._watcher(watch))
+        return names
+
+    async def get_many(self, paths: Sequence[str]) -> list[Znode | None]:
+        found = await self._many(GetData.type, self._client.get_async, paths)
+        return [
+            None if got is None else Znode(path, got[0], Stat(*got[1]))
+            for path, got in zip(paths, found, strict=True)
+        ]
+
+    async def children_many(self, paths: Sequence[str]) -> list[list[str] | None]:
+        return await self._many(GetChildren.type, self._client.get_children_async, paths)
+
+    async def create(
+        self, path: str, data: bytes | None = None, *, ephemeral: bool = False, sequential: bool = False
+    ) -> str:
+        [acl] = await self._acls([Create(path, data)])
+        created: str = await self._call(
+            path, self._client.create_async, path, data, acl, ephemeral=ephemeral, sequence=sequential
+        )
+        return created
+
+    async def join_queue(self, prefix: str, data: bytes | None) -> Znode | None:
+        if not self._multi_reads:  # an old server, which may not know the create that returns a stat
+            path = await self.create(prefix, data, ephemeral=True, sequential=True)
+            stat = await self.exists(path)
+            return None if stat is None else Znode(path, data, stat)
+        [acl] = await self._acls([Create(prefix, data)])
+        path, numbers = await self._call(
+            prefix,
+            self._client.create_async,
+            prefix,
+            data,
+            acl,
+            ephemeral=True,
+            sequence=True,
+            include_data=True,
+        )
+        return Znode(path, data, Stat(*numbers))
+
+    async def set(self, path: str, data: bytes | None, version: int = ANY_VERSION) -> Stat:
+        return Stat(*await self._call(path, self._client.set_async, path, data, version))
+
+    async def delete(self, path: str, version: int = ANY_VERSION) -> None:
+        await self._call(path, self._client.delete_async, path, version)
+
+    async def multi(self, ops: Sequence[Op]) -> list[Result]:
+        if not ops:
+            await trio.lowlevel.checkpoint()
+            return []
+        transaction = Transaction(self._client)
+        for op, acl in zip(ops, await self._acls(ops), strict=True):
+            transaction.add(op, acl)
+        results = await self._call("", transaction.commit_async)
+        return [
+            self._result(op, result) for op, result in zip(ops, raise_first_error(ops, results), strict=True)
+        ]
+
+    async def sync(self, path: str = "/") -> None:
+        await self._read(path, self._client.sync_async, path)
+
+    async def acls_many(self, paths: Sequence[str]) -> list[tuple[Acl, ...] | None]:
+        """None: no such znode."""
+        found: list[Any] = []
+        with reading():
+            for batch in batches(paths):
+                found += await self._pipelined(self._client.get_acls_async, batch)
+        return [None if one is None else _our_acl(one[0]) for one in found]
+
+    async def set_acls(self, acls: Mapping[str, tuple[Acl, ...]]) -> None:
+        """Not atomic. Missing znodes are skipped."""
+        for batch in batches(list(acls)):
+            await self._pipelined(
+                lambda path: self._client.set_acls_async(path, _kazoo_acl(acls[path])), batch
+            )
+
+    async def _acls(self, ops: Sequence[Op]) -> list[list[ACL]]:
+        """The ACL for each op. A Create without an explicit one gets it from the settings' rule, based on the ACL of
+        its parent: the current one, or that of an earlier op."""
+        rule = self._settings.acl
+        ruled = [op.path for op in ops if isinstance(op, Create) and op.acl is OPEN and rule is not None]
+        parents = sorted({parent_of(path) for path in ruled}.difference(ruled))
+        found = await self.acls_many(parents)
+        known = {path: OPEN if one is None else one for path, one in zip(parents, found, strict=True)}
+        acls: list[list[ACL]] = []
+        for op in ops:
+            acl = op.acl if isinstance(op, Create) else ()
+            if acl is OPEN and rule is not None:
+                acl = known[op.path] = rule(op.path, known.get(parent_of(op.path), OPEN))
+            acls.append(_kazoo_acl(acl))
+        return acls
+
+    # -- from kazoo's threads to the event loop
+
+    async def _call(self, path: str, start: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+        """
+        Raises:
+            ZooKeeperError
+        """
+        if self._state is not SessionState.CONNECTED:
+            await trio.lowlevel.checkpoint()
+            raise ZooKeeperError(ErrorCode.CONNECTION_LOSS, path)
+        ended = trio.Event()
+        with translated(path):
+            pending = start(*args, **kwargs)
+        pending.rawlink(partial(self._run_in_loop, ended.set))
+        await ended.wait()
+        for waiting, patience_s in self._patience.items():  # the server is busy, and not silent
+            waiting.deadline = trio.current_time() + patience_s
+        with translated(path):
+            return pending.get_nowait()
+
+    async def _read(self, path: str, start: Callable[..., Any], *args: Any) -> Any:
+        with reading():
+            return await self._call(path, start, *args)
+
+    async def _many(self, kind: int, start: Callable[[str], Any], paths: Sequence[str]) -> list[Any]:
+        """In order; None: no such znode. The sizes are asked for first, to bound what the server holds at once."""
+        found: list[Any] = []
+        with reading():
+            for batch in batches(paths):
+                stats = await self._stats(paths_to_measure(batch))
+                for part in split_by_response_size(kind, batch, stats):
+                    found += await self._read_at_once(kind, start, part)
+        return found
+
+    async def _stats(self, paths: Sequence[str]) -> dict[str, Stat]:
+        """Missing znodes are left out. A multi-read cannot ask for a stat without the data."""
+
+        def start(path: str) -> Any:
+            return self._client.call_async(Exists(self._client.prefixed(path), None))
+
+        found = await self._pipelined(start, paths) if paths else []
+        return {path: Stat(*stat) for path, stat in zip(paths, found, strict=True) if stat is not None}
+
+    async def _read_at_once(self, kind: int, start: Callable[[str], Any], paths: Sequence[str]) -> list[Any]:
+        """Uses a multi-read if the ensemble supports them (since 3.6), otherwise pipelined single reads."""
+        if self._multi_reads:
+            try:
+                return await self._multi_read(kind, paths)
+            except ZooKeeperError as error:
+                if error.code is not ErrorCode.UNIMPLEMENTED:
+                    raise
+                self._multi_reads = False
+        return await self._pipelined(start, paths)
+
+    async def _multi_read(self, kind: int, paths: Sequence[str]) -> list[Any]:
+        request = MultiRead(kind, [self._client.prefixed(path) for path in paths])
+        found: list[Any] = []
+        results = await self._call(paths[0], self._client.call_async, request)
+        for path, result in zip(paths, results, strict=True):
+            if isinstance(result, int) and result != ErrorCode.NO_NODE:
+                raise ZooKeeperError(known_code(result), path)
+            found.append(None if isinstance(result, int) else result)
+        return found
+
+    async def _pipelined(self, start: Callable[[str], Any], paths: Sequence[str]) -> list[Any]:
+        if self._state is not SessionState.CONNECTED:
+            raise ZooKeeperError(ErrorCode.CONNECTION_LOSS, paths[0])
+        ended = trio.Event()
+        pending = []
+        for path in paths:
+            with translated(path):
+                pending.append(start(path))
+        # responses arrive in order: after the last one all are complete
+        pending[-1].rawlink(partial(self._run_in_loop, ended.set))
+        await ended.wait()
+        found: list[Any] = []
+        for path, one in zip(paths, pending, strict=True):
+            try:
+                with translated(path):
+                    found.append(one.get_nowait())
+            except ZooKeeperError as e:
+                if e.code is not ErrorCode.NO_NODE:
+                    raise
+                found.append(None)
+        return found
+
+    def _watcher(self, watch: Watcher | None) -> "_Watch | None":
+        return None if watch is None else _Watch(watch, self._run_in_loop)
+
+    def _on_kazoo_state(self, state: Any) -> None:
+        """Runs in kazoo's connection thread; uses the same queue as responses."""
+        if self._client.client_state == KeeperState.AUTH_FAILED:  # kazoo resets this state at once
+            self._auth_failed = True
+        notify = partial(self._run_in_loop, partial(self._changed, _STATES[state]))
+        if self._handler.running:
+            self._handler.completion_queue.put(notify)
+        else:
+            notify()
+
+    def _run_in_loop(self, what: Callable[[], None], *_: object) -> None:
+        with contextlib.suppress(trio.RunFinishedError):
+            self._token.run_sync_soon(_run_callback, what)
+
+    def _changed(self, state: SessionState) -> None:
+        if state is not self._state:
+            self._state = state
+            self._state_changed.set()
+            for listener in list(self._listeners):
+                _run_callback(partial(listener, state))
+
+    def _result(self, op: Op, result: Any) -> Result:
+        match op:
+            case Create():
+                return str(self._client.unchroot(result))
+            case SetData():
+                return Stat(*result)
+            case _:
+                return None
+
+
+def _kazoo_acl(acl: tuple[Acl, ...]) -> list[ACL]:
+    return [ACL(a.permissions, Id(a.scheme, a.id)) for a in acl]
+
+
+def _our_acl(acl: list[ACL]) -> tuple[Acl, ...]:
+    return tuple(Acl(one.perms, one.id.scheme, one.id.id) for one in acl)
+
+
+def _run_callback(callback: Callable[[], None]) -> None:
+    """An error that escapes here ends the event loop."""
+    try:
+        callback()
+    except Exception as error:  # noqa: BLE001  `survive` decides
+        from quorate.metadata.network.supervision import survive  # its logging takes long to import
+
+        survive("a callback of the ZooKeeper session", error)
