@@ -25,6 +25,8 @@ class Release:
 
     title: str
     highest: Mapping[str, int] = attrs.Factory(dict)
+    needs_conversion: bool = True
+    """False if it reads all that this release stores."""
 
 
 FIRST_RELEASE: Final = Release("the first 0.1.0", {METADATA_VERSION: 30, SHARE_VERSION: 1})
@@ -36,6 +38,8 @@ RELEASES: Final[Mapping[str, Release]] = {
     "7ec3180": Release("0.2.0"),
     "0.3.0": Release("0.3.0"),
     "2ff1c58": Release("0.3.0"),
+    "0.4.0": Release("0.4.0", needs_conversion=False),
+    "4263cba": Release("0.4.0", needs_conversion=False),
 }
 
 
@@ -105,7 +109,7 @@ def _levels(directory: pathlib.Path) -> Iterator[tuple[int, str, int]]:
 
 
 def has_raised_counters(directory: pathlib.Path) -> bool:
-    """Tells whether a recovery has written the RecoveryStateRecord, which no earlier release can replay.
+    """Tells whether a recovery has written the RecoveryStateRecord, which no release before 0.4.0 can replay.
 
     That record begins in a snapshot, and stays in all later ones.
     """

@@ -126,7 +126,7 @@ spec:
           labelSelector: *pods
       initContainers:
         - name: myid
-          image: &image quorate:0.4.0
+          image: &image quorate:0.5.0
           command: [sh, /etc/quorate/myid.sh]
           env: &env
             - name: POD_INDEX

@@ -124,7 +124,7 @@ spec:
           labelSelector: *pods
       initContainers:
         - name: format
-          image: &image quorate:0.4.0
+          image: &image quorate:0.5.0
           command: [sh, /etc/quorate/format.sh]
           env: &env
             - name: NAMESPACE

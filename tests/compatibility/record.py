@@ -1,7 +1,7 @@
 """Prints a release's commands, JSON members, keys and metrics. Run it with that release's Python, in its checkout:
 
 git archive COMMIT | tar -x -C DIR; cd DIR; python3 -m venv .venv; .venv/bin/pip install .
-.venv/bin/python -P …/tests/compatibility/record.py > …/tests/compatibility/COMMIT.json
+.venv/bin/python -P …/tests/compatibility/record.py > …/tests/compatibility/NUMBER.json
 """
 
 import json

@@ -1,6 +1,6 @@
 """Has a release write its directories, and records its command lines with their JSON. Run it like `record.py`:
 
-.venv/bin/python -P …/tests/compatibility/record_directories.py …/tests/artefacts/quorate/release-COMMIT.tar.xz
+.venv/bin/python -P …/tests/compatibility/record_directories.py …/tests/artefacts/quorate/release-NUMBER.tar.xz
 """
 
 import contextlib
@@ -17,7 +17,7 @@ import time
 from collections.abc import Iterator
 from typing import Any, Final
 
-_QUORATE: Final = (sys.executable, "-P", "-m", "quorate.admin")
+QUORATE: Final = (sys.executable, "-P", "-m", "quorate.admin")
 SETTINGS: Final = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
@@ -61,8 +61,8 @@ _OFFLINE: Final = (
 _ZOOKEEPER: Final = ("zookeeper get /brokers/topics/orders", "zookeeper get /config/topics/orders")
 
 
-def _run(line: str) -> str:
-    return subprocess.run([*_QUORATE, *line.split()], stdout=subprocess.PIPE, text=True, check=True).stdout
+def run_line(line: str) -> str:
+    return subprocess.run([*QUORATE, *line.split()], stdout=subprocess.PIPE, text=True, check=True).stdout
 
 
 def documents(printed: str) -> list[Any]:
@@ -73,13 +73,13 @@ def documents(printed: str) -> list[Any]:
         return [json.loads(line) for line in printed.splitlines()]
 
 
-def _record(lines: tuple[str, ...], options: str = "") -> dict[str, list[Any]]:
-    return {line: documents(_run(f"{line} {options} -o json")) for line in lines}
+def record_lines(lines: tuple[str, ...], options: str = "") -> dict[str, list[Any]]:
+    return {line: documents(run_line(f"{line} {options} -o json")) for line in lines}
 
 
 @contextlib.contextmanager
-def _running(line: str) -> Iterator[Any]:
-    with subprocess.Popen([*_QUORATE, *line.split()], stdout=subprocess.PIPE, text=True) as process:
+def running(line: str) -> Iterator[Any]:
+    with subprocess.Popen([*QUORATE, *line.split()], stdout=subprocess.PIPE, text=True) as process:
         try:
             yield process.stdout
         finally:
@@ -93,40 +93,40 @@ def _add_and_unregister_a_controller(ready: dict[str, Any]) -> None:
     text = text.replace('"node.id" = "1"', '"node.id" = "2"')
     pathlib.Path("second.toml").write_text(re.sub(r"(://127.0.0.1:)\d+", rf"\g<1>{port}", text))
     bootstrap = f"--bootstrap {ready['bootstrap_controllers']} --timeout 120"
-    _run(f"storage format second.toml --cluster-id {ready['cluster_id']} --no-initial-controllers")
-    with _running("controller start second.toml"):
-        while "2" not in _run(f"image ls /cluster/controllers {bootstrap}"):
+    run_line(f"storage format second.toml --cluster-id {ready['cluster_id']} --no-initial-controllers")
+    with running("controller start second.toml"):
+        while "2" not in run_line(f"image ls /cluster/controllers {bootstrap}"):
             time.sleep(1)
-        _run(f"quorum add-controller 2 {bootstrap}")
-        _run(f"quorum remove-controller 2 {bootstrap}")
-    _run(f"quorum unregister-controller --id 2 {bootstrap}")
+        run_line(f"quorum add-controller 2 {bootstrap}")
+        run_line(f"quorum remove-controller 2 {bootstrap}")
+    run_line(f"quorum unregister-controller --id 2 {bootstrap}")
 
 
 def _write_quorum(into: pathlib.Path) -> dict[str, Any]:
-    with _running(_DEV) as output:
+    with running(_DEV) as output:
         output.readline()
     for config in pathlib.Path("cluster").glob("*.toml"):
         config.write_text(
             config.read_text() + "".join(f'"{key}" = "{value}"\n' for key, value in SETTINGS.items())
         )
-    with _running(_DEV) as output:
+    with running(_DEV) as output:
         ready = json.loads(output.readline())
         bootstrap = f"--bootstrap {ready['bootstrap']} --timeout 120"
-        writes = _record(_WRITES, bootstrap)
+        writes = record_lines(_WRITES, bootstrap)
         _add_and_unregister_a_controller(ready)
-        reads = _record(_READS, bootstrap)
-        _run(f"snapshot save {into / 'backup.snapshot'} {bootstrap}")
+        reads = record_lines(_READS, bootstrap)
+        run_line(f"snapshot save {into / 'backup.snapshot'} {bootstrap}")
     for node in ("controller-1", "broker-101"):
         shutil.move(f"cluster/{node}", into)
     with contextlib.chdir(into):
-        return {"writes": writes, "reads": reads, "offline": _record(_OFFLINE)}
+        return {"writes": writes, "reads": reads, "offline": record_lines(_OFFLINE)}
 
 
 def _write_zookeeper(into: pathlib.Path) -> dict[str, Any]:
-    with _running("dev --dir zookeeper-mode --zookeeper --brokers 1 -o json") as output:
+    with running("dev --dir zookeeper-mode --zookeeper --brokers 1 -o json") as output:
         ready = json.loads(output.readline())
-        _record(_WRITES[:4], f"--bootstrap {ready['bootstrap']} --timeout 120")
-        recorded = _record(_ZOOKEEPER, f"--zookeeper {ready['zookeeper']} --timeout 120")
+        record_lines(_WRITES[:4], f"--bootstrap {ready['bootstrap']} --timeout 120")
+        recorded = record_lines(_ZOOKEEPER, f"--zookeeper {ready['zookeeper']} --timeout 120")
     shutil.copytree("zookeeper-mode/zookeeper", into / "zookeeper-mode" / "zookeeper")
     return {"zookeeper": recorded}
 

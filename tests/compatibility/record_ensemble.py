@@ -2,7 +2,7 @@
 
 From today's checkout:
 
-.venv/bin/python -m tests.compatibility.record_ensemble COMMIT tests/artefacts/quorate/ensemble-COMMIT.tar.xz
+.venv/bin/python -m tests.compatibility.record_ensemble NUMBER tests/artefacts/quorate/ensemble-NUMBER.tar.xz
 """
 
 import contextlib

@@ -1,6 +1,6 @@
 """Has release 7ec3180 write a directory with a wrong index of replicas and a fenced leader. Run it like `record.py`:
 
-.venv/bin/python -P …/tests/compatibility/record_wrong_index.py …/tests/artefacts/quorate/wrong-index-7ec3180.tar.xz
+.venv/bin/python -P …/tests/compatibility/record_wrong_index.py …/tests/artefacts/quorate/wrong-index-0.2.0.tar.xz
 """
 
 import contextlib

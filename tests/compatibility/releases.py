@@ -1,4 +1,4 @@
-"""The source of an earlier release, from the git history."""
+"""The earlier releases by number: their commits, their recorded files, and their source from the git history."""
 
 import io
 import pathlib
@@ -8,6 +8,16 @@ import tarfile
 from typing import Final
 
 from tests import ROOT
+
+COMMITS: Final = {
+    "0.1.0-first": "0491d6f",
+    "0.1.0": "2c718cc",
+    "0.2.0": "7ec3180",
+    "0.3.0": "2ff1c58",
+    "0.4.0": "4263cba",
+}
+"""Oldest first. Two releases had the number 0.1.0."""
+RELEASES: Final = tuple(COMMITS)
 
 _PACKAGES: Final = {
     "admin",
@@ -26,12 +36,28 @@ def _git(*words: str) -> bytes:
     return subprocess.run(["git", *words], cwd=ROOT, capture_output=True, check=True).stdout
 
 
+def since(release: str) -> tuple[str, ...]:
+    """Returns this release and all later ones."""
+    return RELEASES[RELEASES.index(release) :]
+
+
+def archive(kind: str, release: str) -> pathlib.Path:
+    """Returns the files that a release has written: its `release`, `ensemble` or `operations`."""
+    return ROOT / f"tests/artefacts/quorate/{kind}-{release}.tar.xz"
+
+
+def extract(tree: str, directory: pathlib.Path, *paths: str) -> None:
+    """Writes the files of a commit, or of `COMMIT:FOLDER`, into the directory."""
+    with tarfile.open(fileobj=io.BytesIO(_git("archive", tree, *paths))) as files:
+        files.extractall(directory)
+
+
 def check_out(release: str, directory: pathlib.Path) -> pathlib.Path:
-    """Returns the directory, for PYTHONPATH."""
-    packages = _PACKAGES.intersection(_git("ls-tree", "--name-only", release).decode().split())
-    for tree, paths in ((release, sorted(packages)), (f"{release}:tools/package", [])):
-        with tarfile.open(fileobj=io.BytesIO(_git("archive", tree, *paths))) as files:
-            files.extractall(directory / "quorate")
+    """Takes a release's number or a commit, and returns the directory, for PYTHONPATH."""
+    commit = COMMITS.get(release, release)
+    packages = _PACKAGES.intersection(_git("ls-tree", "--name-only", commit).decode().split())
+    extract(commit, directory / "quorate", *sorted(packages))
+    extract(f"{commit}:tools/package", directory / "quorate")
     return directory
 
 

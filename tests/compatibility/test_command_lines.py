@@ -5,32 +5,26 @@ import pathlib
 import random
 import shutil
 import tarfile
-from collections.abc import Callable
 from typing import Any, Final
 
 import pytest
 
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.entry import main
-from tests import ROOT, unpack
+from tests import unpack
 from tests.admin.command import dev_cluster
 from tests.admin.commands.zookeeper.server_process import server
-from tests.compatibility.record_directories import SETTINGS, documents
+from tests.compatibility.printed import Run, without_new_members
+from tests.compatibility.record_directories import SETTINGS
+from tests.compatibility.releases import archive, since
 from tests.rigs.ports import PORTS
-
-Run = Callable[[str], list[Any]]
-
-
-def _archive(release: str) -> pathlib.Path:
-    return ROOT / f"tests/artefacts/quorate/release-{release}.tar.xz"
 
 
 def _recorded(release: str) -> dict[str, Any]:
-    with tarfile.open(_archive(release)) as opened:
+    with tarfile.open(archive("release", release)) as opened:
         return json.load(opened.extractfile("command-lines.json"))
 
 
-RECORDED: Final = {release: _recorded(release) for release in ("2c718cc", "7ec3180", "2ff1c58")}
+RECORDED: Final = {release: _recorded(release) for release in since("0.1.0")}
 pytestmark = pytest.mark.parametrize("release", RECORDED)
 
 
@@ -47,27 +41,8 @@ def _cluster(release: str) -> ClusterSpec:
 
 @pytest.fixture
 def stored(release: str, tmp_path: pathlib.Path) -> pathlib.Path:
-    unpack(_archive(release), tmp_path / "stored")
+    unpack(archive("release", release), tmp_path / "stored")
     return tmp_path / "stored"
-
-
-@pytest.fixture
-def run(capsys: pytest.CaptureFixture[str]) -> Run:
-    def run(line: str) -> list[Any]:
-        code = main([*line.split(), "-o", "json"])
-        printed = capsys.readouterr()
-        assert code == 0, (line, printed)
-        return documents(printed.out)
-
-    return run
-
-
-def _without_new_members(found: Any, recorded: Any) -> Any:
-    if isinstance(found, dict) and isinstance(recorded, dict):
-        return {key: _without_new_members(found[key], recorded[key]) for key in found if key in recorded}
-    if isinstance(found, list) and isinstance(recorded, list) and len(found) == len(recorded):
-        return [_without_new_members(*pair) for pair in zip(found, recorded, strict=True)]
-    return found
 
 
 def _without_topic_ids(printed: list[Any]) -> list[Any]:
@@ -84,14 +59,14 @@ def test_the_recorded_log_has_the_records_of_metadata_versions_31_to_33(release:
     assert "UNREGISTER_CONTROLLER_RECORD" in {record["type"] for record in records}
 
 
-@pytest.mark.parametrize("line", RECORDED["2c718cc"]["offline"])
+@pytest.mark.parametrize("line", RECORDED["0.1.0"]["offline"])
 def test_offline_commands_print_the_same_for_released_files(
     release: str, line: str, stored: pathlib.Path, run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(stored)
     recorded = RECORDED[release]["offline"][line]
 
-    assert _without_new_members(run(line), recorded) == recorded
+    assert without_new_members(run(line), recorded) == recorded
 
 
 @pytest.mark.e2e
@@ -109,7 +84,7 @@ def test_reads_print_the_same_on_released_directories(
             for line in RECORDED[release]["reads"]
         }
 
-    assert _without_new_members(found, RECORDED[release]["reads"]) == RECORDED[release]["reads"]
+    assert without_new_members(found, RECORDED[release]["reads"]) == RECORDED[release]["reads"]
 
 
 @pytest.mark.e2e
@@ -118,7 +93,7 @@ def test_writes_print_the_same_on_a_new_cluster(release: str, tmp_path: pathlib.
         for line, printed in RECORDED[release]["writes"].items():
             found = _without_topic_ids(run(f"{line} --bootstrap {ready['bootstrap']} --timeout 60"))
             recorded = _without_topic_ids(printed)
-            assert _without_new_members(found, recorded) == recorded, line
+            assert without_new_members(found, recorded) == recorded, line
 
 
 @pytest.mark.e2e
@@ -131,4 +106,4 @@ def test_zookeeper_get_prints_the_same_on_a_released_journal(
             for line in RECORDED[release]["zookeeper"]
         }
 
-    assert _without_new_members(found, RECORDED[release]["zookeeper"]) == RECORDED[release]["zookeeper"]
+    assert without_new_members(found, RECORDED[release]["zookeeper"]) == RECORDED[release]["zookeeper"]

@@ -8,20 +8,21 @@ from kazoo.protocol import serialization as kazoo
 
 from quorate.admin.directories.member_log import read_state
 from quorate.metadata.zookeeper.znodes import CONTAINER, MAX_TTL_MS, ErrorCode
-from tests import ROOT, unpack
+from tests import unpack
 from tests.compatibility.record_ensemble import KEYS, PARTS, SEQUENTIAL, SESSION_TIMEOUT_MS
+from tests.compatibility.releases import archive, since
 from tests.ensemble.cluster import members
 from tests.ensemble.requests import create, digest
 from tests.ensemble.storage.artefacts import LOGIN, of_clients, picture
 from tests.rigs.waiting import until
 
 
-@pytest.mark.parametrize("release", ["7ec3180", "2ff1c58"])
+@pytest.mark.parametrize("release", since("0.2.0"))
 @pytest.mark.parametrize(("name", "ids"), [("standalone", [1]), ("three", [1, 2, 3])])
 async def test_released_directories_open_whole(
     tmp_path: pathlib.Path, release: str, name: str, ids: list[int]
 ) -> None:
-    unpack(ROOT / f"tests/artefacts/quorate/ensemble-{release}.tar.xz", tmp_path)
+    unpack(archive("ensemble", release), tmp_path)
     served = json.loads((tmp_path / name / "served.json").read_text())
     async with members(tmp_path / name) as ensemble:
         await ensemble.start_all({**KEYS, **(ensemble.lines(ids) if name == "three" else {})}, *ids)
@@ -46,8 +47,9 @@ async def test_released_directories_open_whole(
             assert f"{top}/lock" not in ensemble.running[ids[-1]].member.state.tree.nodes
 
 
-def test_a_released_backup_has_the_tree_that_was_served(tmp_path: pathlib.Path) -> None:
-    unpack(ROOT / "tests/artefacts/quorate/ensemble-2ff1c58.tar.xz", tmp_path)
+@pytest.mark.parametrize("release", since("0.3.0"))
+def test_a_released_backup_has_the_tree_that_was_served(tmp_path: pathlib.Path, release: str) -> None:
+    unpack(archive("ensemble", release), tmp_path)
     served = json.loads((tmp_path / "three" / "served.json").read_text())
 
     state = read_state(tmp_path / "three" / "tree.backup")

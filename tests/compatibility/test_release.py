@@ -6,6 +6,7 @@
 import json
 import pathlib
 import random
+import re
 import shutil
 from typing import Any, Final
 
@@ -13,31 +14,33 @@ import pytest
 import trio
 import typer
 
+from quorate import __version__
 from quorate.admin.app import root
 from quorate.admin.cli.node_files import load_either
 from quorate.admin.clusters.cluster import running
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
+from quorate.admin.directories import earlier_releases
 from quorate.admin.ports import HeldPorts
 from tests import ROOT, unpack
 from tests.admin.command import quorate
 from tests.admin.commands.documented_json import EXAMPLES, documents_in
 from tests.admin.commands.zookeeper.server_process import json_of, server
 from tests.compatibility.record import keys, members, metrics
+from tests.compatibility.releases import RELEASES, archive
 
-RELEASES: Final = ("0491d6f", "2c718cc", "7ec3180", "2ff1c58")
 PROMISED: Final = {
     release: json.loads(pathlib.Path(__file__).with_name(f"{release}.json").read_text())
     for release in RELEASES
 }
 _IMAGE_DIGEST: Final = "0184abf13dd88f963072576798f76cf30915158037602379d091463464de631ac4"
-"""Of the backup of 0491d6f, as that release printed it."""
+"""Of the backup of 0.1.0-first, as that release printed it."""
 _WITHIN_S: Final = 60.0
 
 
 @pytest.fixture(params=RELEASES)
 def stored(request: pytest.FixtureRequest, tmp_path: pathlib.Path) -> pathlib.Path:
     """A release's example configurations, and directories of a controller, a broker and a ZooKeeper server."""
-    unpack(ROOT / f"tests/artefacts/quorate/release-{request.param}.tar.xz", tmp_path / request.param)
+    unpack(archive("release", request.param), tmp_path / request.param)
     return tmp_path / request.param
 
 
@@ -96,7 +99,7 @@ def test_released_configuration_files_load_without_warnings(
     assert capsys.readouterr().err == ""
 
 
-@pytest.mark.parametrize("stored", ["0491d6f"], indirect=True)
+@pytest.mark.parametrize("stored", ["0.1.0-first"], indirect=True)
 @pytest.mark.slow
 def test_a_released_backup_and_directory_give_the_same_image(stored: pathlib.Path) -> None:
     verified = quorate("snapshot", "verify", str(stored / "backup.snapshot"), "-o", "json")
@@ -131,3 +134,10 @@ def test_the_zookeeper_server_starts_on_a_released_journal(stored: pathlib.Path)
         topics = json_of(f"{ready['address']}/kafka", "ls", "/brokers/topics")
 
     assert {one["name"] for one in topics["children"]} == {"orders", "payments"}
+
+
+def test_each_earlier_release_of_the_changelog_is_recorded_and_known_to_downgrade() -> None:
+    numbers = re.findall(r"^## (\d+\.\d+\.\d+)", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
+
+    assert numbers[0] == __version__
+    assert set(numbers[1:]) <= set(RELEASES) & set(earlier_releases.RELEASES)

@@ -14,7 +14,7 @@ from tests.compatibility.record_wrong_index import controller
 
 @pytest.fixture
 def data(tmp_path):
-    unpack(ROOT / "tests/artefacts/quorate/wrong-index-7ec3180.tar.xz", tmp_path / "node")
+    unpack(ROOT / "tests/artefacts/quorate/wrong-index-0.2.0.tar.xz", tmp_path / "node")
     return tmp_path / "node" / "data"
 
 

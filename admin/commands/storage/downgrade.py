@@ -2,7 +2,7 @@
 
 import pathlib
 from collections.abc import Iterable, Sequence
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -67,6 +67,10 @@ def downgrade_storage(
     refuse_kafka_directory(directory)
     files = RealFiles()
     described(directory)  # before the lock file is created in a directory that is not a node's
+    if release is not None and not RELEASES[release].needs_conversion:
+        text = f"Release {RELEASES[release].title} reads {directory} as it is. Nothing was changed."
+        printer.show(_document(directory, (), Wrapped(), ()), text)
+        return
     lock = DirectoryLock.take(files, directory)
     try:
         info = described(directory)
@@ -82,28 +86,24 @@ def downgrade_storage(
         f"{one.release.title} cannot run on this directory: {one.why}. To go back to it: {one.remedy}"
         for one in found
     )
-    _show(printer, directory, converted, wrapped, found)
-
-
-def _show(
-    printer: Printer,
-    directory: pathlib.Path,
-    converted: Sequence[OffsetAndEpoch],
-    wrapped: Wrapped,
-    found: Sequence[Obstacle],
-) -> None:
     printer.show(
-        {
-            "directory": str(directory),
-            "converted": [str(one) for one in converted],
-            "converted_batches": wrapped.log_batches,
-            "unsupported_levels": [
-                {"feature": one.feature, "level": one.level, "offset": one.offset} for one in found
-            ],
-        },
+        _document(directory, converted, wrapped, found),
         f"Converted {plural(len(converted), 'snapshot')}. All snapshots in {directory} have format 1.",
         *_log_lines(wrapped),
     )
+
+
+def _document(
+    directory: pathlib.Path, converted: Sequence[OffsetAndEpoch], wrapped: Wrapped, found: Sequence[Obstacle]
+) -> dict[str, Any]:
+    return {
+        "directory": str(directory),
+        "converted": [str(one) for one in converted],
+        "converted_batches": wrapped.log_batches,
+        "unsupported_levels": [
+            {"feature": one.feature, "level": one.level, "offset": one.offset} for one in found
+        ],
+    }
 
 
 def _tolerable_obstacles(directory: pathlib.Path, release: str | None) -> list[Obstacle]:
@@ -175,7 +175,7 @@ def _recovered(directory: pathlib.Path) -> Refused:
         "No release before 0.4.0 can run on this directory. Nothing was changed.",
         where=str(directory),
         why="a recovery or a restore has raised its counters, and earlier releases would issue them again",
-        remedy="stay on this release",
+        remedy="stay on this release, or go back to 0.4.0, which needs no conversion",
     )
 
 

@@ -35,7 +35,7 @@ def node(request, tmp_path):
         newest_snapshot(path).unlink()
         return path
     if request.param == "member":
-        unpack(ARTEFACTS / "quorate/ensemble-2ff1c58.tar.xz", tmp_path)
+        unpack(ARTEFACTS / "quorate/ensemble-0.3.0.tar.xz", tmp_path)
         return tmp_path / "three" / "2"
     disk = Disk(tmp_path / "node")
     with disk.opened() as log:

@@ -18,7 +18,7 @@ from quorate.metadata.zookeeper.tree_dump import load_lines
 from tests import unpack
 from tests.admin.offline_migration.hosts import FIRST, Host
 
-ARCHIVE = pathlib.Path(__file__).parents[2] / "artefacts" / "quorate" / "offline-7ec3180.tar.xz"
+ARCHIVE = pathlib.Path(__file__).parents[2] / "artefacts" / "quorate" / "offline-0.2.0.tar.xz"
 
 
 @pytest.fixture

@@ -24,7 +24,7 @@ KAFKA_LOGS: Final = (ARTEFACTS / "kafka" / "log-3.9.2", ARTEFACTS / "kafka" / "l
 @functools.cache
 def released_files() -> dict[str, bytes]:
     """What an earlier release wrote, without most of the preallocated zeros."""
-    with tarfile.open(ARTEFACTS / "quorate" / "release-0491d6f.tar.xz") as archive:
+    with tarfile.open(ARTEFACTS / "quorate" / "release-0.1.0-first.tar.xz") as archive:
         files = {one.name: archive.extractfile(one).read() for one in archive if one.isfile()}
     return {name: data[: len(data.rstrip(b"\0")) + 64] for name, data in files.items()}
 
