@@ -62,14 +62,14 @@ class ControllerConfig(NodeConfig):
         "zookeeper.metadata.migration.enable",
         ConfigType.BOOLEAN,
         "false",
-        "Whether this quorum migrates a cluster from ZooKeeper. Set it before the controllers start for the first "
-        "time; nothing is copied before `quorate migrate run`.",
+        "Whether the node takes part in a migration from ZooKeeper (docs/migration.md). Controllers need it at their "
+        "first start; nothing is copied before `quorate migrate run`.",
     )
     zookeeper_connect: str = plugin_setting(
         "zookeeper.connect",
         ConfigType.STRING,
         "",
-        "The ZooKeeper that the cluster is migrated from: HOST:PORT,HOST:PORT/chroot.",
+        "The ZooKeeper servers, as `host:port,host:port/chroot`.",
     )
     zookeeper_session_timeout_ms: int = plugin_setting(
         "zookeeper.session.timeout.ms", ConfigType.INT, "18000", "How long ZooKeeper keeps a session alive."
@@ -84,7 +84,7 @@ class ControllerConfig(NodeConfig):
         "password.encoder.secret",
         ConfigType.PASSWORD,
         "",
-        "Decodes the passwords among brokers' dynamic configs in ZooKeeper: the brokers' own.",
+        "The brokers' secret for passwords among their dynamic configs in ZooKeeper.",
         convert=lambda text: text or None,
     )
     password_encoder_old_secret: str | None = plugin_setting(
@@ -137,7 +137,7 @@ class ControllerConfig(NodeConfig):
         "audit.log.file",
         ConfigType.STRING,
         "",
-        "The file to which the controller appends who changed what. Empty: no audit log.",
+        "The file to which the controller appends who changed what (docs/audit-log.md). Empty: none.",
         convert=lambda text: directory(text) if text else None,
     )
 

@@ -118,7 +118,12 @@ _WITHOUT_FIELD: Final = (
     Setting(
         key="process.roles",
         narrowed=OneOf(("broker", "controller")),
-        own=ConfigKey(name="process.roles", type=_TEXT, default=None, documentation=""),
+        own=ConfigKey(
+            name="process.roles",
+            type=_TEXT,
+            default=None,
+            documentation="The role of the node. A broker in ZooKeeper mode leaves it out.",
+        ),
         required=True,
     ),
     _own(
@@ -213,9 +218,8 @@ _OF_ZOOKEEPER: Final = (
 _OF_SECURITY: Final = tuple(Setting(key=key) for key in sorted(SECURITY_KEYS))
 _OF_TOPICS_AND_GROUPS: Final = tuple(Setting(key=key) for key in sorted(inherited_keys()))
 
-_DESCRIPTIONS: Final[Mapping[str, str]] = {
+OF_KAFKAS_KEYS: Final[Mapping[str, str]] = {
     "advertised.listeners": "The addresses under which others reach the listeners; by default those of `listeners`.",
-    "allow.everyone.if.no.acl.found": "Whether every client may access a resource without ACLs.",
     "alter.config.policy.class.name": "A Python class or entry point that may reject config changes.",
     "authorizer.class.name": "Empty: every client may do everything. Otherwise Kafka's `StandardAuthorizer`, "
     "or a Python class as `package.module:Class`.",
@@ -224,7 +228,6 @@ _DESCRIPTIONS: Final[Mapping[str, str]] = {
     "broker.heartbeat.interval.ms": "Interval of the broker's heartbeats; two must fit into the session timeout.",
     "broker.rack": "The rack of the broker; replicas of a partition are spread over racks.",
     "broker.session.timeout.ms": "A broker without a heartbeat for this long is fenced; the controllers' value counts.",
-    "cluster.id": "The id of the cluster; a check, because the directory has it too.",
     "config.providers": "The names of the providers that replace `${…}` ([details](security.md#config-providers)).",
     "connection.failed.authentication.delay.ms": "Delay of the response to a failed login.",
     "connections.max.idle.ms": "Connections that are idle for longer are closed; negative: never.",
@@ -256,9 +259,6 @@ _DESCRIPTIONS: Final[Mapping[str, str]] = {
     "delete.topic.enable": "Whether topics can be deleted.",
     "initial.broker.registration.timeout.ms": "A broker that cannot register for this long ends.",
     "inter.broker.listener.name": "The listener on which brokers reach each other.",
-    "inter.broker.protocol.version": (
-        "The protocol that all brokers of the cluster speak, in place of metadata.version."
-    ),
     "leader.imbalance.check.interval.seconds": "Interval of the check for preferred leaders.",
     "listener.security.protocol.map": "The security protocol of each listener, as `NAME:PROTOCOL`.",
     "listeners": "Where the node listens, as `NAME://host:port`; an empty host is every interface.",
@@ -278,32 +278,6 @@ _DESCRIPTIONS: Final[Mapping[str, str]] = {
     "metadata.max.retention.ms": "Maximum age of segments and snapshots; the newest snapshot stays. -1: no limit.",
     "node.id": "The id of the node, unique among controllers and brokers. It never changes.",
     "num.partitions": "Partitions of a new topic by default. At a broker: of topics that it creates on demand.",
-    "password.encoder.old.secret": "The previous secret, while the brokers' passwords are encoded again.",
-    "password.encoder.secret": "The brokers' secret for passwords among their dynamic configs in ZooKeeper.",
-    "process.roles": "The role of the node. A broker in ZooKeeper mode leaves it out.",
-    "quorate.audit.log.file": "File of the [audit log](audit-log.md). Empty: none.",
-    "quorate.controlled.shutdown.grace.ms": "How long a broker waits for the controller before it stops anyway.",
-    "quorate.free.space.floor.bytes": (
-        "With less free space on the metadata disk, a leader rejects writes and hands over."
-    ),
-    "quorate.log.format": "Format of the log: for people, or one JSON object a line.",
-    "quorate.log.level": "Lowest level that is logged.",
-    "quorate.max.connections": "Connections in all; further clients are [refused](limits.md#open-files).",
-    "quorate.max.frame.bytes": "Largest request; the connection of a larger one is closed.",
-    "quorate.max.in.flight.requests.per.connection": "Pending requests of a connection; then reading pauses.",
-    "quorate.max.parked.requests": "Requests that wait for their commit; further ones are rejected as busy.",
-    "quorate.max.queued.requests": "Requests that wait for their turn; further ones are rejected as busy.",
-    "quorate.max.records.per.operation": "Changes in one request; a larger request is rejected.",
-    "quorate.max.unread.bytes": (
-        "Responses that clients have not read; beyond it the slowest client is disconnected. "
-        "Replicas have 64 MiB more."
-    ),
-    "quorate.metrics.listener": "`host:port` of /metrics, /livez and /readyz; empty: none.",
-    "quorate.migration.max.deleted.percent": (
-        "Largest share of the topics in ZooKeeper that a migration deletes at once."
-    ),
-    "quorate.shutdown.timeout.ms": "How long an orderly shutdown may take before the process ends.",
-    "quorate.slow.flush.ms": "A disk counts as slow if the median of the last 20 flushes is longer.",
     "remote.log.storage.system.enable": "Whether topics may use tiered storage; the same as on the brokers.",
     "sasl.enabled.mechanisms": "`PLAIN`, `SCRAM-SHA-256`, `SCRAM-SHA-512`; Kafka's default is not supported.",
     "sasl.jaas.config": "The node's own login, and the users of PLAIN.",
@@ -327,17 +301,9 @@ _DESCRIPTIONS: Final[Mapping[str, str]] = {
     "ssl.truststore.location": "PKCS12 or PEM file with the trusted authorities.",
     "ssl.truststore.password": "Password of a PKCS12 truststore.",
     "ssl.truststore.type": "As `ssl.keystore.type`.",
-    "super.users": "Principals that may do everything, as `User:admin;User:node`; must include the nodes.",
     "unclean.leader.election.interval.ms": "Interval of the check for partitions that need an unclean leader election.",
-    "zookeeper.connect": "The ZooKeeper servers, as `host:port,host:port/chroot`.",
-    "zookeeper.metadata.migration.enable": (
-        "Whether the node takes part in a migration from ZooKeeper ([steps](migration.md))."
-    ),
-    "zookeeper.metadata.migration.min.batch.size": "Records in a batch while copying from ZooKeeper.",
-    "zookeeper.session.timeout.ms": "Timeout of the ZooKeeper session.",
-    "zookeeper.set.acl": "Whether new znodes belong to the node's ZooKeeper login.",
 }
-"""Where the declared sentence is too long for a table, or about Kafka's implementation."""
+"""Descriptions of keys that Kafka defines, where its own text is too long for a table, or about its implementation."""
 
 _ROLES: Final = (
     ("controller", ControllerConfig),
@@ -385,16 +351,21 @@ def _row(one: Setting, *role: str) -> tuple[str, ...]:
     secret = definition.type is ConfigType.PASSWORD
     default = "required" if definition.required else f"`{definition.default}`" if definition.default else ""
     kind = "password" if secret else re.sub("^an? ", "", one.allowed)
-    return (f"`{one.key}`", kind, "" if secret else default.replace(",", ", "), *role, sentence(one))
+    return (f"`{one.key}`", kind, "" if secret else default.replace(",", ", "), *role, _linked(sentence(one)))
+
+
+def _linked(text: str) -> str:
+    """A description is also read in a terminal, so it names a page as `docs/NAME.md`."""
+    return re.sub(r"docs/([\w-]+\.md)(#[\w-]+)?", r"[\1](\1\2)", text)
 
 
 def sentence(one: Setting) -> str:
-    """The key's description: the one in `_DESCRIPTIONS`, or the first sentence of Kafka's."""
-    if one.key in _DESCRIPTIONS:
-        return _DESCRIPTIONS[one.key]
+    """The description in the key's declaration. For a key of Kafka it is ours, or the first sentence of Kafka's."""
     text = one.definition.documentation
     if one.own is not None:
         return text
+    if one.key in OF_KAFKAS_KEYS:
+        return OF_KAFKAS_KEYS[one.key]
     return re.split(r"(?<=\.)\s", re.sub(r"<[^>]+>", "", text))[0].rstrip(".") + "."
 
 

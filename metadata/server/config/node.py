@@ -138,7 +138,8 @@ class NodeConfig:
         "max.connections",
         ConfigType.INT,
         "2000",
-        "How many connections this node accepts at once, all listeners together. Further ones are closed.",
+        "How many connections this node accepts at once, all listeners together. "
+        "Further clients are refused (docs/limits.md#open-files).",
         allowed=at_least(1),
     )
     max_connections_per_ip: int = setting("max.connections.per.ip")
@@ -147,7 +148,8 @@ class NodeConfig:
         "max.unread.bytes",
         ConfigType.LONG,
         str(512 * _MEBIBYTE),
-        "How many bytes of unread responses the node keeps. Beyond it the slowest client is disconnected.",
+        "How many bytes of unread responses the node keeps. Beyond it the slowest client is disconnected. "
+        "Replicas have 64 MiB more.",
         allowed=at_least(_MEBIBYTE),
         unit="bytes",
     )
@@ -208,11 +210,11 @@ class NodeConfig:
         "metrics.listener",
         ConfigType.STRING,
         "",
-        "host:port where metrics are served over HTTP, such as 127.0.0.1:9464. Empty: no metrics endpoint.",
+        "The `host:port` of /metrics, /livez and /readyz, such as 127.0.0.1:9464. Empty: none.",
         convert=lambda text: addresses.parse_named_bind_address(text) if text else None,
     )
 
-    delegation_token_secret_key: str | None = setting("delegation.token.secret.key", secret=True)
+    delegation_token_secret_key: str | None = setting("delegation.token.secret.key")
     """The secret for the HMACs of delegation tokens, equal on all nodes; None: tokens are disabled."""
 
     authorizer_class: str = setting("authorizer.class.name", convert=parse_authorizer_class)

@@ -255,7 +255,6 @@ def setting(
     unit: str = "",
     respell: Callable[[str], str] | None = None,
     convert: Callable[[Any], Any] | None = None,
-    secret: bool = False,
 ) -> Any:
     """A field for one of Kafka's keys, with Kafka's type, default and documentation."""
     return _field(
@@ -267,8 +266,7 @@ def setting(
             unit=unit,
             respell=respell,
             convert=convert,
-        ),
-        shown=not secret,
+        )
     )
 
 
@@ -282,7 +280,10 @@ def own_setting(
     unit: str = "",
     convert: Callable[[Any], Any] | None = None,
 ) -> Any:
-    """A field for a key that begins with `quorate.`."""
+    """A field for a key that begins with `quorate.`.
+
+    `doc` is its description in the manual and in DescribeConfigs. The type PASSWORD makes its value a secret.
+    """
     own = ConfigKey(name=OWN_PREFIX + key, type=type, default=default, validator=allowed, documentation=doc)
     return _field(Setting(key=own.name, own=own, unit=unit, convert=convert))
 
@@ -298,7 +299,7 @@ def plugin_setting(
 ) -> Any:
     """A field for a key of a Kafka plug-in or of an older Kafka release, which `BROKER_KEYS` lacks."""
     borrowed = ConfigKey(name=key, type=type, default=default, validator=allowed, documentation=doc)
-    return _field(Setting(key=key, own=borrowed, convert=convert), shown=type is not ConfigType.PASSWORD)
+    return _field(Setting(key=key, own=borrowed, convert=convert))
 
 
 def settings_of(config_class: type[attrs.AttrsInstance]) -> Iterator[tuple[str, Setting]]:
@@ -317,9 +318,13 @@ def seconds_as_ms(seconds: int) -> int:
 
 
 _SETTING: Final = "setting"
+_HIDDEN: Final = "[hidden]"
 
 
-def _field(declared: Setting, shown: bool = True) -> Any:
+def _field(declared: Setting) -> Any:
+    def shown(value: object) -> str:
+        return _HIDDEN if declared.definition.sensitive else repr(value)
+
     required = declared.required or (declared.own is None and declared.key in _ALWAYS_REQUIRED)
     default = attrs.NOTHING if required else attrs.Factory(declared.default_value)
     return attrs.field(default=default, repr=shown, metadata={_SETTING: declared})
@@ -339,6 +344,7 @@ class Reader:
         self.values: dict[str, Any] = {}
         """By key; a key with a problem has no value."""
         self._problems: dict[str, Problem] = {}
+        self._secret_keys: set[str] = set()
         self._misspelt: dict[str, Problem] = {}
         self._warnings: list[SettingsWarning] = list(raw.warnings)
 
@@ -360,13 +366,15 @@ class Reader:
         """Validates one setting, without regard to the others."""
         text = self.raw.texts.get(declared.key)
         key = declared.definition
+        if key.sensitive:
+            self._secret_keys.add(declared.key)
         if text is None and key.required and key.default is None:
             self.problem(declared.key, f"It is missing. It must be {declared.allowed}.")
             return
         try:
             self.values[declared.key] = declared.value_of(key.default if text is None else text.value)
         except InvalidConfigValue:
-            self.problem(declared.key, f"It must be {declared.allowed}.", hide=key.sensitive)
+            self.problem(declared.key, f"It must be {declared.allowed}.")
         except ValueError as error:
             self.problem(declared.key, f"{error}.")
         else:
@@ -383,7 +391,10 @@ class Reader:
 
     def _problem(self, key: str, why: str, hide: bool) -> Problem:
         text = self.raw.texts.get(key)
-        value = None if text is None else "[hidden]" if hide else text.value
+        if key in self._secret_keys and text is not None and text.value.strip():
+            hide = True
+            why = why.replace(repr(text.value.strip()), _HIDDEN)  # a conversion may have quoted it
+        value = None if text is None else _HIDDEN if hide else text.value
         origin = self.raw.file if text is None else text.origin
         if hide and text is not None and has_placeholder(key, text.value):
             why += " Its value has a ${…} that no provider of config.providers has replaced."

@@ -63,7 +63,7 @@ class Example:
     interval_ms: int = setting(
         "leader.imbalance.check.interval.seconds", unit="seconds", convert=settings.seconds_as_ms
     )
-    password: str | None = setting("ssl.key.password", secret=True)
+    password: str | None = setting("ssl.key.password")
     node_id: int = setting("node.id")
     size: int = own_setting("size", ConfigType.INT, "3", "How large.", allowed=at_least(1, 9))
 
@@ -83,6 +83,18 @@ def test_fields_default_to_kafkas_values() -> None:
 
 def test_repr_hides_a_secret() -> None:
     assert "hunter2" not in repr(Example(node_id=1, password="hunter2"))
+
+
+def test_the_type_password_hides_a_key_of_our_own() -> None:
+    @attrs.frozen
+    class WithPin:
+        pin: int = settings.own_setting("pin", ConfigType.PASSWORD, "0", "A number.", convert=int)
+
+    reader = Reader(RawSettings.of({"quorate.pin": "hunter2"}))
+    reader.read(dict(settings.settings_of(WithPin))["pin"])
+
+    assert "hunter2" not in str(reader.problems[0])
+    assert repr(WithPin(4711)) == "WithPin(pin=[hidden])"
 
 
 def test_the_allowed_values_are_described_with_their_unit() -> None:
