@@ -1,4 +1,4 @@
-"""The oldest dependencies that pyproject.toml allows have the features that the code uses, and none has a cap."""
+"""The oldest dependencies that pyproject.toml allows have the features that we use, and only kazoo has a cap."""
 
 import itertools
 import pathlib
@@ -43,9 +43,9 @@ def test_an_upper_bound_and_a_pin_count_as_caps() -> None:
     assert capped(["a>=1", "b[extra]>=1.2", "c>=1,<2", "d==1"]) == ["c>=1,<2", "d==1"]
 
 
-def test_only_the_test_extra_has_caps() -> None:
+def test_only_kazoo_has_a_cap_so_tests_get_the_releases_that_users_get() -> None:
     project = PROJECT["project"]
-    extras = [lines for name, lines in project["optional-dependencies"].items() if name != "test"]
+    extras = project["optional-dependencies"].values()
     lines = [*project["dependencies"], *itertools.chain(*extras), f"python{project['requires-python']}"]
 
-    assert capped(lines) == []
+    assert [line.partition(">=")[0] for line in capped(lines)] == ["kazoo[sasl]"]
