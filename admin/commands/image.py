@@ -11,7 +11,6 @@ from quorate.admin.cli.output import Printer
 from quorate.admin.directories.log_source import LogSource
 from quorate.admin.errors import Refused
 from quorate.admin.text.wording import plural
-from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.ids import Offset
 from quorate.metadata.image import tree
 from quorate.metadata.image.image import MetadataImage
@@ -91,7 +90,7 @@ async def _find(
 ) -> tuple[MetadataImage, list[tuple[str, tree.Node]]]:
     with printer.progress("Reading the log"):
         image = await source.image(None if offset is None else Offset(offset))
-    root = tree.browse(image, is_sensitive)
+    root = tree.browse(image)
     found: list[tuple[str, tree.Node]] = []
     for path in paths or ["/"]:
         matched = list(tree.matching(root, path))

@@ -15,13 +15,15 @@ from quorate.admin.console.memory import unshared_bytes
 from quorate.admin.console.state import Quorum, State, advance
 from quorate.admin.console.subjects import Subject
 from quorate.admin.errors import Refused, WrongUsage
-from quorate.admin.text.record_text import REDACTED, time_text, without_secrets
+from quorate.admin.text.record_text import time_text
 from quorate.metadata import records as r
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.transactions import TransactionReader
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.records.declare import REDACTED
+from quorate.metadata.records.redaction import without_secrets
 from quorate.metadata.server.snapshot_formats import in_format_1
 
 _Run = Sequence[tuple[int, r.AnyRecord]]
@@ -122,7 +124,7 @@ class History:
                 elif batch.is_control:
                     quorum = _after_control(quorum, record, id.epoch)
                 else:
-                    delta.replay(without_secrets(record, REDACTED))
+                    delta.replay(without_secrets(record))
             image = delta.apply(Provenance(offset=id.offset - 1, epoch=id.epoch, append_time_ms=time_ms))
         self._restart(advance(State(quorum=quorum), image, image.topics.names()), id.offset - 1, time_ms)
 
@@ -133,7 +135,7 @@ class History:
             ReplayError, MalformedRecord: the history stays readable up to this batch.
         """
         records = [
-            without_secrets(record, f"{REDACTED} set at offset {offset}")
+            _with_offset_for_secrets(record, offset)
             for offset, record in enumerate(batch.records(), batch.base_offset)
         ]
         if batch.is_control:
@@ -190,6 +192,11 @@ class History:
             del self._steps[0]
             self._size -= self._steps[0].size
             self.trimmed = True
+
+
+def _with_offset_for_secrets(record: r.AnyRecord, offset: int) -> r.AnyRecord:
+    """The offset in the placeholder lets a new password show as a change."""
+    return without_secrets(record, lambda _secret: f"{REDACTED} set at offset {offset}")
 
 
 def _after_control(quorum: Quorum, record: r.AnyRecord, epoch: int) -> Quorum:

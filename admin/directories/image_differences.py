@@ -6,25 +6,19 @@ from typing import Any, Final
 import attrs
 
 from quorate.metadata.configs.codes import ResourceType
-from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.redaction import image_without_secrets
 from quorate.metadata.image.topics import TopicImage
+from quorate.metadata.records.declare import REDACTED
 
 _MAX_VALUE_CHARACTERS: Final = 200
 _RESOURCES: Final = {int(kind): kind.name.lower().replace("_", " ") for kind in ResourceType}
 
 
-@attrs.frozen
-class _Secret:
-    """Compared, but not shown."""
-
-    value: object
-
-
 def image_differences(log: MetadataImage, snapshot: MetadataImage) -> Iterator[str]:
     """One line for each entry that differs, computed lazily."""
-    yield from _compared(dict(_entries(log)), dict(_entries(snapshot)))
+    yield from _differences_outside_topics(log, snapshot)
     for topic in log.topics:
         other = snapshot.topics.by_name(topic.name)
         if other is None:
@@ -34,6 +28,23 @@ def image_differences(log: MetadataImage, snapshot: MetadataImage) -> Iterator[s
     for topic in snapshot.topics:
         if log.topics.by_name(topic.name) is None:
             yield f"topic {topic.name!r} is only in the snapshot"
+
+
+def _differences_outside_topics(log: MetadataImage, snapshot: MetadataImage) -> Iterator[str]:
+    numbers: dict[str | bytes, int] = {}
+
+    def numbered(secret: str | bytes) -> str:
+        """Equal secrets get equal placeholders, so that they are still compared."""
+        return f"{REDACTED} {numbers.setdefault(secret, len(numbers))}"
+
+    shown_log = image_without_secrets(log, numbered)
+    shown_snapshot = image_without_secrets(snapshot, numbered)
+    yield from _compared(dict(_entries(shown_log)), dict(_entries(shown_snapshot)))
+    # The copies were made by the writer of snapshots, so they lack whatever a fault of that writer loses.
+    for part in attrs.fields_dict(MetadataImage):
+        differs = part != "topics" and getattr(log, part) != getattr(snapshot, part)
+        if differs and getattr(shown_log, part) == getattr(shown_snapshot, part):
+            yield f"the part {part!r} differs in something that snapshots do not store"
 
 
 def _entries(image: MetadataImage) -> Iterator[tuple[str, object]]:
@@ -46,16 +57,16 @@ def _entries(image: MetadataImage) -> Iterator[tuple[str, object]]:
         yield f"controller {node_id}", controller
     for (kind, resource), configs in image.configs.resources():
         for name, value in sorted(configs.items()):
-            subject = f"config {name!r} of {_RESOURCES.get(kind, kind)} {resource!r}"
-            yield subject, _Secret(value) if is_sensitive(kind, name) else value
+            yield f"config {name!r} of {_RESOURCES.get(kind, kind)} {resource!r}", value
     for entity, quotas in image.quotas.entities():
         for name, quota in sorted(quotas.items()):
             yield f"quota {name!r} of {dict(entity)}", quota
     for acl_id, acl in sorted(image.acls.by_id.items()):
         yield f"ACL {uuid_to_text(acl_id)}", acl
     for (user, mechanism), credential in sorted(image.credentials.by_user.items()):
-        yield f"SCRAM credential {mechanism} of user {user!r}", _Secret(credential)
-    yield "the set of delegation tokens", _Secret(image.tokens.by_id)
+        yield f"SCRAM credential {mechanism} of user {user!r}", credential
+    for name, token in image.tokens.sorted():
+        yield f"delegation token {name}", token
     yield "the next producer id", image.producer_ids.next_producer_id
     yield "the migration state", image.migration.name
     yield "the last migration order", (image.migration_order, sorted(image.migration_claims))
@@ -78,13 +89,13 @@ def _compared(log: Mapping[str, Any], snapshot: Mapping[str, Any]) -> Iterator[s
 
 
 def _changed(subject: str, log: Any, snapshot: Any) -> Iterator[str]:
-    if isinstance(log, _Secret):
-        yield f"{subject} differs"
-    elif attrs.has(type(log)):
+    if attrs.has(type(log)) and type(log) is type(snapshot):
         for field in attrs.fields(type(log)):
             one, other = getattr(log, field.name), getattr(snapshot, field.name)
             if one != other:
                 yield from _changed(f"{field.name} of {subject}", one, other)
+    elif REDACTED in repr(log):
+        yield f"{subject} differs"
     else:
         yield f"{subject} is {_shown(log)} in the log and {_shown(snapshot)} in the snapshot"
 

@@ -6,7 +6,6 @@ The records of a ZooKeeper member are shown as operations on paths; `reveal` add
 
 import base64
 import datetime
-import hashlib
 import json
 import re
 import uuid
@@ -16,23 +15,17 @@ import attrs
 
 from quorate.admin.text.wording import printable
 from quorate.ensemble.storage.operations import KINDS, operations
-from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.records import (
     ALL_RECORDS,
     UNCHANGED,
     AnyRecord,
-    ConfigRecord,
-    DelegationTokenRecord,
     OpaqueRecord,
     Record,
-    RemoveDelegationTokenRecord,
-    UserScramCredentialRecord,
 )
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.declare import fields_of
+from quorate.metadata.records.declare import REDACTED, fields_of
 
-REDACTED: Final = "[redacted]"
 _WORD: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
 
 
@@ -117,37 +110,13 @@ def time_text(ms: int) -> str:
 
 
 def _data(record: Record, *, reveal: bool = False) -> dict[str, Any]:
-    secret = {"data"} if isinstance(record, OpaqueRecord) and not reveal else _secret_fields(record)
+    is_revealed = reveal and isinstance(record, OpaqueRecord)
+    secret = set() if is_revealed else {field.name for field in record.secret_fields()}
     return {
         _lower_first(field.kafka_name): REDACTED if field.name in secret else _plain(value)
         for field in record.fields_at(record.version)
         if (value := getattr(record, field.name)) is not UNCHANGED
     }
-
-
-def without_secrets(record: AnyRecord, placeholder: str) -> AnyRecord:
-    """The record with a placeholder for each secret. It can still be replayed."""
-    if isinstance(record, DelegationTokenRecord | RemoveDelegationTokenRecord):
-        # The id is the token's key in the image. It is random, so its hash reveals nothing.
-        digest = hashlib.sha256(record.token_id.encode()).hexdigest()[:12]
-        return attrs.evolve(record, token_id=f"{REDACTED} {digest}")
-    replaced: dict[str, Any] = {
-        name: placeholder.encode() if isinstance(getattr(record, name), bytes) else placeholder
-        for name in _secret_fields(record)
-    }
-    return attrs.evolve(record, **replaced) if replaced else record
-
-
-def _secret_fields(record: Record) -> frozenset[str]:
-    match record:
-        case ConfigRecord() if record.value is not None and is_sensitive(record.resource_type, record.name):
-            return frozenset({"value"})
-        case UserScramCredentialRecord():
-            return frozenset({"salt", "stored_key", "server_key"})
-        case DelegationTokenRecord() | RemoveDelegationTokenRecord():
-            return frozenset({"token_id"})
-        case _:
-            return frozenset()
 
 
 def _plain(value: Any) -> Any:

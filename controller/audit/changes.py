@@ -1,21 +1,20 @@
 """Records as the changes that an auditor reads: with names in place of ids, and without secrets (pure).
 
-Every field is copied by name. A record that this module does not know shows only its type, so that a new secret cannot
-get into the audit log unnoticed.
+A record that this module does not know shows only its type.
 """
 
 import enum
-import hashlib
 import uuid
 from collections.abc import Iterable, Iterator
 from itertools import repeat
-from typing import Any, Final, TypeAlias
+from typing import Any, TypeAlias
+
+import attrs
 
 from quorate.controller.handlers.result import parts_of
 from quorate.metadata import records
 from quorate.metadata.acls import permissions
 from quorate.metadata.configs.codes import ResourceType
-from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.ids import Endpoint, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.layout import TOPIC_ID
@@ -24,11 +23,10 @@ from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.records import UNCHANGED, AnyDataRecord
 from quorate.metadata.records.control import Voter
 from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
+from quorate.metadata.records.redaction import id_digest, without_secrets
 
 Change: TypeAlias = dict[str, Any]
 """Its member "change" says which other members it has."""
-
-REDACTED: Final = "[redacted]"
 
 
 def changes_of(
@@ -70,13 +68,13 @@ def _unpacked(run: Run) -> Iterator[AnyDataRecord | None]:
 
 
 def _describe(record: AnyDataRecord | None, before: MetadataImage, after: MetadataImage) -> Change | None:
+    if record is None:
+        return None
+    if isinstance(record, records.DelegationTokenRecord | records.RemoveDelegationTokenRecord):
+        return _token_change(record, before)  # it needs the secret id to find the token in the image
+    record = without_secrets(record)
     match record:
-        case (
-            None
-            | records.ClearElrRecord()
-            | records.BeginTransactionRecord()
-            | records.EndTransactionRecord()
-        ):
+        case records.ClearElrRecord() | records.BeginTransactionRecord() | records.EndTransactionRecord():
             return None
         case records.TopicRecord():
             return _topic("create_topic", after, record.topic_id)
@@ -144,18 +142,14 @@ def _partition_change(record: records.PartitionChangeRecord, before: MetadataIma
 
 
 def _config(record: records.ConfigRecord, before: MetadataImage) -> Change:
-    def shown(value: str | None) -> str | None:
-        if value is not None and is_sensitive(record.resource_type, record.name):
-            return REDACTED
-        return value
-
+    previous = before.configs.of(record.resource_type, record.resource_name).get(record.name)
     return {
         "change": "alter_config",
         "resource_type": _name(ResourceType, record.resource_type),
         "resource": record.resource_name,
         "key": record.name,
-        "value": shown(record.value),
-        "previous": shown(before.configs.of(record.resource_type, record.resource_name).get(record.name)),
+        "value": record.value,
+        "previous": without_secrets(attrs.evolve(record, value=previous)).value,
     }
 
 
@@ -175,19 +169,23 @@ def _security_change(record: AnyDataRecord, before: MetadataImage) -> Change:
         case records.RemoveUserScramCredentialRecord():
             mechanism = SCRAM_MECHANISMS.get(record.mechanism)
             return {"change": "delete_credential", "user": record.name, "mechanism": mechanism}
-        case records.DelegationTokenRecord():
-            return {
-                "change": "alter_token" if record.token_id in before.tokens.by_id else "create_token",
-                "token": _token_digest(record.token_id),
-                "owner": record.owner,
-                "renewers": record.renewers,
-                "expires_ms": record.expiration_timestamp,
-            }
-        case records.RemoveDelegationTokenRecord():
-            owner = before.tokens.by_id[record.token_id].owner
-            return {"change": "delete_token", "token": _token_digest(record.token_id), "owner": owner}
         case _:
             return _node_change(record)
+
+
+def _token_change(
+    record: records.DelegationTokenRecord | records.RemoveDelegationTokenRecord, before: MetadataImage
+) -> Change:
+    token = id_digest(record.token_id)
+    if isinstance(record, records.RemoveDelegationTokenRecord):
+        return {"change": "delete_token", "token": token, "owner": before.tokens.by_id[record.token_id].owner}
+    return {
+        "change": "alter_token" if record.token_id in before.tokens.by_id else "create_token",
+        "token": token,
+        "owner": record.owner,
+        "renewers": record.renewers,
+        "expires_ms": record.expiration_timestamp,
+    }
 
 
 def _node_change(record: AnyDataRecord) -> Change:
@@ -230,11 +228,6 @@ def _voter(change: str, voter: Voter) -> Change:
 
 def _listeners(endpoints: Iterable[Endpoint | records.BrokerEndpoint]) -> list[str]:
     return [f"{endpoint.name}://{endpoint.host}:{endpoint.port}" for endpoint in endpoints]
-
-
-def _token_digest(token_id: str) -> str:
-    """Identifies a token without its id, which is the user name of its login and the input of its HMAC."""
-    return hashlib.sha256(token_id.encode()).hexdigest()[:12]
 
 
 def _name(kind: type[enum.IntEnum], number: int) -> str:

@@ -18,6 +18,7 @@ import attrs
 from quorate.metadata.acls.permissions import Acl
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.records.redaction import is_secret_config
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.layout import is_storable, quota_settings
@@ -116,6 +117,16 @@ def entity_key(parts: Mapping[str, str | None]) -> str:
 def broker_key(name: str) -> str:
     """The key of a broker's configs, or of the default of all brokers."""
     return f"broker {name or DEFAULT}"
+
+
+def is_secret_in_clear(category: Category, key: str) -> bool:
+    """Tells whether a row has a secret config as it is. The hash is slow, so rows have it only for passwords."""
+    if category is Category.TOPIC_CONFIGS:
+        return is_secret_config(TOPIC, key.partition(" ")[2])
+    if category is Category.BROKER_CONFIGS:
+        name = key.removeprefix("broker ").partition(" ")[2]
+        return is_secret_config(BROKER, name) and not is_password(name)
+    return False
 
 
 # ---- the log's side

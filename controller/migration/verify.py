@@ -14,15 +14,19 @@ from quorate.controller.migration.checks import Check, Facts, all_checks
 from quorate.controller.migration.difference import Difference, Kind
 from quorate.controller.migration.rows import (
     Fields,
+    Hider,
     Model,
     Row,
     Value,
     hider,
+    is_secret_in_clear,
     keys_without_form,
     model_of_image,
 )
 from quorate.controller.migration.znode_rows import model_of_tree
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.records.redaction import redacted_id
+from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.categories import category_of
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.layout import unwritable
@@ -166,13 +170,18 @@ def verify(tree: Tree, image: MetadataImage, options: VerifyOptions) -> Verifica
     left = model_of_tree(tree, hide, options.secrets)
     right = model_of_image(image, hide)
     comparison = _Comparison(left, right, options, tree, keys_without_form(image, bool(options.secrets)))
+    compared = (*comparison.differences(), *_other_resources(image))
+    shown = (_without_secrets(difference, hide) for difference in compared)
     found = tuple(
-        attrs.evolve(one, expected="on-its-way") if _is_moving(one, options.before) else one
-        for one in (*comparison.differences(), *_other_resources(image))
+        attrs.evolve(one, expected="on-its-way") if _is_moving(one, options.before) else one for one in shown
     )
     differences = tuple(one for one in found if not one.expected)
     expected = tuple(one for one in found if one.expected)
-    forgotten = {(one.category, one.key) for one in expected if one.expected != "partition-epoch"}
+    forgotten = {
+        (original.category, original.key)
+        for original, one in zip(compared, found, strict=True)
+        if one.expected not in ("", "partition-epoch")
+    }
     for model in (left, right):
         _forget_what_may_differ(model, options, forgotten)
     return Verification(
@@ -189,6 +198,28 @@ def verify(tree: Tree, image: MetadataImage, options: VerifyOptions) -> Verifica
             all_checks(tree, image, left, right, found, options.facts, options.phase is Phase.COPIED)
         ),
     )
+
+
+def _without_secrets(difference: Difference, hide: Hider) -> Difference:
+    """Hides the secrets that rows have in clear text: the ids of tokens, and configs that Kafka does not define.
+
+    An unreadable znode keeps its path, which the operator needs to repair it.
+    """
+    if difference.kind is Kind.UNREADABLE:
+        return difference
+    if difference.category is Category.TOKENS:
+        name = redacted_id(difference.key.removeprefix("token "))
+        path = f"{paths.TOKENS}/{name}" if difference.path else ""
+        return attrs.evolve(difference, key=f"token {name}", path=path)
+    if not is_secret_in_clear(difference.category, difference.key):
+        return difference
+
+    def hidden(side: Value | Fields) -> Value | Fields:
+        if isinstance(side, Mapping):
+            return {field: hide(difference.key, str(value)) for field, value in side.items()}
+        return hide(difference.key, str(side)) if difference.kind is Kind.DIFFERENT else side
+
+    return attrs.evolve(difference, zookeeper=hidden(difference.zookeeper), log=hidden(difference.log))
 
 
 def _is_moving(one: Difference, before: frozenset[tuple[str, ...]] | None) -> bool:

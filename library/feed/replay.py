@@ -8,7 +8,6 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
-from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.ids import LOG_START, OffsetAndEpoch
 from quorate.metadata.image.committed import CommittedImage
 from quorate.metadata.image.delta import MetadataDelta
@@ -18,21 +17,12 @@ from quorate.metadata.image.runs import Run, records_and_runs
 from quorate.metadata.records import (
     AnyRecord,
     ConfigRecord,
-    DelegationTokenRecord,
     NoOpRecord,
-    RemoveDelegationTokenRecord,
-    RemoveUserScramCredentialRecord,
-    UserScramCredentialRecord,
 )
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.kafka_format import KafkaRecordBatch
+from quorate.metadata.records.redaction import is_secret_config, without_secrets
 
-_OF_LOGINS: Final = (
-    DelegationTokenRecord,
-    RemoveDelegationTokenRecord,
-    RemoveUserScramCredentialRecord,
-    UserScramCredentialRecord,
-)
 _NO_OP: Final = NoOpRecord()
 
 
@@ -84,11 +74,11 @@ def _with_runs(batch: RecordBatch) -> RecordBatch:
 
 
 def _without_secrets(records: Sequence[AnyRecord | Run]) -> list[AnyRecord | Run]:
-    """A NoOp takes the place of each secret, so that the other records keep their offsets."""
-    return [_NO_OP if _is_secret(record) else record for record in records]
+    return [record if isinstance(record, Run) else _for_readers(record) for record in records]
 
 
-def _is_secret(record: AnyRecord | Run) -> bool:
+def _for_readers(record: AnyRecord) -> AnyRecord:
+    """A secret config becomes a NoOp, since a program would take its placeholder for the value."""
     if isinstance(record, ConfigRecord):
-        return is_sensitive(record.resource_type, record.name)
-    return isinstance(record, _OF_LOGINS)
+        return _NO_OP if is_secret_config(record.resource_type, record.name) else record
+    return without_secrets(record)

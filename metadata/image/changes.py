@@ -71,6 +71,10 @@ class Changes:
     migration_changed: bool
     recoveries_changed: bool
 
+    def __repr__(self) -> str:
+        """Names only the kinds of changes, since keys and values may be secrets."""
+        return f"Changes({', '.join(name for name in attrs.fields_dict(Changes) if getattr(self, name))})"
+
     def __bool__(self) -> bool:
         """Tells whether anything changed."""
         return any(getattr(self, field.name) for field in attrs.fields(Changes))

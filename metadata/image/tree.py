@@ -17,13 +17,14 @@ Paths are those of kafka-metadata-shell's `/image`, which operators know:
     migrationOrder
     recoveries/<recovery id>
 
-Secrets never appear: SCRAM keys and the values of sensitive configuration keys read `[redacted]`.
+Secrets never appear: the tree is made of an image in which they read `[redacted]`.
 Directories are lazy: looking at one topic does not unpack the others.
 """
 
 import fnmatch
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final, TypeAlias
+from urllib.parse import unquote
 
 import attrs
 
@@ -33,21 +34,19 @@ from quorate.metadata.image.cluster import BrokerRegistration, ControllerRegistr
 from quorate.metadata.image.configs import Resource
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.image.redaction import image_without_secrets
 from quorate.metadata.image.security import DelegationToken, ScramCredential
 from quorate.metadata.image.settings import QuotaKey
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.records import MigrationOrder, MigrationOrderRecord, QuorumRecoveryRecord
 from quorate.metadata.records.features import METADATA_VERSION, describe_level
 from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
+from quorate.metadata.records.redaction import redacted_id
 
 Json: TypeAlias = "bool | int | float | str | Sequence[Json] | Mapping[str, Json] | None"
 
-REDACTED: Final = "[redacted]"
 RESOURCE_TYPES: Final = {2: "TOPIC", 4: "BROKER", 8: "BROKER_LOGGER", 16: "CLIENT_METRICS", 32: "GROUP"}
 _ENTITY_TYPES: Final = {"client-id": "clientId", "user": "user", "ip": "ip"}
-
-Sensitive: TypeAlias = Callable[[int, str], bool]
-"""It takes a resource type and a config key, and tells whether the value must not be shown."""
 
 
 @attrs.frozen
@@ -74,8 +73,9 @@ class NoSuchPath(LookupError):
     """A path does not exist. The message names its last existing directory and that directory's entries."""
 
 
-def browse(image: MetadataImage, sensitive: Sensitive) -> Directory:
+def browse(image: MetadataImage) -> Directory:
     """Returns the root of an image."""
+    image = image_without_secrets(image)
     return _fixed(
         {
             "provenance": lambda: Leaf(_provenance(image.provenance)),
@@ -86,7 +86,7 @@ def browse(image: MetadataImage, sensitive: Sensitive) -> Directory:
             "topics": lambda: _fixed(
                 {"byName": lambda: _topics_by_name(image), "byId": lambda: _topics_by_id(image)}
             ),
-            "configs": lambda: _configs(image, sensitive),
+            "configs": lambda: _configs(image),
             "clientQuotas": lambda: _quotas(image),
             "producerIds": lambda: _values({"nextProducerId": image.producer_ids.next_producer_id}),
             "acls": lambda: _fixed({"byId": lambda: _acls(image)}),
@@ -345,11 +345,11 @@ def partition_json(partition: PartitionRegistration) -> dict[str, Json]:
     }
 
 
-def _configs(image: MetadataImage, sensitive: Sensitive) -> Directory:
+def _configs(image: MetadataImage) -> Directory:
     def settings(resource: Resource) -> Callable[[], Node]:
         kind, name = resource
         values = image.configs.of(kind, name)
-        shown = {key: REDACTED if sensitive(kind, key) else values[key] for key in sorted(values)}
+        shown = {key: values[key] for key in sorted(values)}
         return lambda: _values(shown)
 
     def title(resource: Resource) -> str:
@@ -418,15 +418,17 @@ def _scram(image: MetadataImage) -> Directory:
 
 def _credential_json(credential: ScramCredential) -> dict[str, Json]:
     return {
-        "salt": REDACTED,
-        "storedKey": REDACTED,
-        "serverKey": REDACTED,
+        "salt": credential.salt.decode(),
+        "storedKey": credential.stored_key.decode(),
+        "serverKey": credential.server_key.decode(),
         "iterations": credential.iterations,
     }
 
 
 def _tokens(image: MetadataImage) -> Directory:
-    return _values({_quoted(token_id): _token_json(token) for token_id, token in image.tokens.sorted()})
+    """Lists the tokens by the placeholders of their ids. A token is also found by its id."""
+    listed = _values({name: _token_json(token) for name, token in image.tokens.sorted()})
+    return Directory(listed.names, lambda name: listed.get(name) or listed.get(redacted_id(unquote(name))))
 
 
 def _token_json(token: DelegationToken) -> dict[str, Json]:

@@ -87,6 +87,11 @@ def packed_snapshot_records(
     yield from _records_at(image, image.features.metadata_version, topic_blocks(image.topics, block_bytes))
 
 
+def records_without_topics(image: MetadataImage) -> Iterator[AnyDataRecord]:
+    """Yields the records of all other parts, in versions that lose nothing."""
+    return _records_at(image, _DIGEST_LEVEL, ())
+
+
 def _records_at(
     image: MetadataImage, version: int, topic_records: Iterable[_Record]
 ) -> Iterator[AnyDataRecord | _Record]:

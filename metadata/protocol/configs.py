@@ -16,7 +16,7 @@ from quorate.metadata.values import value_class
 class IncrementalAlterableConfig:
     name: str
     config_operation: int
-    value: str | None = None
+    value: str | None = attrs.field(default=None, repr=False)
 
 
 @value_class(kw_only=True)
@@ -53,7 +53,7 @@ class IncrementalAlterConfigsResponse:
 @attrs.frozen(kw_only=True)
 class AlterableConfig:
     name: str
-    value: str | None = None
+    value: str | None = attrs.field(default=None, repr=False)
 
 
 @attrs.frozen(kw_only=True)

@@ -40,7 +40,7 @@ class CreateDelegationTokenResponse:
     issue_timestamp_ms: int = NO_TIME
     expiry_timestamp_ms: int = NO_TIME
     max_timestamp_ms: int = NO_TIME
-    token_id: str = ""
+    token_id: str = attrs.field(default="", repr=False)
     hmac: bytes = attrs.field(default=b"", repr=False)
     throttle_time_ms: int = 0
 
@@ -98,7 +98,7 @@ class DescribedDelegationToken:
     issue_timestamp: int
     expiry_timestamp: int
     max_timestamp: int
-    token_id: str
+    token_id: str = attrs.field(repr=False)
     hmac: bytes = attrs.field(repr=False)
     renewers: tuple[TokenPrincipal, ...] = ()
 

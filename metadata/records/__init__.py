@@ -1,8 +1,8 @@
 """Every record of the metadata log, each declared once: KRaft's names, numbers, versions and fields (pure).
 
 The declarations are in `topics`, `nodes`, `settings`, `security`, `flow`, `migration`, `recovery`, `control` and
-`opaque`, written with `declare`. `codec` and `kafka_format` encode them, `features` chooses their versions, and
-`image.delta` replays them.
+`opaque`, written with `declare`. `codec` and `kafka_format` encode them, `features` chooses their versions,
+`redaction` hides their secrets, and `image.delta` replays them.
 
 This module lists Kafka's data records, so `metadata/raft` does not import it. Raft imports `declare`, `control`,
 `batch`, `batching` and `codec`.

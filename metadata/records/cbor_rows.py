@@ -22,6 +22,7 @@ from quorate.metadata.records import ALL_RECORDS
 from quorate.metadata.records.declare import (
     INT_RANGES,
     MAX_STRING_BYTES,
+    REDACTED,
     UNCHANGED,
     ArrayOf,
     Declared,
@@ -201,11 +202,32 @@ def _of_field(field: Field, version: int) -> _Converter:
     """The codec of the field's type, with null where allowed. It rejects values that Kafka's format cannot express."""
     declared = field.declared
     converter = _of_kind(declared.kind, version)
+    if declared.secret is not None:
+        converter = _without_quoting(converter)
     if field.may_be_unchanged:
         return _unchanged_or(_only_representable(declared, converter))
     if declared.nullable and not declared.empty_is_null:
         return _none_or(converter)
     return converter
+
+
+def _without_quoting(converter: _Converter) -> _Converter:
+    """Returns a converter whose errors leave out the value, which is a secret."""
+
+    def discreet(convert: _Convert) -> _Convert:
+        def convert_secret(value: Any) -> Any:
+            try:
+                return convert(value)
+            except InvalidValue as error:
+                why = str(error)
+            for quoted in (value, *value) if type(value) is tuple else (value,):
+                if isinstance(quoted, str | bytes | tuple):
+                    why = why.replace(f"{quoted!r:.50}", REDACTED)
+            raise InvalidValue(why)
+
+        return convert_secret
+
+    return _Converter(discreet(converter.pack), discreet(converter.unpack), converter.passes)
 
 
 def _only_representable(declared: Declared, converter: _Converter) -> _Converter:

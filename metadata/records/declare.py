@@ -1,15 +1,16 @@
 """The building blocks of record declarations: field types, versions and tags.
 
 A record is declared once, as a value class. Each field's attrs metadata holds a `Declared`: Kafka's type, the first
-version with the field, its tag and a description. The CBOR rows (`cbor_rows`) and Kafka's form (`kafka_format`) are
-derived from it.
+version with the field, its tag, a description, and whether it is a secret. The CBOR rows (`cbor_rows`), Kafka's form
+(`kafka_format`) and what may be printed (`redaction`) are derived from it.
 
 Source of every declaration: the schemas in Kafka's own jars (`common/metadata/*.json` and
 `common/message/*.json` of 4.3.1); a test compares them field by field.
 """
 
 import enum
-from collections.abc import Iterator, Mapping
+import functools
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, ClassVar, Final, TypeAlias
 
 import attrs
@@ -89,6 +90,22 @@ class ArrayOf:
 Kind: TypeAlias = Scalar | ArrayOf | StructOf
 
 
+@attrs.frozen(kw_only=True, eq=False)
+class Secret:
+    """Marks a field whose value is stored and replicated, but never printed."""
+
+    only_if: Callable[[Any], bool] = lambda _record: True
+    """The condition on the record under which the value is secret."""
+
+
+SECRET: Final = Secret()
+"""A password or a key."""
+SECRET_ID: Final = Secret()
+"""A random secret by which the image finds an entry. A digest takes its place, so that the entries stay apart."""
+REDACTED: Final = "[redacted]"
+_KINDS_OF_SECRETS: Final = (STRING, BYTES, ArrayOf(STRING), ArrayOf(BYTES))
+
+
 @attrs.frozen(kw_only=True)
 class Declared:
     """A field's entry in Kafka's schema."""
@@ -110,6 +127,15 @@ class Declared:
     """The int8 that Kafka's format has for each bool."""
     ours: bool = False
     """A field that Kafka's form does not have."""
+    secret: Secret | None = None
+
+    def __attrs_post_init__(self) -> None:
+        if not isinstance(self.secret, Secret | None):
+            raise TypeError(f"write secret=SECRET, SECRET_ID or Secret(only_if=…), not {self.secret!r}")
+        if self.secret is not None and self.kind not in _KINDS_OF_SECRETS:
+            raise TypeError(
+                "a secret must be STRING, BYTES or an array of them, which can hold a placeholder"
+            )
 
 
 @attrs.frozen
@@ -144,6 +170,7 @@ def kafka(
     empty_is_null: bool = False,
     unchanged: int | None = None,
     codes: Mapping[bool, int] | None = None,
+    secret: Secret | None = None,
 ) -> dict[str, Declared]:
     """The attrs metadata of a field that Kafka's schema has."""
     declared = Declared(
@@ -155,13 +182,14 @@ def kafka(
         empty_is_null=empty_is_null,
         unchanged=unchanged,
         codes=codes,
+        secret=secret,
     )
     return {_DECLARED: declared}
 
 
-def ours(kind: Kind, about: str) -> dict[str, Declared]:
+def ours(kind: Kind, about: str, *, secret: Secret | None = None) -> dict[str, Declared]:
     """The attrs metadata of a field that only Quorate has."""
-    return {_DECLARED: Declared(kind=kind, about=about, ours=True)}
+    return {_DECLARED: Declared(kind=kind, about=about, ours=True, secret=secret)}
 
 
 def fields_of(declaring: type[Any]) -> tuple[Field, ...]:
@@ -177,8 +205,17 @@ def struct_of(struct: type[Any], **foreign: dict[str, Declared]) -> StructOf:
     """A struct whose class carries its own declarations, or (`foreign`) one declared from outside."""
     if foreign:
         fields = tuple(Field(n, meta[_DECLARED], attrs.NOTHING) for n, meta in foreign.items())
-        return StructOf(struct, fields)
-    return StructOf(struct, fields_of(struct))
+    else:
+        fields = fields_of(struct)
+    if any(field.declared.secret is not None for field in fields):
+        raise TypeError(f"a secret inside {struct.__name__} would be printed; make it a field of the record")
+    return StructOf(struct, fields)
+
+
+@functools.cache
+def _declared_secrets(record_class: type) -> tuple[tuple[Field, Secret], ...]:
+    fields = fields_of(record_class)
+    return tuple((field, field.declared.secret) for field in fields if field.declared.secret is not None)
 
 
 @value_class(kw_only=True)
@@ -195,6 +232,25 @@ class Record:
     """Kafka's api key; for a control record minus Kafka's control type, so that the two never collide."""
 
     version: int = 0
+
+    def __init_subclass__(cls, **kwargs: object) -> None:
+        super().__init_subclass__(**kwargs)
+        # For a class without its own `__repr__`, attrs writes one that shows every field.
+        cls.__repr__ = Record.__repr__  # type: ignore[method-assign]
+
+    def __repr__(self) -> str:
+        texts = {field.name: repr(getattr(self, field.name)) for field in attrs.fields(type(self))}
+        texts |= {field.name: REDACTED for field in self.secret_fields()}
+        listed = ", ".join(f"{name}={text}" for name, text in texts.items())
+        return f"{type(self).__name__}({listed})"
+
+    def secret_fields(self) -> list[Field]:
+        """Returns the fields that hold a secret in this record. The absence of a value is no secret."""
+        return [
+            field
+            for field, secret in _declared_secrets(type(self))
+            if getattr(self, field.name) not in (None, UNCHANGED) and secret.only_if(self)
+        ]
 
     @classmethod
     def fields(cls) -> tuple[Field, ...]:

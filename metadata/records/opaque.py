@@ -4,7 +4,7 @@ from typing import ClassVar
 
 from attrs import field
 
-from quorate.metadata.records.declare import BYTES, DataRecord, ours
+from quorate.metadata.records.declare import BYTES, SECRET, DataRecord, ours
 from quorate.metadata.values import value_class
 
 
@@ -16,4 +16,6 @@ class OpaqueRecord(DataRecord):
     versions: ClassVar = (0, 0)
     in_kafka: ClassVar = False
 
-    data: bytes = field(metadata=ours(BYTES, "The state machine's own encoding of one change."))
+    data: bytes = field(
+        metadata=ours(BYTES, "The state machine's own encoding of one change.", secret=SECRET)
+    )

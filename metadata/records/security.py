@@ -10,6 +10,8 @@ from quorate.metadata.records.declare import (
     INT8,
     INT32,
     INT64,
+    SECRET,
+    SECRET_ID,
     STRING,
     UUID,
     ArrayOf,
@@ -59,9 +61,11 @@ class UserScramCredentialRecord(DataRecord):
 
     name: str = field(metadata=kafka(STRING, "The user."))
     mechanism: int = field(metadata=kafka(INT8, "1 SCRAM-SHA-256, 2 SCRAM-SHA-512."))
-    salt: bytes = field(repr=False, metadata=kafka(BYTES, "The salt that the client chose."))
-    stored_key: bytes = field(repr=False, metadata=kafka(BYTES, "The key that verifies the client's proof."))
-    server_key: bytes = field(repr=False, metadata=kafka(BYTES, "The key of the server's signature."))
+    salt: bytes = field(metadata=kafka(BYTES, "The salt that the client chose.", secret=SECRET))
+    stored_key: bytes = field(
+        metadata=kafka(BYTES, "The key that verifies the client's proof.", secret=SECRET)
+    )
+    server_key: bytes = field(metadata=kafka(BYTES, "The key of the server's signature.", secret=SECRET))
     iterations: int = field(metadata=kafka(INT32, "How often the password was hashed."))
 
 
@@ -92,7 +96,9 @@ class DelegationTokenRecord(DataRecord):
     issue_timestamp: int = field(metadata=kafka(INT64, "When it was made, wall clock ms."))
     max_timestamp: int = field(metadata=kafka(INT64, "When it can no longer be renewed, wall clock ms."))
     expiration_timestamp: int = field(metadata=kafka(INT64, "When it expires unless renewed, wall clock ms."))
-    token_id: str = field(metadata=kafka(STRING, "The token's id."))
+    token_id: str = field(
+        metadata=kafka(STRING, "The token's id: the user name of its login.", secret=SECRET_ID)
+    )
 
 
 @value_class(kw_only=True)
@@ -102,4 +108,4 @@ class RemoveDelegationTokenRecord(DataRecord):
     api_key: ClassVar = 26
     versions: ClassVar = (0, 0)
 
-    token_id: str = field(metadata=kafka(STRING, "The token to remove."))
+    token_id: str = field(metadata=kafka(STRING, "The token to remove.", secret=SECRET_ID))

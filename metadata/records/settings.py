@@ -1,9 +1,10 @@
 """Records of configs, client quotas, feature levels and the producer id allocator."""
 
-from typing import ClassVar
+from typing import ClassVar, Final
 
 from attrs import field
 
+from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.ids import NodeId
 from quorate.metadata.records.declare import (
     BOOL,
@@ -15,10 +16,13 @@ from quorate.metadata.records.declare import (
     STRING,
     ArrayOf,
     DataRecord,
+    Secret,
     kafka,
     struct_of,
 )
 from quorate.metadata.values import value_class
+
+_IF_SENSITIVE: Final = Secret(only_if=lambda record: is_sensitive(record.resource_type, record.name))
 
 
 @value_class(kw_only=True)
@@ -31,7 +35,9 @@ class ConfigRecord(DataRecord):
     resource_type: int = field(metadata=kafka(INT8, "2 topic, 4 broker, 16 client metrics, 32 group."))
     resource_name: str = field(metadata=kafka(STRING, "The resource; empty is the default of all brokers."))
     name: str = field(metadata=kafka(STRING, "The configuration key."))
-    value: str | None = field(metadata=kafka(STRING, "The value; none deletes the key.", nullable=True))
+    value: str | None = field(
+        metadata=kafka(STRING, "The value; none deletes the key.", nullable=True, secret=_IF_SENSITIVE)
+    )
 
 
 @value_class(kw_only=True)

@@ -49,6 +49,21 @@ _logger = logging.getLogger("kazoo.client")
 _logger.addHandler(logging.NullHandler())  # silent unless logging is configured
 
 
+class _LoggerWithoutPayloads(logging.LoggerAdapter[logging.Logger]):
+    """kazoo logs whole requests and responses, with logins, the session's password and the data of znodes."""
+
+    def log(self, level: int, msg: object, *args: object, **options: Any) -> None:
+        if self.isEnabledFor(level):
+            super().log(level, msg, *map(_without_payload, args), **options)
+
+
+def _without_payload(argument: object) -> object:
+    """Of a request, a response or bytes, only the type and the path remain."""
+    if isinstance(argument, str | int | float | BaseException | None):
+        return argument
+    return f"{type(argument).__name__}({getattr(argument, 'path', '…')})"
+
+
 class _CallingQueue(queue.Queue[Any]):
     """Calls a callback in the thread that puts it. Each of ours only wakes the event loop, so none needs a thread."""
 
@@ -152,7 +167,7 @@ class Client(KazooClient):  # type: ignore[misc]
     """Replaces some methods of kazoo's connection, which has no hooks. They run in its thread."""
 
     def __init__(self, handler: Handler, **options: Any) -> None:
-        super().__init__(handler=handler, logger=_logger, **options)
+        super().__init__(handler=handler, logger=_LoggerWithoutPayloads(_logger), **options)
         self._own_handler = handler
         self.servers = ServerAddresses()
         self.granted_timeout_ms = 0

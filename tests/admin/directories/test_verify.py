@@ -106,7 +106,7 @@ WRONG = [
         changed(r.ClientQuotaRecord, value=5.0),
         "quota 'producer_byte_rate' of {'client-id': 'c', 'user': 'u1'} is 1000.0 in the log and 5.0 in the snapshot",
     ),
-    (changed(r.UserScramCredentialRecord, salt=b"secret"), "SCRAM credential 1 of user 'u1' differs"),
+    (changed(r.UserScramCredentialRecord, salt=b"secret"), "salt of SCRAM credential 1 of user 'u1' differs"),
     (added(ACL), "ACL AAAAEAAAAAAAAAAAAAAAAA is only in the snapshot"),
     (
         added(r.ProducerIdsRecord(broker_id=1, broker_epoch=1, next_producer_id=1000)),

@@ -87,7 +87,7 @@ def test_any_name_gets_a_response_and_its_records_can_be_replayed(asking: Callab
     for record in image_records(image):
         delta.replay(record)
     assert delta.apply(image.provenance) == image
-    assert list(tree(browse(image, lambda kind, key: False)))
+    assert list(tree(browse(image)))
 
 
 def test_create_topics_accepts_only_kafkas_legal_characters() -> None:

@@ -16,7 +16,7 @@ A_TEXT = uuid_to_text(A)
 
 
 def root(image: MetadataImage | None = None) -> Directory:
-    return browse(image or image_of(everything()), lambda kind, key: key == "x")
+    return browse(image or image_of(everything()))
 
 
 def test_the_root_lists_all_parts_of_the_image() -> None:
@@ -55,7 +55,7 @@ def test_the_root_lists_all_parts_of_the_image() -> None:
         ("/scram", ["SCRAM-SHA-256/", "SCRAM-SHA-512/"]),
         ("/scram/SCRAM-SHA-256", ["u"]),
         ("/scram/SCRAM-SHA-512", []),
-        ("/delegationToken", ["t"]),
+        ("/delegationToken", ["[redacted] e3b98a4da31a"]),
         ("/migration", []),
         ("/topics/byName/b/0", []),
     ],
@@ -73,8 +73,7 @@ def test_ls_lists_the_names_under_each_path(path: str, names: list[str]) -> None
         ("/topics/byName/b/name", "b"),
         (f"/topics/byId/{A_TEXT}/id", A_TEXT),
         ("/configs/TOPIC:a/x", "[redacted]"),
-        ("/configs/TOPIC:a", {"x": "[redacted]", "y": "2"}),
-        ("/configs/BROKER:/y", "1"),
+        ("/configs/TOPIC:a", {"x": "[redacted]", "y": "[redacted]"}),
         ("/clientQuotas/user(z)/k", 1.0),
         ("/producerIds/nextProducerId", 1000),
         ("/migration", "POST_MIGRATION"),
@@ -168,6 +167,18 @@ def test_the_whole_tree_is_json_and_every_listed_path_exists() -> None:
             assert inside == value
     assert len(list(tree(root(), 1))) == len(whole)
     assert [line for line in tree(root()) if line[0] < 2] == list(tree(root(), 2))
+
+
+def test_cat_shows_the_configs_that_are_no_secrets() -> None:
+    image = image_of([config("retention.ms", "2"), config("log.retention.ms", "1", 4, "")])
+    assert cat(find(root(image), "/configs/TOPIC:a")) == {"retention.ms": "2"}
+    assert cat(find(root(image), "/configs/BROKER:/log.retention.ms")) == "1"
+
+
+@pytest.mark.parametrize("name", ["t", "[redacted] e3b98a4da31a", "*e3b98a*"])
+def test_a_token_is_found_by_its_id_and_by_its_listed_name(name: str) -> None:
+    ((_, token),) = matching(root(), f"/delegationToken/{name}")
+    assert cat(token)["owner"] == "o"
 
 
 def test_the_tree_redacts_secrets() -> None:
