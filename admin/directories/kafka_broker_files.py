@@ -18,13 +18,13 @@ from typing import Final
 import attrs
 
 from quorate.admin.errors import Refused
+from quorate.admin.kafka_disks.meta_properties import META, read_meta_values
 from quorate.admin.ports import LOOPBACK
 from quorate.admin.text.config_text import properties_text
 from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.raft.log.files import RealFiles, replace_file
 from quorate.metadata.server.config import files as config_files
 
-META: Final = "meta.properties"
 _SETTINGS: Final = "server.properties"
 _LISTENER: Final = "PLAINTEXT"
 _LOG4J_2: Final = """\
@@ -148,7 +148,8 @@ def find_broker(directory: pathlib.Path, cluster_id: str) -> KafkaBrokerFiles:
         Refused: it belongs to another cluster, or cannot be read.
     """
     path = directory / _SETTINGS
-    values = read_properties(path)
+    texts = config_files.read_properties(path) if path.exists() else {}
+    values = {key: text.cleaned.strip() for key, text in texts.items()}
     try:
         id, port = int(values["node.id"]), int(values["listeners"].rpartition(":")[2])
         first = pathlib.Path(values["log.dirs"].partition(",")[0])
@@ -159,7 +160,7 @@ def find_broker(directory: pathlib.Path, cluster_id: str) -> KafkaBrokerFiles:
             why=f"the file does not have the format that `quorate kafka up` writes: {error}",
             remedy="restore the file, or use another --dir",
         ) from error
-    known = read_properties(first / META).get("cluster.id")
+    known = read_meta_values(first).get("cluster.id")
     if known != cluster_id:
         raise Refused(
             f"This broker belongs to cluster {known}, not to {cluster_id}.",
@@ -181,17 +182,6 @@ def write_meta(directory: pathlib.Path, *, cluster_id: str, broker_id: int, rng:
     )
     replace_file(RealFiles(), directory / META, ("\n".join(lines) + "\n").encode())
     return drawn
-
-
-def read_properties(path: pathlib.Path) -> dict[str, str]:
-    """The pairs of a .properties file; empty if there is none.
-
-    Raises:
-        InvalidSettings: it cannot be read.
-    """
-    if not path.exists():
-        return {}
-    return {key: text.cleaned.strip() for key, text in config_files.read_properties(path).items()}
 
 
 def _values(plan: KafkaBrokerPlan, data: list[pathlib.Path]) -> dict[str, str]:

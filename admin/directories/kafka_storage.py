@@ -9,8 +9,9 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.directories.kafka_broker_files import META, read_properties, write_meta
+from quorate.admin.directories.kafka_broker_files import write_meta
 from quorate.admin.errors import Refused
+from quorate.admin.kafka_disks.meta_properties import META, read_meta_values
 from quorate.metadata.network.security.file_names import parse_path
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.server.config.files import read
@@ -50,7 +51,7 @@ def format_kafka_broker(
     values = {key: text.value.strip() for key, text in raw.texts.items()}
     broker_id = _broker_id(config, values)
     directories = _directories(config, values)
-    known = {directory: read_properties(directory / META) for directory in directories}
+    known = {directory: read_meta_values(directory) for directory in directories}
     for directory, identity in known.items():
         _check(directory, identity, cluster_id, broker_id, ignore_formatted=ignore_formatted)
     formatted = []

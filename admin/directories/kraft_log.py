@@ -6,12 +6,14 @@ batch follows them.
 
 import json
 import os
+import re
 import struct
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import BinaryIO, Final
 
 from quorate.admin.directories.log_format import Piece, UnreadableTail
+from quorate.admin.kafka_disks.meta_properties import node_id_key, read_meta_values
 from quorate.metadata import system
 from quorate.metadata.ids import (
     LOG_START,
@@ -43,9 +45,12 @@ from quorate.metadata.records import Voter, kafka_format
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.records.control import KRAFT_VERSIONS
-from quorate.metadata.server.config.files import unescaped
+from quorate.metadata.server.config.settings import InvalidSettings
 
 PARTITION: Final = f"{METADATA_TOPIC}-0"
+
+_QUORATES_KEY: Final = re.compile(r"^[ \t]*quorate\.format[ \t]*=", re.MULTILINE)
+_META_CHARACTERS: Final = 64 * 1024
 
 
 class KraftDamaged(StorageRefused):
@@ -68,7 +73,12 @@ def log_directory(path: Path) -> Path:
 
 
 def is_quorate_directory(directory: Path) -> bool:
-    return "quorate.format" in _properties(directory / META_PROPERTIES)
+    """The key is searched and not parsed, so that a damaged file still tells whose it is."""
+    try:
+        with (directory / META_PROPERTIES).open(encoding="utf-8-sig", errors="replace") as file:
+            return _QUORATES_KEY.search(file.read(_META_CHARACTERS)) is not None
+    except FileNotFoundError:
+        return False
 
 
 def recognizes(path: Path) -> bool:
@@ -228,30 +238,25 @@ def running_on(directory: Path) -> str | None:
 
 def read_identity(directory: Path) -> MetaProperties:
     path = node_directory(directory) / META_PROPERTIES
-    values = _properties(path)
     try:
+        values = read_meta_values(path.parent)
         return MetaProperties(
-            cluster_id=unescaped(values["cluster.id"]),  # Java writes = as \=
-            node_id=NodeId(int(values.get("broker.id") or values["node.id"])),
+            cluster_id=values["cluster.id"],
+            node_id=NodeId(int(values[node_id_key(values)])),
             directory_id=uuid_from_text(values["directory.id"]) if "directory.id" in values else ZERO_UUID,
         )
-    except (KeyError, ValueError) as error:
-        why = f"it has no {error}" if isinstance(error, KeyError) else f"it has an invalid id: {error}"
-        raise StorageRefused(
-            "The cluster and the node of this log of Apache Kafka are unknown",
-            where=path,
-            why=why if path.exists() else "the file does not exist",
-            remedy=f"copy the node's {META_PROPERTIES} there; `quorate log dump` and `quorate image` work without it",
-        ) from error
-
-
-def _properties(path: Path) -> dict[str, str]:
-    try:
-        text = path.read_text(encoding="utf-8-sig", errors="replace")
-    except FileNotFoundError:
-        return {}
-    lines = (line.partition("=") for line in text.splitlines() if not line.startswith("#"))
-    return {key.strip(): value.strip() for key, equals, value in lines if equals}
+    except InvalidSettings as error:
+        why = error.problems[0].why
+    except KeyError as error:
+        why = f"it has no {error}" if path.exists() else "the file does not exist"
+    except ValueError as error:
+        why = f"it has an invalid id: {error}"
+    raise StorageRefused(
+        "The cluster and the node of this log of Apache Kafka are unknown",
+        where=path,
+        why=why,
+        remedy=f"copy the node's {META_PROPERTIES} there; `quorate log dump` and `quorate image` work without it",
+    )
 
 
 def read_election(directory: Path) -> tuple[ElectionState | None, VoterSet]:

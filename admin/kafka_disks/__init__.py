@@ -1,6 +1,7 @@
 """Reads the disks of Apache Kafka's brokers, for the offline migration and for a recovery. It changes nothing there.
 
 log_dirs.py           server.properties and the log directories; read it first
+meta_properties.py    whose log directory it is
 segments.py           the files of one replica
 coordinator_logs.py   the records of consumer groups and transactions
 journal.py            what an offline migration has noted in a log directory

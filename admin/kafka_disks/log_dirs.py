@@ -23,15 +23,14 @@ import attrs
 from quorate.admin.kafka_disks import segments
 from quorate.admin.kafka_disks.host_blockers import Blocked, Blocker
 from quorate.admin.kafka_disks.journal import REVERTED, Journal, read_journal
+from quorate.admin.kafka_disks.meta_properties import META, Meta, parse_exact_meta
 from quorate.admin.kafka_disks.segments import EPOCHS_FILE, Unreadable, read_small
 from quorate.metadata import system
 from quorate.metadata.configs.java_values import BLANKS
-from quorate.metadata.ids import METADATA_TOPIC, is_uuid_text
+from quorate.metadata.ids import METADATA_TOPIC
 from quorate.metadata.server.config import files as config_files
-from quorate.metadata.server.config.settings import InvalidSettings
 from quorate.metadata.topic_names import is_topic_name
 
-META: Final = "meta.properties"
 METADATA_LOG: Final = f"{METADATA_TOPIC}-0"
 LOCK: Final = ".lock"
 CLEAN_SHUTDOWN: Final = ".kafka_cleanshutdown"
@@ -48,16 +47,6 @@ _NOT_REPLICAS: Final = (METADATA_LOG, "remote-log-index-cache")
 _LONGEST_NAME: Final = 255
 _STRAY_SUFFIX_LENGTH: Final = 39
 _NUMBER: Final = re.compile(r"[0-9]{1,10}")
-
-
-@attrs.frozen(kw_only=True)
-class Meta:
-    """A meta.properties."""
-
-    version: int
-    broker_id: int
-    cluster_id: str | None
-    directory_id: str | None
 
 
 @attrs.frozen(kw_only=True)
@@ -355,7 +344,9 @@ def _read_directory(path: str, broker: int | None, in_kraft: bool) -> LogDir:
             if in_kraft:
                 remedy += ". Do the same for a disk that is lost"
             _block(broker, "no-identity", f"{path}/{META}", "the file is missing", remedy)
-        meta = _parse_meta(f"{path}/{META}", data if journal is None else journal.old_meta.encode("latin-1"))
+        meta = parse_exact_meta(
+            f"{path}/{META}", data if journal is None else journal.old_meta.encode("latin-1")
+        )
     except Unreadable as error:
         _block(broker, "unreadable", error.path, error.why, "restore the file from a copy")
     if in_kraft and meta.version == 0:
@@ -390,30 +381,6 @@ def _read_directory(path: str, broker: int | None, in_kraft: bool) -> LogDir:
         deleted=tuple(kinds["delete"]),
         strays=tuple(kinds["stray"]),
         unknown=tuple(kinds["unknown"]),
-    )
-
-
-def _parse_meta(path: str, data: bytes) -> Meta:
-    try:
-        texts = config_files.parse_properties(data.decode("latin-1"), path).texts
-    except InvalidSettings as error:
-        raise Unreadable(path, "it is not a .properties file as Kafka writes it") from error
-    values = {key: text.value for key, text in texts.items()}
-    version = values.get("version")
-    if version not in ("0", "1"):
-        raise Unreadable(path, f"its version is {version!r:.30}, not 0 or 1")
-    key = "broker.id" if version == "0" else "node.id"
-    if not _NUMBER.fullmatch(values.get(key, "")) or int(values[key]) >= 2**31:
-        raise Unreadable(path, f"its {key} is {values.get(key)!r:.30}, not a broker's id")
-    if extra := sorted(values.keys() - {"version", key, "cluster.id", "directory.id"}):
-        raise Unreadable(path, f"it has the unknown key {extra[0]!r:.60}")
-    directory_id, cluster_id = values.get("directory.id"), values.get("cluster.id")
-    if directory_id is not None and not is_uuid_text(directory_id):
-        raise Unreadable(path, f"its directory.id {directory_id!r:.60} is not an id")
-    if cluster_id is not None and (not cluster_id or cluster_id != cluster_id.strip()):
-        raise Unreadable(path, f"its cluster.id {cluster_id!r:.60} is empty or has blanks around it")
-    return Meta(
-        version=int(version), broker_id=int(values[key]), cluster_id=cluster_id, directory_id=directory_id
     )
 
 

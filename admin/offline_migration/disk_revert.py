@@ -31,7 +31,8 @@ from quorate.admin.kafka_disks.coordinator_logs import (
 from quorate.admin.kafka_disks.effective import CHOSEN
 from quorate.admin.kafka_disks.host_blockers import REPAIR, Blocker, raise_if_any
 from quorate.admin.kafka_disks.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
-from quorate.admin.kafka_disks.log_dirs import META, METADATA_LOG, Broker, LogDir, Progress
+from quorate.admin.kafka_disks.log_dirs import METADATA_LOG, Broker, LogDir, Progress
+from quorate.admin.kafka_disks.meta_properties import META
 from quorate.admin.kafka_disks.segments import TOPIC_ID_FILE, Unreadable
 from quorate.admin.offline_migration import host_files, server_properties
 from quorate.admin.offline_migration.broker_rules import oldest_possible

@@ -13,7 +13,6 @@ from typing import Final
 from quorate.admin.kafka_disks.host_blockers import Blocked, Blocker, raise_if_any
 from quorate.admin.kafka_disks.log_dirs import (
     LOCK,
-    META,
     Broker,
     LogDir,
     checkpoint,
@@ -21,6 +20,7 @@ from quorate.admin.kafka_disks.log_dirs import (
     read_only,
     running,
 )
+from quorate.admin.kafka_disks.meta_properties import META
 from quorate.metadata import system
 
 _TEMPORARY: Final = ".quorate-tmp"

@@ -22,7 +22,8 @@ from quorate.admin.kafka_disks.checked_files import content_digest
 from quorate.admin.kafka_disks.effective import HOLD, Configs, OldConfig, ran_with
 from quorate.admin.kafka_disks.host_blockers import REPAIR, Blocked, Blocker, raise_if_any
 from quorate.admin.kafka_disks.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
-from quorate.admin.kafka_disks.log_dirs import META, Broker, LogDir, Progress
+from quorate.admin.kafka_disks.log_dirs import Broker, LogDir, Progress
+from quorate.admin.kafka_disks.meta_properties import META
 from quorate.admin.kafka_disks.segments import TOPIC_ID_FILE, Unreadable
 from quorate.admin.offline_migration import host_files, server_properties
 from quorate.admin.offline_migration.formats import BACKUP_FILE, BrokerPlan, DirectoryPlan, Manifest

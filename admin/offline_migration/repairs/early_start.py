@@ -21,7 +21,8 @@ from quorate.admin.kafka_disks import log_dirs, segments
 from quorate.admin.kafka_disks.checked_files import content_digest
 from quorate.admin.kafka_disks.host_blockers import Blocked, Blocker, raise_if_any
 from quorate.admin.kafka_disks.journal import REVERTED, Journal, journal_bytes
-from quorate.admin.kafka_disks.log_dirs import META, METADATA_LOG, Broker, LogDir, Progress
+from quorate.admin.kafka_disks.log_dirs import METADATA_LOG, Broker, LogDir, Progress
+from quorate.admin.kafka_disks.meta_properties import META
 from quorate.admin.kafka_disks.segments import Unreadable
 from quorate.admin.offline_migration import host_files
 from quorate.admin.offline_migration.formats import BACKUP_FILE, BrokerPlan, Manifest

@@ -9,11 +9,15 @@ from quorate.admin.directories.kafka_broker_files import (
     KafkaBrokerPlan,
     find_broker,
     lay_out_broker,
-    read_properties,
 )
 from quorate.admin.errors import Refused
+from quorate.metadata.server.config.files import read_as_kafka
 
 CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
+
+
+def read_properties(path):
+    return {key: text.value for key, text in read_as_kafka(path).items()}
 
 
 @pytest.fixture

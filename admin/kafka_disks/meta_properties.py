@@ -1,0 +1,80 @@
+"""The meta.properties in a log directory of Apache Kafka: its cluster, its node and its own id.
+
+Kafka reads the file with java.util.Properties, so quotation marks and a `#` are parts of a value.
+"""
+
+import pathlib
+import re
+from collections.abc import Mapping
+from typing import Final
+
+import attrs
+
+from quorate.admin.kafka_disks.segments import Unreadable
+from quorate.metadata.ids import is_uuid_text
+from quorate.metadata.server.config import files as config_files
+from quorate.metadata.server.config.settings import InvalidSettings
+
+META: Final = "meta.properties"
+
+_NUMBER: Final = re.compile(r"[0-9]{1,10}")
+
+
+@attrs.frozen(kw_only=True)
+class Meta:
+    """A meta.properties."""
+
+    version: int
+    broker_id: int
+    cluster_id: str | None
+    directory_id: str | None
+
+
+def read_meta_values(directory: pathlib.Path) -> dict[str, str]:
+    """The pairs of a directory's file; empty if it has none.
+
+    Raises:
+        InvalidSettings: the file cannot be read.
+    """
+    path = directory / META
+    if not path.exists():
+        return {}
+    return {key: text.value.strip() for key, text in config_files.read_properties(path).items()}
+
+
+def node_id_key(values: Mapping[str, str]) -> str:
+    """The key that has the node's id. If a file has both keys, its version decides, as in Kafka."""
+    if "broker.id" not in values:
+        return "node.id"
+    if "node.id" in values and values.get("version") == "1":
+        return "node.id"
+    return "broker.id"
+
+
+def parse_exact_meta(path: str, data: bytes) -> Meta:
+    """Accepts only what Kafka writes, because a migration replaces the file and would drop all else.
+
+    Raises:
+        Unreadable
+    """
+    try:
+        texts = config_files.parse_properties(data.decode("latin-1"), path).texts
+    except InvalidSettings as error:
+        raise Unreadable(path, "it is not a .properties file as Kafka writes it") from error
+    values = {key: text.value for key, text in texts.items()}
+    version = values.get("version")
+    if version not in ("0", "1"):
+        raise Unreadable(path, f"its version is {version!r:.30}, not 0 or 1")
+    key = "broker.id" if version == "0" else "node.id"
+    if not _NUMBER.fullmatch(values.get(key, "")) or int(values[key]) >= 2**31:
+        raise Unreadable(path, f"its {key} is {values.get(key)!r:.30}, not a broker's id")
+    if extra := sorted(values.keys() - {"version", key, "cluster.id", "directory.id"}):
+        raise Unreadable(path, f"it has the unknown key {extra[0]!r:.60}")
+    directory_id, cluster_id = values.get("directory.id"), values.get("cluster.id")
+    if directory_id is not None and not is_uuid_text(directory_id):
+        raise Unreadable(path, f"its directory.id {directory_id!r:.60} is not an id")
+    if cluster_id is not None and (not cluster_id or cluster_id != cluster_id.strip()):
+        raise Unreadable(path, f"its cluster.id {cluster_id!r:.60} is empty or has blanks around it")
+    return Meta(
+        version=int(version), broker_id=int(values[key]), cluster_id=cluster_id, directory_id=directory_id
+    )
