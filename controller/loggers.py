@@ -111,4 +111,4 @@ def _apply(levels: LogLevels, resource: IncrementalAlterConfigsResource) -> None
     for config in resource.configs:
         level = config.value if config.config_operation == AlterOperation.SET else None
         levels.set(config.name, level)
-        _log.warning("log level changed", logger=config.name, level=level or f"that of {ROOT}")
+        _log.warning("log level changed", logger=config.name, new_level=level or f"that of {ROOT}")
