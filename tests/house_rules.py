@@ -14,6 +14,7 @@ from typing import Any, Final
 
 LINES_OF_A_FUNCTION: Final = 60
 LINES_OF_A_FILE: Final = 660
+IMPLEMENTATION_LINES_OF_AN_INIT: Final = 20
 
 PURE_MARK: Final = re.compile(r"\([^()]*\bpure\b[^()]*\)|^Pure:", re.MULTILINE)
 """In a module's docstring: `(pure)`, `(pure; KIP-595)`, or a paragraph that begins with `Pure:`."""
@@ -45,6 +46,10 @@ _PACKAGE_OF_PLUGIN: Final = "quorate.testing"
 PAPER_WORDS: Final = {"term": "epoch", "terms": "epochs", "commit_index": "high watermark"}
 """The Raft paper's words, each with the word that KRaft has for it."""
 _PAPER_WORD: Final = re.compile(rf"(?:^|_)({'|'.join(PAPER_WORDS)})(?:_|$)")
+
+_TREE_LINE: Final = re.compile(r"^    ( *)(\w+)/  +\S", re.MULTILINE)
+"""A folder and what it holds, in an indented block. Each level adds two spaces."""
+_ARROW: Final = re.compile(r"^ *(\w+) --> (\w+)$", re.MULTILINE)
 
 _MACHINE: Final = (
     re.compile(r"(?<![\w.{}])/(?:work|opt/venv|home/\w+|root|Users)/"),
@@ -166,6 +171,19 @@ def files_have_at_most_660_lines(repository: Repository) -> Iterator[str]:
         lines = len(module.text.splitlines())
         if lines > LINES_OF_A_FILE:
             yield f"{module.path} has {lines} lines"
+
+
+@rule
+def no_init_file_holds_a_large_implementation(repository: Repository) -> Iterator[str]:
+    """It says what its package is, and may list its names. Functions and classes belong in a module with a name."""
+    for module in repository.modules:
+        if module.path.name == "__init__.py":
+            lines: set[int] = set()
+            for node in ast.walk(module.tree):
+                if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
+                    lines.update(range(node.lineno, (node.end_lineno or node.lineno) + 1))
+            if len(lines) > IMPLEMENTATION_LINES_OF_AN_INIT:
+                yield f"{module.path} has {len(lines)} lines of functions and classes"
 
 
 # --- purity
@@ -361,13 +379,52 @@ def no_file_names_a_local_path_or_a_package_index(repository: Repository) -> Ite
 
 
 @rule
-def the_architecture_names_every_folder(repository: Repository) -> Iterator[str]:
-    """A folder may be named without its parents. The groups of commands need no mention."""
-    text = repository.text_of("ARCHITECTURE.md")
-    for folder in repository.source_folders:
-        is_named = re.search(rf"(?<!\w){re.escape(folder.name)}/`", text)
-        if not is_named and not folder.parent.is_relative_to("admin/commands"):
-            yield f"ARCHITECTURE.md does not name {folder}/"
+def the_architectures_tree_has_exactly_the_source_folders(repository: Repository) -> Iterator[str]:
+    """The groups of commands are left out."""
+    real = {
+        folder for folder in repository.source_folders if not folder.parent.is_relative_to("admin/commands")
+    }
+    shown = set()
+    parts: list[str] = []
+    for indent, name in _TREE_LINE.findall(repository.text_of("ARCHITECTURE.md")):
+        parts[len(indent) // 2 :] = [name]
+        shown.add(pathlib.PurePosixPath(*parts))
+    for folder in sorted(real - shown):
+        yield f"the tree in ARCHITECTURE.md lacks {folder}/"
+    for folder in sorted(shown - real):
+        yield f"the tree in ARCHITECTURE.md has {folder}/, which is no source folder"
+
+
+@rule
+def the_architectures_picture_agrees_with_the_imports(repository: Repository) -> Iterator[str]:
+    """Each arrow is an import, and each import between packages or between folders of `metadata/` follows arrows."""
+    arrows = set(_ARROW.findall(repository.text_of("ARCHITECTURE.md")))
+    imports = _imports_between_folders(repository, "quorate")
+    imports |= _imports_between_folders(repository, "quorate.metadata")
+    for upper, lower in sorted(arrows - imports):
+        yield f"ARCHITECTURE.md has {upper} --> {lower}, but there is no such import"
+    for upper, lower in sorted(imports):
+        if lower not in _reached_from(upper, arrows):
+            yield f"{upper} imports {lower}, but no arrows in ARCHITECTURE.md lead there"
+
+
+def _imports_between_folders(repository: Repository, parent: str) -> set[tuple[str, str]]:
+    folders = {folder.name for folder in repository.source_folders if _import_name(folder.parent) == parent}
+    inside = re.compile(rf"{re.escape(parent)}\.({'|'.join(folders)})\b")
+    pairs = set()
+    for module in repository.source:
+        upper = inside.match(module.import_name)
+        for lower in map(inside.match, module.imports):
+            if upper and lower and upper[1] != lower[1]:
+                pairs.add((upper[1], lower[1]))
+    return pairs
+
+
+def _reached_from(start: str, arrows: set[tuple[str, str]]) -> set[str]:
+    reached = {start}
+    while further := {lower for upper, lower in arrows if upper in reached} - reached:
+        reached |= further
+    return reached
 
 
 @rule

@@ -23,6 +23,24 @@ importlinter.contracts = [
     { name = "Apart", modules = ["quorate.controller.engine"] },
 ]
 """
+ARCHITECTURE: Final = """
+See docs/work/notes.md and https://kafka.apache.org/protocol
+
+    controller/    decides
+      engine/      queues
+      handlers/    make records
+    metadata/      is shared
+      image/       the state
+      network/     sockets
+      protocol/    requests
+      raft/        the log
+        core/      the algorithm
+      records/     changes
+
+    controller --> metadata
+    protocol --> image
+    image --> records
+"""
 
 
 def function_of(lines: int) -> str:
@@ -35,8 +53,7 @@ def file_of(module: str, ending: str = ".py") -> str:
 
 CLEAN: Final = {
     "pyproject.toml": PROJECT,
-    "ARCHITECTURE.md": "`controller/`, `engine/`, `handlers/`, `metadata/`, `image/`, `network/`, `protocol/`, "
-    "`metadata/raft/core/`, `raft/`, `records/`; see docs/work/notes.md and https://kafka.apache.org/protocol",
+    "ARCHITECTURE.md": ARCHITECTURE,
     **{file_of(package, "/__init__.py"): PURE for package in rules.ALWAYS_PURE},
     **{file_of(module): SHELL + "import time\nasync def wait(): pass\n" for module in rules.SHELL_MODULES},
     **{
@@ -45,6 +62,9 @@ CLEAN: Final = {
     },
     **{f"metadata/image/part{number}.py": SHELL for number in range(10)},
     "metadata/raft/core/elections.py": SHELL,
+    "metadata/protocol/topics.py": SHELL + "from quorate.metadata import image, records",
+    "metadata/image/delta.py": SHELL + "from quorate.metadata import records",
+    "tests/__init__.py": "NAME = 1\n" * 30 + function_of(20),
     "metadata/image/defaults.json": "{}",
     "controller/server.py": SHELL + "from quorate.metadata import clock\nterminal = 1\n" + function_of(60),
     "controller/long.py": SHELL + "\n" * 659,
@@ -80,6 +100,11 @@ VIOLATIONS: Final = [
         rules.files_have_at_most_660_lines,
         {"benchmarks/load.py": "\n" * 661},
         ["benchmarks/load.py has 661 lines"],
+    ),
+    Violation(
+        rules.no_init_file_holds_a_large_implementation,
+        {"controller/__init__.py": function_of(18) + "if True:\n class A:\n  def run(self):\n   pass"},
+        ["controller/__init__.py has 21 lines of functions and classes"],
     ),
     Violation(
         rules.the_cores_are_marked_pure,
@@ -179,9 +204,21 @@ VIOLATIONS: Final = [
         [f"notes.md names {LOCAL_PATH}", f"notes.md names {INDEX}", f"notes.md names {INDEX_OPTION}"],
     ),
     Violation(
-        rules.the_architecture_names_every_folder,
-        {"controller/work/__init__.py": SHELL},  # the page names `network/`, which ends alike
-        ["ARCHITECTURE.md does not name controller/work/"],
+        rules.the_architectures_tree_has_exactly_the_source_folders,
+        {"controller/work/__init__.py": SHELL, "ARCHITECTURE.md": ARCHITECTURE.replace("  core/", "core/")},
+        [
+            "the tree in ARCHITECTURE.md lacks controller/work/",
+            "the tree in ARCHITECTURE.md lacks metadata/raft/core/",
+            "the tree in ARCHITECTURE.md has metadata/core/, which is no source folder",
+        ],
+    ),
+    Violation(
+        rules.the_architectures_picture_agrees_with_the_imports,
+        {"metadata/image/delta.py": "from quorate.metadata.raft import core"},
+        [
+            "ARCHITECTURE.md has image --> records, but there is no such import",
+            "image imports raft, but no arrows in ARCHITECTURE.md lead there",
+        ],
     ),
     Violation(
         rules.the_tests_readme_names_every_folder,

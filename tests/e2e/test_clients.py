@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.clients import librdkafka
+from tests.e2e.clients.shared import librdkafka
 from tests.e2e.conftest import WITHIN_S, needs
 from tests.rigs.secured import Secured
 

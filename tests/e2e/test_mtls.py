@@ -11,7 +11,7 @@ from typing import Any
 import attrs
 import pytest
 
-from tests.e2e.clients import librdkafka
+from tests.e2e.clients.shared import librdkafka
 from tests.e2e.conftest import WITHIN_S, needs, started
 from tests.rigs.secured import Certificates, Secured, secured
 

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 
-from tests.e2e.clients import WITHIN_S, given, in_python
+from tests.e2e.clients.shared import WITHIN_S, given, in_python
 
 
 async def walk(bootstrap: str, topic: str) -> dict[str, object]:

@@ -18,7 +18,7 @@ from confluent_kafka.admin import (
     UserScramCredentialUpsertion,
 )
 
-from tests.e2e.clients import eventually, given, librdkafka
+from tests.e2e.clients.shared import eventually, given, librdkafka
 
 
 def create(admin: AdminClient, new: NewTopic) -> None:

@@ -6,7 +6,7 @@ import sys
 from kafka.admin import ConfigResource, ConfigResourceType, KafkaAdminClient, NewPartitions, NewTopic
 from kafka.errors import UnknownTopicOrPartitionError
 
-from tests.e2e.clients import eventually, given, in_python
+from tests.e2e.clients.shared import eventually, given, in_python
 
 
 def walk(bootstrap: str, topic: str) -> dict[str, object]:
