@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final
 import typer
 import typer.main
 
-from quorate.admin.cli.alias_group import UsageError, wants_json
+from quorate.admin.cli.alias_group import Unparsable, UsageError, wants_json
 from quorate.admin.cli.lazy import Entry, lazy_group
 from quorate.admin.cli.output import Form, Printer
 
@@ -99,9 +99,9 @@ def run(words: Sequence[str]) -> int:
     """
     try:
         code = root().main(args=list(words), prog_name="quorate", standalone_mode=False)
-    except UsageError as error:
+    except (Unparsable, UsageError) as error:
         if wants_json(words):
-            from quorate.admin.cli.explain import translate  # imports every other package's errors
+            from quorate.admin.cli.explain import translate  # only a failure needs it
 
             Printer(Form.JSON).show({"error": translate(error).document()})
         raise

@@ -20,6 +20,7 @@ from quorate.broker.publishers import Publishers, log_changes
 from quorate.broker.server import BrokerServer
 from quorate.broker.state_machine import BrokerMachine
 from quorate.metadata.clock import now_ms
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import Endpoint, random_uuid
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.supervision import supervise
@@ -54,8 +55,8 @@ from quorate.metadata.server.startup import (
 _log = structlog.get_logger("broker")
 
 
-class CannotJoin(Exception):
-    """The broker could not register; the text says why and what to do."""
+class CannotJoin(ExplainedError):
+    """The broker could not register."""
 
 
 async def run_broker(
@@ -79,11 +80,10 @@ async def run_broker(
     certificates = NodeCertificates(config)
     conflict = await check_bootstrap_servers(config, certificates.login())
     if conflict is not None:
-        why = conflict.replace("\n", "\n    ")
         raise CannotJoin(
-            f"Broker {config.node_id} does not start: controller.quorum.bootstrap.servers names several quorums.\n"
-            f"  why: {why}\n"
-            f"  what to do: {SEVERAL_QUORUMS_REMEDY}"
+            f"Broker {config.node_id} does not start: controller.quorum.bootstrap.servers names several quorums.",
+            why=conflict,
+            remedy=SEVERAL_QUORUMS_REMEDY,
         )
     await restart_after_recovery(config, partial(_run_once, config, certificates, stop), task_status)
 
@@ -215,18 +215,17 @@ class _Broker:
         ending = self._lifecycle.ending
         if ending is not None and not self._asked_to_stop:
             raise CannotJoin(
-                f"Broker {self._config.node_id} ends: {ending.reason}\n"
-                f"{self._last_controller_results()}"
-                "  what to do: see that a majority of the controllers runs and that controller.quorum.bootstrap."
-                "servers names some of them;\n"
-                "  if they reject this broker, their log and the text above say why"
+                f"Broker {self._config.node_id} ends: {ending.reason}",
+                why=self._last_controller_results(),
+                remedy="see that a majority of the controllers runs and that controller.quorum.bootstrap.servers "
+                "names some of them;\nif they reject this broker, their log and the text above say why",
             )
 
     def _last_controller_results(self) -> str:
         bootstrap = (Address(one.host, one.port) for one in self._config.bootstrap_endpoints)
         results = dict.fromkeys(bootstrap, "has not responded yet") | self._parts.links.last_said()
-        lines = [f"    {address}: {what}\n" for address, what in results.items()]
-        return "".join(["  the last result from each controller:\n", *lines])
+        lines = [f"{address}: {what}" for address, what in results.items()]
+        return "\n".join(["the last result from each controller:", *lines])
 
     async def _serve_when_running(self) -> None:
         await self._lifecycle.running.wait()

@@ -343,7 +343,7 @@ async def _bind(
     except OSError as error:
         remedy = remedy_for(error, setting)
         raise CannotListen(
-            f"Cannot listen on {address}\n  why: {error.strerror or error}\n  what to do: {remedy}"
+            f"Cannot listen on {address}", why=error.strerror or str(error), remedy=remedy
         ) from error
     for source in sources:
         stack.callback(source.socket.close)
@@ -373,9 +373,9 @@ async def _refuse_duplicate(config: MemberConfig, security: PeerSecurity) -> Non
     answer = await ask(config, own_id, security.login, _DUPLICATE_MS)
     if not isinstance(answer, str) and answer.member_id == own_id:
         raise CannotListen(
-            f"Another process is member {own_id} already\n"
-            f"  why: myid says {own_id}, and a member with that id answers at {address} (server.{own_id})\n"
-            "  what to do: give each member its own id in myid"
+            f"Another process is member {own_id} already",
+            why=f"myid says {own_id}, and a member with that id answers at {address} (server.{own_id})",
+            remedy="give each member its own id in myid",
         )
 
 

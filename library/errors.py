@@ -1,16 +1,24 @@
 """The exceptions of the library. Their classes are a promise; their texts may change."""
 
+from typing import Final
 
-class Error(Exception):
+from quorate.metadata.explained import ExplainedError, Kind
+
+
+class Error(ExplainedError):
     """The base of Quorate's exceptions."""
 
 
 class InvalidArgument(Error, ValueError):
     """An address, a path, a setting or another argument cannot be used. Nothing was sent."""
 
+    kind = Kind.USAGE
+
 
 class Unreachable(Error, ConnectionError):
     """No server responded in time. Trying again may help."""
+
+    kind = Kind.NO_ANSWER
 
 
 class Rejected(Error):
@@ -24,16 +32,23 @@ class Closed(Error):
 class LockTimeout(Error, TimeoutError):
     """Another contender still held the lock when the timeout had passed."""
 
+    kind = Kind.NO_ANSWER
+
 
 class LockLost(Error):
     """The tenure has ended, so another process may hold the lock."""
 
 
-def explained(what: str, *, why: str | None = None, remedy: str | None = None) -> str:
-    """Returns the text of an exception: what has happened, why, and what to do."""
-    lines = [what]
-    if why:
-        lines.append(f"  why: {why}")
-    if remedy:
-        lines.append(f"  what to do: {remedy}")
-    return "\n".join(lines)
+_CLASSES: Final[dict[Kind, type[Error]]] = {
+    Kind.REFUSED: Rejected,
+    Kind.SETTINGS: InvalidArgument,
+    Kind.USAGE: InvalidArgument,
+    Kind.NO_ANSWER: Unreachable,
+}
+
+
+def public_error(error: ExplainedError) -> Error:
+    """Returns the library's exception for the kind of an internal error, with its parts."""
+    public_class = _CLASSES.get(error.kind, Error)
+    remedy = error.library_remedy or error.remedy
+    return public_class(error.what, where=error.where, why=error.why, remedy=remedy, kind=error.kind)

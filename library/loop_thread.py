@@ -13,7 +13,7 @@ from typing import Any, Final, Generic, TypeVar
 import trio
 
 from quorate.library.callers import until_done
-from quorate.library.errors import Closed, explained
+from quorate.library.errors import Closed
 from quorate.library.pending import Pending
 
 T = TypeVar("T")
@@ -123,11 +123,11 @@ class LoopThread(Generic[Connection]):
     def _not_open(self) -> Closed:
         if self.is_forked:
             what = f"This {self._name} belongs to the parent process."
-            return Closed(explained(what, remedy="make a new one after the fork"))
+            return Closed(what, remedy="make a new one after the fork")
         if self._is_stopping:
             return Closed(f"This {self._name} was closed, so it is not open any more.")
         what = f"This {self._name} is not open."
-        return Closed(explained(what, remedy="use it inside its `with` or `async with` block"))
+        return Closed(what, remedy="use it inside its `with` or `async with` block")
 
     # -- in the loop's thread
 

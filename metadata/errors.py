@@ -9,6 +9,8 @@
 
 import enum
 
+from quorate.metadata.explained import ExplainedError
+
 __all__ = [
     "ErrorCode",
     "FatalError",
@@ -16,6 +18,7 @@ __all__ = [
     "LogSetBack",
     "RemoteProtocolError",
     "RequestRejected",
+    "UnreadableLog",
     "check",
 ]
 
@@ -163,7 +166,7 @@ class ErrorCode(enum.IntEnum):
     controller_id_not_registered = 136
 
 
-class FatalError(Exception):
+class FatalError(ExplainedError):
     """The base of the errors that end a running node. `network.supervision` contains all others."""
 
 
@@ -179,15 +182,35 @@ class LogSetBack(InvariantViolated):
     """This node's log and the quorum's contradict each other (`raft.core.set_back`). The text is the evidence."""
 
 
-class RemoteProtocolError(Exception):
+class UnreadableLog(ExplainedError, ValueError):
+    """The base of the errors of decoding and replaying records."""
+
+    def __init__(self, why: str) -> None:
+        remedy = (
+            "if a later release of Kafka or Quorate wrote it, use a later release of Quorate; "
+            "otherwise read another node's copy"
+        )
+        super().__init__("The metadata log cannot be read.", why=why, remedy=remedy, brief=why)
+
+
+class RemoteProtocolError(ExplainedError):
     """The peer violated the protocol. Its connection is closed."""
 
+    def __init__(self, why: str) -> None:
+        remedy = "check that the address and port belong to a controller or broker"
+        super().__init__("The server violated the Kafka protocol.", why=why, remedy=remedy, brief=why)
 
-class RequestRejected(Exception):
+
+class RequestRejected(ExplainedError):
     """The request gets an error response. `message` says what, where, why and what to do."""
 
     def __init__(self, code: ErrorCode, message: str) -> None:
-        super().__init__(f"{code.name}: {message}")
+        name, remedy = code.name, None
+        if code is ErrorCode.unsupported_version:
+            remedy = (
+                "if no node supports this, upgrade the cluster; `quorate features describe` shows its levels"
+            )
+        super().__init__(f"{name.upper()}: {message}", remedy=remedy, brief=f"{name}: {message}")
         self.code = code
         self.message = message
 

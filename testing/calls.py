@@ -9,13 +9,13 @@ from typing import TypeVar
 import trio
 
 from quorate.admin.clusters.scratch import scratch_directory
-from quorate.admin.errors import CommandError
+from quorate.metadata.explained import ExplainedError
 from quorate.testing.isolation import call
 
 T = TypeVar("T")
 
 
-class ClusterError(Exception):
+class ClusterError(ExplainedError):
     """The cluster could not do what the test asked for; the text says why."""
 
 
@@ -23,8 +23,8 @@ class ClusterError(Exception):
 def as_cluster_error() -> Iterator[None]:
     try:
         yield
-    except CommandError as error:
-        raise ClusterError(error.text()) from None
+    except ExplainedError as error:
+        raise ClusterError.like(error) from None
 
 
 def call_cluster(

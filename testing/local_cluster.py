@@ -14,9 +14,9 @@ from quorate.admin.clusters import kafka_distribution
 from quorate.admin.clusters.child_process import ChildProcess
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.clusters.security_files import ADMIN, APP, MECHANISM, PROTOCOL, SecurityFiles
-from quorate.admin.errors import CommandError
 from quorate.broker.config import BrokerConfig
 from quorate.controller.config import ControllerConfig
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.server.config.settings import closest_key
 from quorate.testing.calls import ClusterError, as_cluster_error, call_cluster, config_texts, unused_directory
 from quorate.testing.isolation import in_thread
@@ -204,7 +204,7 @@ def _find_kafka(kafka: str | os.PathLike[str], count: int) -> KafkaBrokers:
     else:
         try:
             class_path = kafka_distribution.from_maven(kafka, _announce)
-        except CommandError as error:
+        except ExplainedError as error:
             error.remedy = (
                 'kafka= takes a release such as "4.4.0", which needs Maven, or an unpacked distribution'
             )

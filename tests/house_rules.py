@@ -4,6 +4,7 @@
 """
 
 import ast
+import builtins
 import functools
 import graphlib
 import pathlib
@@ -50,6 +51,7 @@ _PAPER_WORD: Final = re.compile(rf"(?:^|_)({'|'.join(PAPER_WORDS)})(?:_|$)")
 _TREE_LINE: Final = re.compile(r"^    ( *)(\w+)/  +\S", re.MULTILINE)
 """A folder and what it holds, in an indented block. Each level adds two spaces."""
 _ARROW: Final = re.compile(r"^ *(\w+) --> (\w+)$", re.MULTILINE)
+_PART_LABEL: Final = re.compile(r"""(?:["']|\\n) +(where|why|what to do): """)
 
 _MACHINE: Final = (
     re.compile(r"(?<![\w.{}])/(?:work|opt/venv|home/\w+|root|Users)/"),
@@ -425,6 +427,26 @@ def _reached_from(start: str, arrows: set[tuple[str, str]]) -> set[str]:
     while further := {lower for upper, lower in arrows if upper in reached} - reached:
         reached |= further
     return reached
+
+
+@rule
+def only_the_base_error_lays_out_the_parts(repository: Repository) -> Iterator[str]:
+    """Parts that are written into one text are missing from the JSON. `error_text` lays out a finding."""
+    for module in repository.source:
+        for label in _PART_LABEL.finditer(module.text):
+            yield f"{module.path} writes the label {label[1]!r} itself"
+
+
+@rule
+def an_error_with_a_remedy_has_the_common_base(repository: Repository) -> Iterator[str]:
+    """The command would report any other as a bug."""
+    for module in repository.source:
+        for node in module.tree.body:
+            if not isinstance(node, ast.ClassDef) or node.name == "ExplainedError":
+                continue
+            is_plain_error = node.bases and all(hasattr(builtins, ast.unparse(base)) for base in node.bases)
+            if is_plain_error and "remedy" in ast.unparse(node):
+                yield f"{module.path}: {node.name} is no ExplainedError"
 
 
 @rule

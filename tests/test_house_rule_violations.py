@@ -221,6 +221,19 @@ VIOLATIONS: Final = [
         ],
     ),
     Violation(
+        rules.only_the_base_error_lays_out_the_parts,
+        {"controller/server.py": SHELL + r'lines = [f"No.\n  why: {1}", "  what to do: wait"]'},
+        [
+            "controller/server.py writes the label 'why' itself",
+            "controller/server.py writes the label 'what to do' itself",
+        ],
+    ),
+    Violation(
+        rules.an_error_with_a_remedy_has_the_common_base,
+        {"controller/server.py": SHELL + "class Full(OSError):\n    def __init__(self, remedy): pass"},
+        ["controller/server.py: Full is no ExplainedError"],
+    ),
+    Violation(
         rules.the_tests_readme_names_every_folder,
         {"tests/soak/test_long.py": ""},
         ["tests/README.md does not name soak/"],

@@ -172,9 +172,9 @@ async def _join_cluster(config: ZooKeeperBrokerConfig, zookeeper: ZooKeeper, rng
         return await find_cluster_id(zookeeper, rng, config.cluster_id)
     except ZooKeeperError as error:
         raise CannotRegister(
-            f"Broker {config.node_id} cannot find its cluster in ZooKeeper: {error}\n"
-            f"  where: {config.zookeeper_connect}\n"
-            "  what to do: check that the servers run and that this client may write, then start the broker again"
+            f"Broker {config.node_id} cannot find its cluster in ZooKeeper: {error}",
+            where=config.zookeeper_connect,
+            remedy="check that the servers run and that this client may write, then start the broker again",
         ) from error
 
 

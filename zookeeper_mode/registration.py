@@ -44,7 +44,7 @@ _log = structlog.get_logger("broker")
 
 
 class CannotRegister(FatalError):
-    """The text says why, and what to do."""
+    """The broker cannot join its cluster in ZooKeeper."""
 
 
 async def ensure_paths(zookeeper: ZooKeeper) -> None:
@@ -78,13 +78,13 @@ async def find_cluster_id(zookeeper: ZooKeeper, rng: random.Random, configured: 
         found = decode_cluster_id(node.data)
     except ZnodeFormatError as error:
         raise CannotRegister(
-            f"{paths.CLUSTER_ID} holds no cluster id: {error}\n"
-            "  what to do: check that zookeeper.connect names the right path (chroot) after its hosts"
+            f"{paths.CLUSTER_ID} holds no cluster id: {error}",
+            remedy="check that zookeeper.connect names the right path (chroot) after its hosts",
         ) from None
     if configured not in (None, found):
         raise CannotRegister(
-            f"This ZooKeeper holds cluster {found}, but the broker's file says cluster.id={configured}\n"
-            "  what to do: correct either zookeeper.connect or cluster.id"
+            f"This ZooKeeper holds cluster {found}, but the broker's file says cluster.id={configured}",
+            remedy="correct either zookeeper.connect or cluster.id",
         )
     return found
 
@@ -209,8 +209,8 @@ class Registration:
             await gone.wait()
             return
         raise CannotRegister(
-            f"Broker {self._broker_id} is registered already, by the ZooKeeper session 0x{stat.ephemeral_owner:x}.\n"
-            f"  where: {self._path}\n"
-            "  why: another process runs with this id, or the session of an earlier one has not expired yet\n"
-            "  what to do: stop the other process, or give this broker another broker.id"
+            f"Broker {self._broker_id} is registered already, by the ZooKeeper session 0x{stat.ephemeral_owner:x}.",
+            where=self._path,
+            why="another process runs with this id, or the session of an earlier one has not expired yet",
+            remedy="stop the other process, or give this broker another broker.id",
         )

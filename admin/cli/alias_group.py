@@ -15,6 +15,8 @@ import attrs
 import typer
 import typer.core
 
+from quorate.metadata.explained import ExplainedError, Kind
+
 _SAME_VERBS: Final = (
     ("list", "ls", "get"),
     ("describe", "show", "info", "get"),
@@ -118,12 +120,10 @@ UsageError: Final[Any] = typer.BadParameter.__mro__[1]
 """The parser's base class of usage errors; typer exports only this subclass."""
 
 
-class UsageErrorWithRemedy(UsageError):  # type: ignore[misc]  # mypy does not see typer's own classes
-    """A usage error with a remedy."""
+class Unparsable(ExplainedError):
+    """A usage error that is found before any command runs."""
 
-    def __init__(self, message: str, remedy: str, ctx: Any) -> None:
-        super().__init__(message, ctx)
-        self.remedy = remedy
+    kind = Kind.USAGE
 
 
 @attrs.frozen
@@ -146,7 +146,7 @@ class AliasGroup(typer.core.TyperGroup):
         if not ctx.resilient_parsing:  # a shell that completes
             args = self._command_first(args, is_root=ctx.parent is None)
             if ctx.parent is None and args:
-                _reject_with_remedy(ctx, args[0], args[1:])
+                _reject_with_remedy(args[0], args[1:])
         return super().parse_args(ctx, args)
 
     def invoke(self, ctx: Any) -> Any:
@@ -156,7 +156,7 @@ class AliasGroup(typer.core.TyperGroup):
             remedy = _missing_option_remedy(error)
             if remedy is None:
                 raise
-            raise UsageErrorWithRemedy(error.format_message(), remedy, error.ctx) from error
+            raise Unparsable(error.format_message(), remedy=remedy) from error
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         name, command, rest = super().resolve_command(ctx, args)
@@ -234,20 +234,20 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
         elif takes_config and token.name in _CONFIG_OPTIONS:
             tokens.insert(0, _Token("", _value(token)))
         elif token.name == "--override" and command.name == "start" and takes_config:
-            raise UsageErrorWithRemedy("No such option: --override", _start_remedy(args, ctx.info_name), ctx)
+            raise Unparsable("No such option: --override", remedy=_start_remedy(args, ctx.info_name))
         elif (
             token.name in _CONFIG_OPTIONS
             and "--command-config" in known
             and ctx.info_name not in _HAVE_CONFIGS
         ):
-            raise UsageErrorWithRemedy(f"No such option: {token.name}", "use --command-config FILE", ctx)
+            raise Unparsable(f"No such option: {token.name}", remedy="use --command-config FILE")
         elif token.name in aliases:
             name = _ALIASES[token.name]
             tokens.append(_Token(name, (name + token.words[0].removeprefix(token.name), *token.words[1:])))
         elif token.name in _YES_OPTIONS or token.name == f"--{command.name}":
             continue
         elif token.name in _UNSUPPORTED_OPTIONS:
-            raise UsageErrorWithRemedy(f"No such option: {token.name}", _UNSUPPORTED_OPTIONS[token.name], ctx)
+            raise Unparsable(f"No such option: {token.name}", remedy=_UNSUPPORTED_OPTIONS[token.name])
         else:
             tokens.append(token)
     are_all_known = all(token.name in ("", "--", *known) for token in tokens)
@@ -270,7 +270,7 @@ def _reject_options_of_program(
             remedy = (
                 f"if it belongs to COMMAND, put -- first: `{ctx.command_path} {command.name} PATH -- COMMAND`"
             )
-            raise UsageErrorWithRemedy(f"Unexpected option after COMMAND: {token.name}", remedy, ctx)
+            raise Unparsable(f"Unexpected option after COMMAND: {token.name}", remedy=remedy)
 
 
 def _arguments(command: Any) -> list[Any]:
@@ -287,12 +287,12 @@ def _script_name(word: str) -> str:
     return pathlib.PurePath(word).name.removesuffix(".sh")
 
 
-def _reject_with_remedy(ctx: Any, first: str, rest: Sequence[str]) -> None:
+def _reject_with_remedy(first: str, rest: Sequence[str]) -> None:
     """Says what to type instead of Kafka's scripts that start and stop servers, or of a likely guess."""
     name = _script_name(first)
     remedy = _start_remedy(rest, None) if name == "kafka-server-start" else _NO_COMMANDS.get(name)
     if remedy is not None:
-        raise UsageErrorWithRemedy(f"No such command {first!r}.", remedy, ctx)
+        raise Unparsable(f"No such command {first!r}.", remedy=remedy)
 
 
 def _start_remedy(args: Sequence[str], role: str | None) -> str:
@@ -318,7 +318,7 @@ def _with_subject(ctx: Any, command: Any, tokens: list[_Token]) -> list[_Token]:
     is_clear = ctx.info_name in _SUBJECTS and not is_given and are_adjacent
     if not is_clear or (len(words) > 1 and not option.multiple):
         word = tokens[words[-1]].words[0]
-        raise UsageErrorWithRemedy(f"Unexpected argument {word!r}.", f"did you mean {subject} {word}?", ctx)
+        raise Unparsable(f"Unexpected argument {word!r}.", remedy=f"did you mean {subject} {word}?")
     named = [_Token(subject, (subject, tokens[at].words[0])) for at in words]
     return [*tokens[: words[0]], *named, *tokens[words[-1] + 1 :]]
 

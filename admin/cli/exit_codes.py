@@ -11,10 +11,11 @@ INTERRUPTED: Final = 130
 
 EXIT_CODES: Final = {
     "refused": REFUSED,
+    "settings": REFUSED,
     "fault": REFUSED,
     "usage": USAGE,
     "no-answer": TIMED_OUT,
     "unhealthy": UNHEALTHY,
     "interrupted": INTERRUPTED,
 }
-"""The keys are the values of `CommandError.kind`."""
+"""The keys are the values of `metadata.explained.Kind`."""

@@ -5,24 +5,25 @@ from typing import Any
 import typer
 
 from quorate.admin.cli.alias_group import UsageError
-from quorate.admin.error_translation import as_command_error, first_cause
-from quorate.admin.errors import CommandError, Interrupted, WrongUsage
+from quorate.admin.error_translation import as_explained, first_cause
+from quorate.admin.errors import Interrupted, WrongUsage
+from quorate.metadata.explained import ExplainedError
 
 
-def translate(error: BaseException) -> CommandError:
-    """Returns the error as a `CommandError`. A group is translated as its first cause."""
+def translate(error: BaseException) -> ExplainedError:
+    """Returns the error as an `ExplainedError`. A group is translated as its first cause."""
     if isinstance(error, BaseExceptionGroup):
         error = first_cause(error)
     if isinstance(error, UsageError):
         return _usage(error)
     if isinstance(error, typer.Abort):
         return Interrupted("")
-    return as_command_error(error)
+    return as_explained(error)
 
 
-def _usage(error: Any) -> CommandError:
+def _usage(error: Any) -> ExplainedError:
     """The parser's own text. Without a command, that is the help."""
     if type(error).__name__ == "NoArgsIsHelpError":
         return WrongUsage(error.format_message().strip())
     path = error.ctx.command_path if error.ctx is not None else "quorate"
-    return WrongUsage(error.format_message(), remedy=getattr(error, "remedy", f"see `{path} --help`"))
+    return WrongUsage(error.format_message(), remedy=f"see `{path} --help`")

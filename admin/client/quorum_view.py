@@ -18,7 +18,7 @@ import trio
 
 from quorate.admin.client.quorum_health import LAGGING_MS, Kind, QuorumView, Replica
 from quorate.admin.client.session import Session
-from quorate.admin.error_translation import as_command_error
+from quorate.admin.errors import Refused
 from quorate.library.cluster.leader_search import NO_REPLICA, ask_leader
 from quorate.library.cluster.node_client import (
     ACCEPTED_CONNECTION,
@@ -78,7 +78,7 @@ async def describe_quorum(
     try:
         return await ask_leader(session, timeout_ms)
     except NoQuorum as error:
-        raise as_command_error(error) from None
+        raise Refused.like(error) from None
 
 
 async def quorum_view(session: Session) -> QuorumView:

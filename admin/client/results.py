@@ -5,8 +5,9 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.errors import CommandError, Refused, TimedOut
+from quorate.admin.errors import Refused, TimedOut
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.explained import ExplainedError
 
 _REMEDIES: Final = {
     ErrorCode.delegation_token_auth_disabled: "set the same delegation.token.secret.key on all nodes",
@@ -48,7 +49,7 @@ def check_items(verb: str, errors: Sequence[ItemError], total: int, remedy: str 
     if not errors:
         return
     timed_out = all(error.code is ErrorCode.request_timed_out for error in errors)
-    kind: type[CommandError] = TimedOut if timed_out else Refused
+    kind: type[ExplainedError] = TimedOut if timed_out else Refused
     if total == 1:
         were = "were" if errors[0].many else "was"
         raise kind(f"{_capital(errors[0].item)} {were} not {verb}.", why=errors[0].text(), remedy=remedy)
@@ -67,7 +68,7 @@ def check_response(what: str, code: ErrorCode, message: str | None, remedy: str 
         TimedOut: it timed out.
     """
     if code is not ErrorCode.none:
-        kind: type[CommandError] = TimedOut if code is ErrorCode.request_timed_out else Refused
+        kind: type[ExplainedError] = TimedOut if code is ErrorCode.request_timed_out else Refused
         raise kind(
             what,
             why=ItemError(item="", code=code, message=message).text(),

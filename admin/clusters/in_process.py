@@ -15,7 +15,7 @@ import trio
 
 from quorate.admin.clusters.cluster import Cluster
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
-from quorate.admin.error_translation import as_command_error
+from quorate.admin.error_translation import as_explained
 from quorate.admin.logs import configure_logs
 from quorate.broker.config import BrokerConfig
 from quorate.broker.main import run_broker
@@ -105,7 +105,7 @@ class NodeTask:
             with scope:
                 await self._run(stop)
         except Exception as error:  # noqa: BLE001 - the other nodes keep running
-            self._last_output = as_command_error(error).text()
+            self._last_output = as_explained(error).text()
             _log.error("node ended with an error", node=self.name, exc_info=error)
         finally:
             ended.set()

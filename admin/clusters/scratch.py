@@ -6,7 +6,7 @@ import shutil
 import tempfile
 from collections.abc import Iterator
 
-from quorate.admin.error_translation import as_command_error
+from quorate.admin.error_translation import as_explained
 
 
 @contextlib.contextmanager
@@ -17,7 +17,7 @@ def scratch_directory(prefix: str) -> Iterator[pathlib.Path]:
     try:
         yield directory
     except Exception as error:
-        is_named = directory.name in as_command_error(error).text()
+        is_named = directory.name in as_explained(error).text()
         raise
     finally:
         if not is_named:

@@ -10,7 +10,6 @@ import attrs
 import typer
 
 from quorate.admin.cli import completion
-from quorate.admin.cli.explain import translate
 from quorate.admin.cli.log_command import log_command
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.options import PathArgument, command_group
@@ -23,7 +22,7 @@ from quorate.admin.directories.log_format import Piece, UnreadableTail
 from quorate.admin.directories.log_source import LogSource, newest
 from quorate.admin.directories.offline_log import KeptChanging, LogFiles, described_either
 from quorate.admin.directories.verify import Verified, verify_directory
-from quorate.admin.errors import CommandError, Refused, Unhealthy, WrongUsage
+from quorate.admin.errors import Refused, Unhealthy, WrongUsage
 from quorate.admin.text.parsing import names
 from quorate.admin.text.record_text import (
     batch_document,
@@ -36,9 +35,7 @@ from quorate.admin.text.record_text import (
     type_names,
 )
 from quorate.admin.text.wording import plural
-from quorate.metadata.errors import InvariantViolated
-from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.records import AnyRecord, NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
@@ -251,15 +248,14 @@ def verify(
         try:
             with printer.progress(f"Reading {path}"):
                 found = verify_directory(path)
-        except (StorageRefused, CommandError, InvariantViolated, ReplayError, MalformedRecord) as error:
+        except ExplainedError as error:
             if len(paths) == 1:
                 raise
             bad.append(path)
-            failure = translate(error)
             verdict = "NOT VERIFIED" if isinstance(error, KeptChanging | MalformedRecord) else "DAMAGED"
             printer.line(
-                {"directory": str(path), "error": failure.document()},
-                f"{path}: {verdict}\n{failure.text()}\n",
+                {"directory": str(path), "error": error.document()},
+                f"{path}: {verdict}\n{error.text()}\n",
             )
             continue
         text = "\n".join(_verified_lines(found)) + ("\n" if len(paths) > 1 else "")

@@ -15,12 +15,13 @@ from quorate.admin.console.history import History
 from quorate.admin.console.query import Document
 from quorate.admin.directories.offline_log import names_of, node_directories
 from quorate.admin.directories.stored_log import StoredLog
-from quorate.admin.error_translation import as_command_error
-from quorate.admin.errors import CommandError, Refused
+from quorate.admin.error_translation import as_explained
+from quorate.admin.errors import Refused
 from quorate.library.cluster.live_log import LiveLog
 from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.library.reporting import Warn, ignore
 from quorate.metadata.clock import wall_ms
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
@@ -43,7 +44,7 @@ class Source(abc.ABC):
         self.version = 0
         self.samples: deque[Document] = deque(maxlen=_SAMPLES)
         self._changed = trio.Event()
-        self._error: CommandError | None = None
+        self._error: ExplainedError | None = None
         self._bytes_read = 0
         self._warn = warn
 
@@ -86,7 +87,7 @@ class Source(abc.ABC):
         self._changed = trio.Event()
 
     def _report(self, error: Exception) -> None:
-        known, self._error = self._error, as_command_error(error)
+        known, self._error = self._error, as_explained(error)
         if known is None:
             self._warn([self._error.text()])
         self._announce()
@@ -214,7 +215,7 @@ class LiveSource(Source):
                 view = await quorum_view(session)
                 self._quorum = {**view.document(), "remedy": view.remedy}
             except Exception as error:  # noqa: BLE001 - the page shows it
-                self._quorum = {"nodes": [], "problems": [as_command_error(error).text()]}
+                self._quorum = {"nodes": [], "problems": [as_explained(error).text()]}
             voters = {
                 node["id"]: {key: node[key] for key in ("state", "lag", "flush_median_ms")}
                 for node in self._quorum["nodes"]

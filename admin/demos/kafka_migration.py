@@ -47,7 +47,7 @@ class Order(NamedTuple):
 def kafka_demo(version: str) -> None:
     """
     Raises:
-        CommandError: Java or a release is missing, or a step failed.
+        ExplainedError: Java or a release is missing, or a step failed.
     """
     if not _OLD_RELEASES.fullmatch(version):
         raise typer.BadParameter(

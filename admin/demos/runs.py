@@ -7,8 +7,9 @@ import typer
 
 from quorate.admin.cli.explain import translate
 from quorate.admin.clusters.cluster import stop_on_signals
-from quorate.admin.errors import CommandError, Interrupted, Refused
+from quorate.admin.errors import Interrupted, Refused
 from quorate.admin.process import stop_signals
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.network.background import background_tasks
 
 
@@ -16,7 +17,7 @@ async def run_until_stopped(run: Callable[[], Awaitable[None]], timeout_s: float
     """Runs a demo. Ctrl-C and SIGTERM end it early and stop all nodes.
 
     Raises:
-        CommandError: it failed, took too long, or was stopped.
+        ExplainedError: it failed, took too long, or was stopped.
     """
     stopping = trio.CancelScope()
     with trio.open_signal_receiver(*stop_signals()) as signals:
@@ -31,7 +32,7 @@ async def run_until_stopped(run: Callable[[], Awaitable[None]], timeout_s: float
         raise Interrupted("Stopped. All processes and files were removed.")
 
 
-def demo_failure(failure: Exception, timeout_s: float) -> CommandError:
+def demo_failure(failure: Exception, timeout_s: float) -> ExplainedError:
     """Any error fails the demo: exit code 1."""
     if isinstance(failure, trio.TooSlowError):
         return Refused(

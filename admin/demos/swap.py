@@ -62,7 +62,7 @@ _SMALL_BROKER: Final = {
 def swap_demo(version: str) -> None:
     """
     Raises:
-        CommandError: Java or the release is missing, a step failed, or a write was lost.
+        ExplainedError: Java or the release is missing, a step failed, or a write was lost.
     """
     if not _RELEASES.fullmatch(version):
         raise typer.BadParameter(

@@ -113,8 +113,8 @@ def read_kraft_directory(directory: Path) -> KraftDirectory:
     except kraft_log.KraftDamaged as error:
         raise KraftDirectoryRefused(
             "This log cannot be imported",
-            where=error.where,
-            why=error.why,
+            where=str(error.where),
+            why=str(error.why),
             remedy="import another controller's directory: every voter has the whole log",
         ) from error
     log = info.log

@@ -17,7 +17,7 @@ from quorate.admin.directories import kraft_log, quorate_log
 from quorate.admin.directories.backup_file import is_backup, read_backup_file
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.log_format import LogFormat, Piece, UnreadableTail
-from quorate.admin.errors import CommandError, Refused, belongs_to_ensemble
+from quorate.admin.errors import Refused, belongs_to_ensemble
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import LOG_START, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
@@ -41,7 +41,7 @@ _TRANSIENT_ERRORS: Final = (
     StorageFailed,
     SnapshotNotFound,
     CorruptBatch,
-    CommandError,
+    Refused,
     InvariantViolated,
     ReplayError,
     OSError,

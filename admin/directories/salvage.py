@@ -239,7 +239,7 @@ def _reason(error: Exception) -> str:
     for cause in (error, error.__cause__):
         if isinstance(cause, PermissionError):
             raise cause
-    return error.why if isinstance(error, StorageRefused) else str(error)
+    return (error.why or error.what) if isinstance(error, StorageRefused) else str(error)
 
 
 # ---- the identity ------------------------------------------------------------------------------------

@@ -7,6 +7,7 @@ import attrs
 
 from quorate.admin.errors import Refused
 from quorate.admin.text.wording import plural
+from quorate.metadata.explained import error_text
 
 REPAIR: Final = (
     "stop all brokers, and delete no TOPIC-N.HEX-stray: it may be the last copy of the messages. Then run "
@@ -36,12 +37,12 @@ class Blocked(Refused):
         super().__init__(what, where=first.path, why=first.words, remedy=first.remedy)
 
     def text(self) -> str:
-        lines = [self.what]
-        for one in self.blockers[:_SHOWN]:
-            lines += [f"  where: {one.path}", f"  why: {one.words}", f"  what to do: {one.remedy}", ""]
+        blocks = [
+            error_text("", where=one.path, why=one.words, remedy=one.remedy) for one in self.blockers[:_SHOWN]
+        ]
         if len(self.blockers) > _SHOWN:
-            lines.append(f"  and {len(self.blockers) - _SHOWN:,} more; --output json lists all")
-        return "\n".join(lines).rstrip()
+            blocks.append(f"\n  and {len(self.blockers) - _SHOWN:,} more; --output json lists all")
+        return self.what + "\n".join(blocks)
 
     def document(self) -> dict[str, object]:
         return super().document() | {

@@ -16,8 +16,6 @@ from quorate.admin.client.quorum_voters import VoterReport, describe_voters
 from quorate.admin.client.session import Session, open_session
 from quorate.admin.directories import kraft_log
 from quorate.admin.directories.live_image import committed_image
-from quorate.admin.error_translation import as_command_error
-from quorate.admin.errors import CommandError
 from quorate.admin.mixed_quorum.kafka_files import KafkaFile
 from quorate.admin.mixed_quorum.nodes import AskedNode, ask_voters, place_findings, unasked
 from quorate.controller.config import ControllerConfig
@@ -32,8 +30,8 @@ from quorate.controller.mixed.findings import (
 )
 from quorate.controller.mixed.settings_check import settings_findings
 from quorate.controller.policy_loading import load_policies
-from quorate.library.cluster.refusals import LogRefused
 from quorate.metadata.errors import RequestRejected
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NoResponse
@@ -202,8 +200,8 @@ async def _log_findings(
             image = await committed_image(own_session)
     except (ReplayError, CorruptBatch, MalformedRecord) as error:
         return [unreadable_log(str(error))]
-    except (NoResponse, RequestRejected, ConnectFailed, CallFailed, CommandError, LogRefused) as error:
-        return [_cannot_fetch(as_command_error(error))]
+    except ExplainedError as error:
+        return [_cannot_fetch(error)]
     findings = image_findings(image, file.config.node_id)
     return [finding for finding in findings if is_mixed or finding.severity is Severity.REFUSED]
 
@@ -218,7 +216,7 @@ def _other_cluster(found_id: str | None, cluster_id: str | None) -> MixedFinding
     )
 
 
-def _cannot_fetch(error: CommandError) -> MixedFinding:
+def _cannot_fetch(error: ExplainedError) -> MixedFinding:
     reason = " ".join(f"{error.what} {error.why or ''}".split())
     return MixedFinding(
         "cannot-fetch",

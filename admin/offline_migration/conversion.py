@@ -303,7 +303,9 @@ class _Converter:
         try:
             choice = choose(state, copies, has_state=key not in self._stateless, only_one=only_one)
         except Undecided as error:
-            self._issues.block(Category.PARTITIONS, paths.state(*key), error.code, error.words, error.remedy)
+            self._issues.block(
+                Category.PARTITIONS, paths.state(*key), error.code, error.what, error.remedy or ""
+            )
             return Choice(state.isr, 0)
         for broker in state.replicas:
             end = copies[broker].end if broker in copies else 0

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from quorate.admin.kafka_disks.inventory import Replica
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.records import PartitionRecord
 
@@ -38,14 +39,12 @@ class Choice(NamedTuple):
     end_offset: int
 
 
-class Undecided(Exception):
+class Undecided(ExplainedError):
     """Every choice could lose acknowledged messages."""
 
-    def __init__(self, code: str, words: str, remedy: str) -> None:
-        super().__init__(words)
+    def __init__(self, code: str, what: str, remedy: str) -> None:
+        super().__init__(what, remedy=remedy)
         self.code = code
-        self.words = words
-        self.remedy = remedy
 
 
 def choose(

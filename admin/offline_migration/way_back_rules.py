@@ -268,7 +268,7 @@ def _check_backup(
                 choose(state, copies, has_state=True, only_one=False)
             except Undecided as error:
                 remedy = f"Start the brokers in KRaft mode until the replicas are in sync. {_SAVE}"
-                issues.block(Category.PARTITIONS, f"{name}-{index}", "disk-ahead", error.words, remedy)
+                issues.block(Category.PARTITIONS, f"{name}-{index}", "disk-ahead", error.what, remedy)
 
 
 def _assigned_copies(

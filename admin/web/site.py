@@ -13,15 +13,15 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import ASGIApp
 
-from quorate.admin.error_translation import as_command_error
-from quorate.admin.errors import CommandError, Fault, WrongUsage
+from quorate.admin.error_translation import as_explained
+from quorate.admin.errors import Fault, WrongUsage
 from quorate.admin.web.guards import Guarded
 from quorate.admin.web.pages import MEDIA_TYPES, render, static_files
 
 MAX_BODY_BYTES: Final = 1 << 20
 
 Handler = Callable[[dict[str, Any]], Awaitable[object]]
-"""Takes the query of a GET or the JSON object of a POST. The page shows a `CommandError` that it raises."""
+"""Takes the query of a GET or the JSON object of a POST. The page shows an `ExplainedError` that it raises."""
 
 
 @attrs.frozen(kw_only=True)
@@ -63,10 +63,8 @@ def _api_route(method: str, name: str, handler: Handler) -> Route:
         try:
             arguments = await _body(request) if method == "POST" else dict(request.query_params)
             return _json(await handler(arguments), 200)
-        except CommandError as error:
-            return _json({"error": error.document()}, 400)
         except Exception as error:  # noqa: BLE001 - it fails one request, not the server
-            explained = as_command_error(error)
+            explained = as_explained(error)
             return _json({"error": explained.document()}, 500 if isinstance(explained, Fault) else 400)
 
     return Route(f"/api/{name}", endpoint, methods=[method])

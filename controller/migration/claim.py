@@ -53,11 +53,9 @@ class ZnodeTooLarge(ZooKeeperError):
 
     def __init__(self, code: ErrorCode, op: Op) -> None:
         super().__init__(code, shortened(op.path))
-        self.args = (
-            (
-                f"{code.name} while writing {self.path}, which has {op_bytes(op)} bytes: above ZooKeeper's default "
-                "limit. Make it smaller or delete it, or raise jute.maxbuffer on ZooKeeper's servers and clients"
-            ),
+        self.brief = self.why = (
+            f"{code.name} while writing {self.path}, which has {op_bytes(op)} bytes: above ZooKeeper's default "
+            "limit. Make it smaller or delete it, or raise jute.maxbuffer on ZooKeeper's servers and clients"
         )
 
 

@@ -15,8 +15,8 @@ from quorate.library.cluster.log_identity import LogIdentity
 from quorate.library.cluster.log_leader import Leader, LeaderMoved, find_leader
 from quorate.library.cluster.refusals import LogDiverges
 from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.explained import Kind
 from quorate.metadata.ids import LOG_START, Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.records.batch import RecordBatch
 
@@ -27,10 +27,17 @@ _RETRY_INTERVAL_S: Final = 0.1
 class LeaderSilent(NoResponse):
     """The cluster names a leader, which this client does not reach."""
 
-    def __init__(self, reasons: dict[Address, str]) -> None:
-        super().__init__(
-            "Only the leader's controller listener serves the metadata log, and it does not respond to this client",
-            reasons,
+    library_remedy = "make that listener reachable, and pass its client settings as `config`"
+
+    def __init__(self, last: NoResponse) -> None:
+        outcome = (
+            "the login there fails" if last.kind is Kind.REFUSED else "it does not respond to this client"
+        )
+        summary = f"Only the leader's controller listener serves the metadata log, and {outcome}"
+        super().__init__(summary, last.reasons, last.kind)
+        self.remedy = (
+            "check that the leader is running, and use that listener's client settings (--command-config);\n"
+            "or read a node's files (--directory)"
         )
 
 
@@ -116,7 +123,7 @@ class LiveLog:
                 self.leave_leader()
                 deadline = deadline or trio.current_time() + self._session.timeout_ms / 1000
                 if trio.current_time() >= deadline:
-                    raise LeaderSilent(moved.reasons) from None
+                    raise LeaderSilent(moved) from None
                 await trio.sleep(_RETRY_INTERVAL_S)
 
     async def _read(self, leader: Leader) -> None:

@@ -208,7 +208,7 @@ async def _call(session: Access, address: Address, request: Any) -> Any:
     try:
         return await session.client.call_at(address, request, session.timeout_ms)
     except NoResponse as error:
-        raise LeaderMoved(error.what, error.reasons) from None
+        raise LeaderMoved(error.summary, error.reasons, error.kind) from None
 
 
 def _decode_snapshot(id: OffsetAndEpoch, data: bytearray) -> LoadedSnapshot:

@@ -1,20 +1,17 @@
-"""Why a cluster's log cannot be read. The commands and the feed each add a remedy in their own terms."""
+"""Why a cluster's log cannot be read."""
 
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import Offset
 
 
-class LogRefused(Exception):
+class LogRefused(ExplainedError):
     """The cluster has responded, and this client cannot read on."""
-
-    def __init__(self, what: str, *, why: str, where: str | None = None) -> None:
-        super().__init__(what)
-        self.what = what
-        self.why = why
-        self.where = where
 
 
 class NoQuorum(LogRefused):
     """The servers are brokers in ZooKeeper mode."""
+
+    library_remedy = "migrate the cluster to a quorum of controllers"
 
     def __init__(self, where: str, controller_id: int | None) -> None:
         controller = (
@@ -24,25 +21,34 @@ class NoQuorum(LogRefused):
             "This cluster has no quorum: its metadata is in ZooKeeper.",
             where=where,
             why=f"in ZooKeeper mode one of the brokers is the controller; {controller}",
+            remedy="see `quorate brokers list`. For the quorum of a migration, name one of its controllers with "
+            "--bootstrap",
         )
 
 
 class NotAuthorized(LogRefused):
+    library_remedy = "have an administrator allow it these two operations"
+
     def __init__(self, where: str) -> None:
         super().__init__(
             "This client may not read the metadata log (CLUSTER_AUTHORIZATION_FAILED).",
             where=where,
             why="its principal needs DESCRIBE and CLUSTER_ACTION on the cluster, as a broker does",
+            remedy="read a node's files with --directory, or have an administrator run\n"
+            "quorate acls add --allow-principal User:NAME --cluster --operation Describe --operation ClusterAction",
         )
 
 
 class LeaderUnlisted(LogRefused):
     """Kafka's controllers report their addresses only since release 3.9."""
 
+    library_remedy = "upgrade Kafka's controllers to release 3.9 or later"
+
     def __init__(self, leader_id: int) -> None:
         super().__init__(
             "The leader is unreachable.",
             why=f"controller {leader_id} is the leader, and its address is unknown",
+            remedy="Kafka reports it since release 3.9; with older releases, read a node's files with --directory",
         )
 
 
@@ -50,4 +56,8 @@ class LogDiverges(LogRefused):
     """Only committed records were read, so the leader has another history."""
 
     def __init__(self, offset: Offset) -> None:
-        super().__init__("The log diverges from what was read before.", why=f"it diverges at offset {offset}")
+        super().__init__(
+            "The log diverges from what was read before.",
+            why=f"it diverges at offset {offset}",
+            remedy="read it again from the beginning",
+        )

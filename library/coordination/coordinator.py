@@ -18,7 +18,7 @@ import attrs
 from quorate.library.coordination.holding import Attempt, open_holder
 from quorate.library.coordination.leaders import Leaders
 from quorate.library.coordination.locks import Election, Lock
-from quorate.library.errors import InvalidArgument, explained
+from quorate.library.errors import InvalidArgument, public_error
 from quorate.library.loop_thread import LoopThread
 from quorate.library.settings import Config, check_seconds, log_warnings, raw_settings
 from quorate.metadata.zookeeper.client.server_addresses import why_invalid_hosts
@@ -111,7 +111,7 @@ def _settings(hosts: object, config: Config | None) -> ConnectSettings:
         raise InvalidArgument(f"hosts must be a text such as 'zk1:2181,zk2:2181', not {hosts!r}.")
     why = why_invalid_hosts(hosts)
     if why is not None:
-        raise InvalidArgument(explained(f"Invalid hosts: {hosts!r}.", why=why))
+        raise InvalidArgument(f"Invalid hosts: {hosts!r}.", why=why)
     if config is None:
         return ConnectSettings(hosts=hosts, connect_timeout_ms=_DEFAULT_TIMEOUT_MS)
     # Kafka's definitions of configs take long to import, and most programs pass no config.
@@ -124,7 +124,7 @@ def _settings(hosts: object, config: Config | None) -> ConnectSettings:
             reject_foreign_keys(raw)
         return zookeeper_settings(hosts, raw, _DEFAULT_TIMEOUT_MS, warn=log_warnings)
     except InvalidSettings as error:
-        raise InvalidArgument(str(error)) from None
+        raise public_error(error) from None
 
 
 def _checked_path(path: object) -> str:
@@ -136,7 +136,7 @@ def _checked_path(path: object) -> str:
     if why is None and len(path.encode()) > _MAX_PATH_BYTES:
         why = f"it has more than {_MAX_PATH_BYTES} bytes"
     if why is not None:
-        raise InvalidArgument(explained(f"Invalid path: {path[:200]!r}.", why=why))
+        raise InvalidArgument(f"Invalid path: {path[:200]!r}.", why=why)
     return path
 
 

@@ -12,11 +12,16 @@ from quorate.library.coordination.claim import Claim
 from quorate.library.coordination.deadline import Deadline
 from quorate.library.coordination.proofs import PlaceGone, Proofs
 from quorate.library.coordination.session import SILENCE_SHARE, Session
-from quorate.library.errors import InvalidArgument, LockTimeout, Rejected, Unreachable, explained
+from quorate.library.errors import (
+    LockTimeout,
+    Rejected,
+    Unreachable,
+    public_error,
+)
 from quorate.library.pending import Pending
 from quorate.library.settings import log
 from quorate.metadata.network.background import background_tasks
-from quorate.metadata.zookeeper.client.session import CannotConnect, Cause, connected
+from quorate.metadata.zookeeper.client.session import CannotConnect, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.lock_queue import Place
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
@@ -24,7 +29,6 @@ from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
 RELEASED: Final = "it was released"
 _LOOK_EVERY_S: Final = 0.1
 """Timers stand still while the machine is suspended, so the deadlines' clock is read this often."""
-_KINDS: Final = {Cause.SILENCE: Unreachable, Cause.LOGIN: Rejected, Cause.SETTINGS: InvalidArgument}
 _REMEDIES: Final = {
     ErrorCode.NO_AUTH: "log in as a user who may create, read and delete znodes there",
     ErrorCode.AUTH_FAILED: "check user, password and mechanism, and make a new Coordinator",
@@ -86,8 +90,8 @@ class Holder:
                 await self.session.until_worth_retrying()
         what = f"The lock {attempt.path} was not acquired within {attempt.timeout_s:g} s."
         if claim.behind is None:
-            raise Unreachable(explained(what, why="the ensemble did not respond"))
-        raise LockTimeout(explained(what, why=f"{claim.behind} holds it"))
+            raise Unreachable(what, why="the ensemble did not respond")
+        raise LockTimeout(what, why=f"{claim.behind} holds it")
 
     async def _first_deadline(self, claim: Claim, place: Place) -> Deadline:
         """A slow check may be outdated when it succeeds. Raises: PlaceGone."""
@@ -150,7 +154,7 @@ def rejections(path: str) -> Iterator[None]:
         yield
     except ZooKeeperError as error:
         what = f"The ensemble refused a request for {path}."
-        raise Rejected(explained(what, why=str(error), remedy=_REMEDIES.get(error.code))) from None
+        raise Rejected(what, why=str(error), remedy=_REMEDIES.get(error.code)) from None
 
 
 @contextlib.asynccontextmanager
@@ -160,7 +164,7 @@ async def open_holder(settings: ConnectSettings) -> AsyncIterator[Holder]:
         try:
             zookeeper = await stack.enter_async_context(connected(settings))
         except CannotConnect as error:
-            raise _KINDS[error.cause](str(error)) from None
+            raise public_error(error) from None
         holder = Holder(Session(zookeeper, settings.connect_timeout_ms / 1000))
         try:
             async with background_tasks() as tasks:

@@ -8,7 +8,7 @@ import trio
 
 from quorate.library.coordination.holding import Holder, rejections
 from quorate.library.coordination.session import Session
-from quorate.library.errors import Closed, Unreachable, explained
+from quorate.library.errors import Closed, Unreachable
 from quorate.library.loop_thread import Job, LoopThread
 from quorate.metadata.zookeeper.lock_queue import KAZOO, Alarm, queue_at, unless_missing
 
@@ -68,7 +68,7 @@ async def _present_leader(holder: Holder, path: str) -> Leader | None:
     session = holder.session
     with trio.move_on_after(session.patience_s), rejections(path):
         return await session.retrying(partial(_look, session, path, session.alarms.new()))
-    raise Unreachable(explained(f"The leader of {path} is unknown.", why="the ensemble did not respond"))
+    raise Unreachable(f"The leader of {path} is unknown.", why="the ensemble did not respond")
 
 
 async def _next_leader(holder: Holder, path: str, former: Leader | None) -> Leader | None:

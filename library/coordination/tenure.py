@@ -8,9 +8,9 @@ from typing import Final, Self
 from quorate.library.coordination.deadline import Deadline
 from quorate.library.coordination.holding import Held
 from quorate.library.coordination.ticket import Ticket
-from quorate.library.errors import explained
+from quorate.metadata.explained import error_text
 
-_NOT_ENTERED: Final = explained(
+_NOT_ENTERED: Final = error_text(
     "A tenure of `async for` is used outside of `async with tenure:`.",
     why="nothing would cancel the work when the leadership is lost",
     remedy="begin the body of the loop with `async with tenure:`",

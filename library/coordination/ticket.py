@@ -8,7 +8,7 @@ from typing import Final
 
 from quorate.library.callers import cancelled_at
 from quorate.library.coordination.holding import RELEASED, Attempt, Held, Holder
-from quorate.library.errors import LockLost, explained
+from quorate.library.errors import LockLost
 from quorate.library.loop_thread import Job, LoopThread
 
 
@@ -41,7 +41,7 @@ class Ticket:
         """Raises: LockLost: the deadline has ended."""
         why = held.deadline.why_ended()
         if why is not None:
-            loss = LockLost(explained(f"The lock {self.path} is not held any more.", why=why))
+            loss = LockLost(f"The lock {self.path} is not held any more.", why=why)
             self._losses.add(loss)
             raise loss
 

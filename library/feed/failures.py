@@ -8,9 +8,10 @@ import traceback
 from typing import Final
 
 from quorate.library.cluster.live_log import LeaderSilent
-from quorate.library.cluster.refusals import LeaderUnlisted, LogRefused, NoQuorum, NotAuthorized
-from quorate.library.errors import Error, Rejected, Unreachable, explained
+from quorate.library.cluster.refusals import LogRefused
+from quorate.library.errors import Error, Rejected, public_error
 from quorate.metadata.errors import RemoteProtocolError, RequestRejected
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.network.failures import CallFailed
 from quorate.metadata.raft.log.snapshot_format import BadSnapshot
@@ -30,53 +31,31 @@ READ_FAILURES: Final = (
 )
 """Another leader, or the same one later, may not cause these."""
 
-_REMEDIES: Final[dict[type, str]] = {
-    LeaderSilent: "make that listener reachable, and pass its client settings as `config`",
-    LeaderUnlisted: "upgrade Kafka's controllers to release 3.9 or later",
-    NoQuorum: "migrate the cluster to a quorum of controllers",
-    NoResponse: "check that these are the addresses of running brokers or controllers, and not of ZooKeeper",
-    NotAuthorized: "have an administrator allow it these two operations",
-}
 _RECORD_NAMES: Final = "|".join(sorted({form.record_class.__name__ for form in FORMS.values()}))
 _RECORD_TYPE: Final = re.compile(
     rf"\b(?:{_RECORD_NAMES})\b|unknown record: (?:type|frame \d+ api key) \d+ version \d+"
 )
 
 
-def public_error(failure: Exception) -> Error:
+def feed_error(failure: ExplainedError) -> Error:
     """Returns the exception that stands for one of `READ_FAILURES`."""
-    remedy = _REMEDIES.get(type(failure))
+    what = "The server's response cannot be read."
     match failure:
-        case LeaderSilent():
-            return Unreachable(explained(f"{failure.what}.", why=_reasons(failure), remedy=remedy))
-        case NoResponse():
-            what = "No leader of the cluster has responded in time."
-            return Unreachable(explained(what, why=_reasons(failure), remedy=remedy))
-        case LogRefused():
-            return Rejected(explained(failure.what, why=failure.why, remedy=remedy))
-        case RequestRejected():
-            return Rejected(f"{failure.code.name.upper()}: {failure.message}")
-        case CallFailed():
-            return Rejected(failure.failure.text)
         case BadSnapshot() | MalformedRecord():
-            why = fault_in("the log or its snapshot", failure)
-            return Rejected(explained("The server's response cannot be read.", why=why))
+            return Rejected(what, why=fault_in("the log or its snapshot", failure))
+        case CorruptBatch() | RemoteProtocolError():
+            return Rejected(what, why=failure.why)
+        case NoResponse() if not isinstance(failure, LeaderSilent):  # the caller knows no request's name
+            what = "No leader of the cluster has responded in time"
+            return public_error(NoResponse(what, failure.reasons, failure.kind))
         case _:
-            return Rejected(explained("The server's response cannot be read.", why=str(failure)))
-
-
-def _reasons(failure: NoResponse) -> str:
-    """Returns a line for each address. Most reasons name theirs already."""
-    return "\n    ".join(
-        reason if str(address) in reason else f"{address}: {reason}"
-        for address, reason in failure.reasons.items()
-    )
+            return public_error(failure)
 
 
 def unreadable_log(why: str) -> Error:
     """Returns the exception for committed records that cannot be replayed."""
     remedy = "if a later release of Kafka or Quorate has written it, upgrade Quorate in this program"
-    return Rejected(explained("The metadata log cannot be read.", why=why, remedy=remedy))
+    return Rejected("The metadata log cannot be read.", why=why, remedy=remedy)
 
 
 def fault_in(place: str, failure: Exception) -> str:

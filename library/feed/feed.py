@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, Self
 
-from quorate.library.errors import Closed, InvalidArgument, explained
+from quorate.library.errors import Closed, InvalidArgument
 from quorate.library.feed.positions import parse_position
 from quorate.library.feed.values import Update
 from quorate.library.loop_thread import Job, LoopThread
@@ -165,7 +165,7 @@ def _checked_servers(bootstrap: object) -> tuple[Address, ...]:
     try:
         servers = parse_servers(bootstrap)
     except ValueError as error:
-        raise InvalidArgument(explained(f"Invalid bootstrap: {bootstrap!r}.", why=str(error))) from None
+        raise InvalidArgument(f"Invalid bootstrap: {bootstrap!r}.", why=str(error)) from None
     if not servers:
         raise InvalidArgument("bootstrap names no server.")
     return servers

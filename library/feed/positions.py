@@ -12,7 +12,7 @@ from typing import Final
 import attrs
 
 from quorate.library.cluster.log_identity import LogIdentity
-from quorate.library.errors import InvalidArgument, explained
+from quorate.library.errors import InvalidArgument
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 
 _TEXT: Final = re.compile(
@@ -43,7 +43,7 @@ def parse_position(text: object) -> Position:
     found = _TEXT.fullmatch(text.strip()) if isinstance(text, str) else None
     if found is None:
         remedy = "pass the `position` of an update, or None"
-        raise InvalidArgument(explained(f"Invalid position: {text!r:.200}.", remedy=remedy))
+        raise InvalidArgument(f"Invalid position: {text!r:.200}.", remedy=remedy)
     log = LogIdentity(
         cluster_id=found["cluster"],
         recovery_id=None if found["recovery"] is None else uuid.UUID(found["recovery"]),

@@ -11,10 +11,11 @@ from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.library.cluster.log_identity import LogIdentity
 from quorate.library.cluster.log_leader import Leader, find_leader
 from quorate.library.cluster.refusals import LogDiverges
-from quorate.library.feed.failures import READ_FAILURES, public_error
+from quorate.library.feed.failures import READ_FAILURES, feed_error
 from quorate.library.feed.positions import Position
 from quorate.library.feed.values import Reason
 from quorate.library.settings import log
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.system import elapsed_s
 
@@ -143,7 +144,7 @@ class Source:
         if known is None or known.history_id is None:
             self._identity = seen
 
-    async def _check_failure(self, failure: Exception) -> None:
+    async def _check_failure(self, failure: ExplainedError) -> None:
         """Raises: OtherHistory: that is the cause of the failure."""
         self._check_identity(self._log.identity)
         leader = self._log.leader
@@ -157,7 +158,7 @@ class Source:
         if leader.epoch < self._log.position.epoch and await leader.has_majority():
             raise OtherHistory("restored")
 
-    def _warn(self, failure: Exception) -> None:
+    def _warn(self, failure: ExplainedError) -> None:
         if trio.current_time() >= self._warn_at:
             self._warn_at = trio.current_time() + _WARNING_INTERVAL_S
-            log.warning("The feed of metadata keeps trying. %s", public_error(failure))
+            log.warning("The feed of metadata keeps trying. %s", feed_error(failure))

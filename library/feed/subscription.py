@@ -14,8 +14,8 @@ import trio
 from quorate.library.cluster.access import Access, ClientSettings
 from quorate.library.cluster.live_log import LeaderSilent
 from quorate.library.cluster.log_leader import LeaderMoved, find_leader
-from quorate.library.errors import Error, InvalidArgument, Rejected, explained
-from quorate.library.feed.failures import READ_FAILURES, fault_in, public_error, trace_of, unreadable_log
+from quorate.library.errors import Error, Rejected, public_error
+from quorate.library.feed.failures import READ_FAILURES, fault_in, feed_error, trace_of, unreadable_log
 from quorate.library.feed.follower import Follower
 from quorate.library.feed.positions import Position
 from quorate.library.feed.source import Source
@@ -23,6 +23,7 @@ from quorate.library.feed.values import Update
 from quorate.library.reporting import CollectedWarnings
 from quorate.library.settings import Config, log, log_warnings, raw_settings
 from quorate.metadata.errors import CannotReplay
+from quorate.metadata.explained import ExplainedError, Kind
 from quorate.metadata.ids import LOG_START
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.network.addresses import Address
@@ -72,7 +73,7 @@ class Subscription:
             trace = trace_of(bug)
             log.error("The feed of metadata has failed: %s", trace)
             self._failure = partial(
-                Error, explained("The feed has failed; this is a bug in Quorate.", why=trace)
+                Error, "The feed has failed; this is a bug in Quorate.", why=trace, kind=Kind.FAULT
             )
         self._changed.unpark_all()
 
@@ -138,7 +139,7 @@ async def open_subscription(
         try:
             await _check_log(access)
         except READ_FAILURES as failure:
-            raise public_error(failure) from None
+            raise feed_error(failure) from None
         subscription = Subscription(Source(access, stored))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(subscription.run, stored)
@@ -149,14 +150,12 @@ async def open_subscription(
 def _read_config(config: Config) -> tuple[ClientSettings, ClientSecurity]:
     # TLS and the logins take long to import, and not every program needs them.
     from quorate.library.cluster.client_settings import client_settings_from
-    from quorate.metadata.network.security.tls import TlsConfigError
-    from quorate.metadata.server.config.settings import InvalidSettings
 
     try:
         settings = client_settings_from(raw_settings(config), log_warnings)
         return settings, settings.login(log_warnings, renewals=log)
-    except (InvalidSettings, TlsConfigError) as error:
-        raise InvalidArgument(str(error)) from None
+    except ExplainedError as error:
+        raise public_error(error) from None
 
 
 async def _check_log(access: Access) -> None:
@@ -167,13 +166,11 @@ async def _check_log(access: Access) -> None:
             leader = await find_leader(access)
             if leader.is_member:
                 what = "These servers belong to a ZooKeeper ensemble."
-                raise Rejected(
-                    explained(what, why="a feed needs the brokers or controllers of a Kafka cluster")
-                )
+                raise Rejected(what, why="a feed needs the brokers or controllers of a Kafka cluster")
             await leader.fetch(LOG_START, max_bytes=1)
         except LeaderMoved as moved:
             if trio.current_time() >= deadline:
-                raise LeaderSilent(moved.reasons) from None
+                raise LeaderSilent(moved) from None
             await trio.sleep(_RETRY_INTERVAL_S)
         else:
             return

@@ -19,6 +19,7 @@ import attrs
 import trio
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.explained import ExplainedError, Kind
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import (
     CLIENT_ID,
@@ -31,6 +32,7 @@ from quorate.metadata.network.connection import (
     FailureKind,
     connect,
 )
+from quorate.metadata.network.failures import LoginRefused
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest
 from quorate.metadata.protocol.table import APIS, reports_not_controller
 
@@ -77,13 +79,29 @@ class ClusterView:
         return next((node for node in self.nodes if node.id == self.controller_id), None)
 
 
-class NoResponse(Exception):
-    """No response before the deadline. `reasons`: the last failure of each address."""
+class NoResponse(ExplainedError):
+    """No response before the deadline. `reasons`: the last failure of each address.
 
-    def __init__(self, what: str, reasons: dict[Address, str]) -> None:
-        lines = [what, *(f"  {address}: {reason}" for address, reason in reasons.items())]
-        super().__init__("\n".join(lines))
-        self.what = what
+    Its kind is REFUSED if each of these is a failed login.
+    """
+
+    library_remedy = (
+        "check that these are the addresses of running brokers or controllers, and not of ZooKeeper"
+    )
+
+    def __init__(self, summary: str, reasons: dict[Address, str], kind: Kind = Kind.NO_ANSWER) -> None:
+        remedy = "check that these nodes are running, or name others with --bootstrap"
+        if kind is Kind.REFUSED:
+            remedy = "use client settings that fit these nodes too (--command-config)"
+        super().__init__(
+            f"{summary}.",
+            where=", ".join(map(str, reasons)) or None,
+            why="\n".join(dict.fromkeys(reasons.values())) or None,
+            remedy=remedy,
+            kind=kind,
+            brief="\n".join([summary, *(f"  {address}: {reason}" for address, reason in reasons.items())]),
+        )
+        self.summary = summary
         self.reasons = reasons
 
 
@@ -97,6 +115,10 @@ class NeedsBroker(RequestRejected):
     def __init__(self, address: Address, api_name: str) -> None:
         text = f"{address} is a controller of Apache Kafka, and only brokers serve this {api_name} request"
         super().__init__(ErrorCode.unsupported_version, text)
+        self.what, self.why = "This command needs a broker.", text
+        self.remedy = (
+            "name a broker with --bootstrap. Without one, `quorate image tree` shows the same metadata"
+        )
 
 
 @asynccontextmanager
@@ -347,10 +369,11 @@ class ClusterClient:
                         security=self._security,
                     )
                 except ConnectFailed as error:
-                    attempts.note(address, error.failure.text)
+                    is_refusal = error.failure.kind is FailureKind.AUTHENTICATION_FAILED
+                    attempts.note(address, error.failure.text, is_refusal=is_refusal)
                     # A discovered node may need other credentials than the bootstrap servers.
                     if attempts.is_final(address, error.failure) and address in self._bootstrap:
-                        raise CallFailed(error.failure) from None
+                        raise LoginRefused(address, error) from None
                     return None
                 self._connections[address] = made
                 self._nursery.start_soon(made.run)
@@ -392,6 +415,7 @@ class _Attempts:
         self._rng = rng
         self._pause_ms = FIRST_PAUSE_MS
         self._reasons: dict[Address, str] = {}
+        self._kinds: dict[Address, Kind] = {}
         self._disconnects: Counter[Address] = Counter()
 
     def is_final(self, address: Address, failure: Failure) -> bool:
@@ -403,10 +427,11 @@ class _Attempts:
             failure.kind is FailureKind.AUTHENTICATION_FAILED or self._disconnects[address] > MAX_DISCONNECTS
         )
 
-    def note(self, address: Address, reason: str) -> None:
+    def note(self, address: Address, reason: str, *, is_refusal: bool = False) -> None:
         """An attempt that the deadline has cut short says less than an earlier one, whose reason then stays."""
         if address not in self._reasons or self.budget_ms(None) > 1:
             self._reasons[address] = reason
+            self._kinds[address] = Kind.REFUSED if is_refusal else Kind.NO_ANSWER
 
     def budget_ms(self, most: int | None) -> int:
         """The remaining time, at most `most`, at least 1 ms."""
@@ -432,7 +457,8 @@ class _Attempts:
 
     def no_response(self) -> NoResponse:
         what = f"{self._api.name}: no response within {self._timeout_ms} ms"
-        return NoResponse(what if self._api.reads else what + "; nothing was changed", self._reasons)
+        kind = Kind.REFUSED if set(self._kinds.values()) == {Kind.REFUSED} else Kind.NO_ANSWER
+        return NoResponse(what if self._api.reads else what + "; nothing was changed", self._reasons, kind)
 
     def outcome_unknown(self, address: Address, failure: Failure) -> OutcomeUnknown:
         what = (

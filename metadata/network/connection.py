@@ -22,11 +22,12 @@ import attrs
 import trio
 
 from quorate.metadata.errors import RemoteProtocolError
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.arrival import Arrival
 from quorate.metadata.network.direct_socket import DirectSocket
-from quorate.metadata.network.failures import CallFailed, ConnectFailed, Failure, FailureKind
+from quorate.metadata.network.failures import CallFailed, ConnectFailed, Failure, FailureKind, one_line
 from quorate.metadata.network.handshakes import explain_handshake
 from quorate.metadata.network.hosts import Route, dial
 from quorate.metadata.network.versions import common_versions, learn_versions
@@ -59,8 +60,11 @@ Check = Callable[["Connection"], ConnectFailed | None]
 """Why the node at one address is not the wanted one; None: it is."""
 
 
-class AuthenticationFailed(Exception):
-    """Authentication failed on either side. A retry is pointless; the text says what to change."""
+class AuthenticationFailed(ExplainedError):
+    """Authentication failed on either side. A retry is pointless."""
+
+    def __init__(self, what: str, *, why: str | None = None, remedy: str | None = None) -> None:
+        super().__init__(what, why=why, remedy=remedy, brief=one_line(what, why, remedy))
 
 
 class Disconnected(AuthenticationFailed):
@@ -166,20 +170,23 @@ async def negotiate(
         kind = (
             FailureKind.DISCONNECTED if isinstance(error, Disconnected) else FailureKind.AUTHENTICATION_FAILED
         )
-        raise ConnectFailed(kind, str(error)) from None
+        raise ConnectFailed(kind, error.what, why=error.why, remedy=error.remedy) from None
     except RemoteProtocolError as error:
         await trio.aclose_forcefully(stream)
         raise ConnectFailed(
             FailureKind.NOT_KAFKA,
-            f"{address} does not speak the Kafka protocol: {error}. Check the port, and whether that listener "
-            "requires TLS",
+            f"{address} does not speak the Kafka protocol",
+            why=str(error),
+            remedy="Check the port, and whether that listener requires TLS",
         ) from None
     except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
         await trio.aclose_forcefully(stream)
         if isinstance(error.__cause__, ssl.SSLError):  # TLS 1.3 rejects a client's certificate late
             raise ConnectFailed(
                 FailureKind.AUTHENTICATION_FAILED,
-                f"{address} ended the connection: {explain_handshake(error)}. Check ssl.keystore.location",
+                f"{address} ended the connection",
+                why=explain_handshake(error),
+                remedy="Check ssl.keystore.location",
             ) from None
         raise ConnectFailed(
             FailureKind.RESET,

@@ -6,6 +6,7 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.explained import ExplainedError, Kind
 from quorate.metadata.network.addresses import Address
 
 
@@ -35,13 +36,10 @@ class FailureKind(Enum):
     """Another node than the expected one responds."""
 
     @property
-    def node_responded(self) -> bool:
-        """Whether the other side was reached and is incompatible, so that the same attempt would fail again."""
-        return self in (
-            FailureKind.NOT_KAFKA,
-            FailureKind.UNSUPPORTED_VERSION,
-            FailureKind.AUTHENTICATION_FAILED,
-        )
+    def error_kind(self) -> Kind:
+        """REFUSED if the other side was reached and is incompatible, so that the same attempt would fail again."""
+        refusals = (FailureKind.NOT_KAFKA, FailureKind.UNSUPPORTED_VERSION, FailureKind.AUTHENTICATION_FAILED)
+        return Kind.REFUSED if self in refusals else Kind.NO_ANSWER
 
 
 @attrs.frozen(kw_only=True)
@@ -57,20 +55,43 @@ class Failure:
         return self.text
 
 
-class ConnectFailed(Exception):
+class ConnectFailed(ExplainedError):
     """Connecting failed, or the other side is not a Kafka node."""
 
-    def __init__(self, kind: FailureKind, text: str) -> None:
-        super().__init__(text)
+    def __init__(
+        self, kind: FailureKind, what: str, *, why: str | None = None, remedy: str | None = None
+    ) -> None:
+        text = one_line(what, why, remedy)
+        super().__init__(what, why=why, remedy=remedy, kind=kind.error_kind, brief=text)
         self.failure = Failure(kind=kind, written=False, text=text)
 
+    def with_remark(self, sentence: str) -> "ConnectFailed":
+        """Returns this error with a further sentence in its reason."""
+        why = sentence if self.why is None else f"{self.why}. {sentence}"
+        return ConnectFailed(self.failure.kind, self.what, why=why.rstrip("."), remedy=self.remedy)
 
-class CallFailed(Exception):
+
+class CallFailed(ExplainedError):
     """A call ended without a response."""
 
     def __init__(self, failure: Failure) -> None:
-        super().__init__(failure.text)
+        super().__init__(failure.text, kind=failure.kind.error_kind, brief=failure.text)
         self.failure = failure
+
+
+class LoginRefused(CallFailed):
+    """A call was given up, because a node and this client do not accept each other's login or certificate."""
+
+    def __init__(self, address: Address, cause: ConnectFailed) -> None:
+        super().__init__(cause.failure)
+        self.kind = Kind.REFUSED
+        self.what, self.where, self.why, self.remedy = cause.what, str(address), cause.why, cause.remedy
+
+
+def one_line(what: str, why: str | None, remedy: str | None) -> str:
+    """Returns the parts of a failure as they stand in a log, or in a list of nodes."""
+    reason = what if why is None else f"{what}: {why}"
+    return reason if remedy is None else f"{reason}. {remedy}"
 
 
 _KINDS: Final = {
@@ -80,10 +101,15 @@ _KINDS: Final = {
     errno.EPIPE: FailureKind.RESET,
     errno.ETIMEDOUT: FailureKind.TIMED_OUT,
 }
+_REASONS: Final = {
+    FailureKind.REFUSED: "the connection was refused",
+    FailureKind.RESET: "the connection was reset at once",
+    FailureKind.TIMED_OUT: "the attempt timed out",
+}
 _ADVICE: Final = {
-    FailureKind.REFUSED: "the connection was refused. Check that the node is running and listens on this port.",
-    FailureKind.RESET: "the connection was reset at once. The node may be starting or stopping.",
-    FailureKind.TIMED_OUT: "the attempt timed out. Check that the host is up and that no firewall blocks the port.",
+    FailureKind.REFUSED: "Check that the node is running and listens on this port.",
+    FailureKind.RESET: "The node may be starting or stopping.",
+    FailureKind.TIMED_OUT: "Check that the host is up and that no firewall blocks the port.",
     FailureKind.UNREACHABLE: "Check the name and the network.",
 }
 
@@ -95,10 +121,8 @@ def connect_error(address: Address, error: OSError) -> ConnectFailed:
     order = (FailureKind.RESET, FailureKind.REFUSED, FailureKind.TIMED_OUT, FailureKind.UNREACHABLE)
     kind = min(kinds, key=order.index)
     cause = causes[kinds.index(kind)]
-    if kind is FailureKind.UNREACHABLE:
-        reason = cause.strerror or str(cause)
-        return ConnectFailed(kind, f"cannot connect to {address}: {reason}. {_ADVICE[kind]}")
-    return ConnectFailed(kind, f"cannot connect to {address}: {_ADVICE[kind]}")
+    why = _REASONS.get(kind) or cause.strerror or str(cause)
+    return ConnectFailed(kind, f"cannot connect to {address}", why=why, remedy=_ADVICE[kind])
 
 
 def _leaves(error: BaseException) -> list[OSError]:

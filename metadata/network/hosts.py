@@ -85,8 +85,9 @@ async def dial(
     if not answer.found:
         raise ConnectFailed(
             FailureKind.UNREACHABLE,
-            f"cannot connect to {address}: the name does not resolve ({answer.problem}). "
-            "Check the name, and the name servers in /etc/resolv.conf.",
+            f"cannot connect to {address}",
+            why=f"the name does not resolve ({answer.problem})",
+            remedy="Check the name, and the name servers in /etc/resolv.conf.",
         )
     race = _Race(address, timeout_ms, greet, discard)
     try:
@@ -101,8 +102,7 @@ async def dial(
     except ConnectFailed as failed:
         if answer.problem is None:
             raise
-        text = f"{str(failed).rstrip('.')}. Its last known address was used, because {answer.problem}."
-        raise ConnectFailed(failed.failure.kind, text) from failed
+        raise failed.with_remark(f"Its last known address was used, because {answer.problem}") from failed
 
 
 def _in_order(address: Address, found: Sequence[Address]) -> list[str]:
@@ -194,8 +194,7 @@ class _Race(Generic[T]):
         other = next((problems[host] for host in problems if self._has_another_node(host)), None)
         if other is None or first.failure.kind is FailureKind.WRONG_REPLICA:
             raise first
-        text = f"{str(first).rstrip('.')}. At another address of that name: {other}"
-        raise ConnectFailed(first.failure.kind, text)
+        raise first.with_remark(f"At another address of that name: {other}")
 
     def _has_another_node(self, host: str) -> bool:
         return host in self._failed and self._failed[host].failure.kind is FailureKind.WRONG_REPLICA
@@ -205,6 +204,6 @@ class _Race(Generic[T]):
         said = "accepted the connection but did not respond" if accepted else "did not accept a connection"
         return ConnectFailed(
             FailureKind.TIMED_OUT,
-            f"{self._address} {said} within {self._timeout_ms} ms. "
-            "Check whether the node is overloaded, paused or behind a firewall",
+            f"{self._address} {said} within {self._timeout_ms} ms",
+            remedy="Check whether the node is overloaded, paused or behind a firewall",
         )

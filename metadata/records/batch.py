@@ -21,7 +21,7 @@ from typing import Final, Self
 import attrs
 from crc32c import crc32c
 
-from quorate.metadata.errors import check
+from quorate.metadata.errors import UnreadableLog, check
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.records import AnyRecord, Record, VotersRecord
 from quorate.metadata.records.codec import MalformedRecord, decode_payload, encode_payload
@@ -48,7 +48,7 @@ WRAPPED_ENTRIES_AT: Final = HEADER_BYTES + _KAFKAS_HEADER.size
 """The position of Kafka's first record in the data of a batch in format 2."""
 
 
-class CorruptBatch(ValueError):
+class CorruptBatch(UnreadableLog):
     """The bytes are not a complete, intact batch. The message has the reason."""
 
 

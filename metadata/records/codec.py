@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple, NoReturn, cast
 
 from cbor2 import CBORDecodeError, dumps, loads
 
+from quorate.metadata.errors import UnreadableLog
 from quorate.metadata.records import AnyRecord, Record
 from quorate.metadata.records.cbor_rows import FORMS, InvalidValue
 
@@ -28,7 +29,7 @@ _BUILT_IN_TAGS: Final = (
 )
 
 
-class MalformedRecord(ValueError):
+class MalformedRecord(UnreadableLog):
     """Bytes that this codec would not have written, or a record that it cannot write."""
 
 

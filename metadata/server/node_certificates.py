@@ -274,4 +274,6 @@ class NodeCertificates:
 
 
 def _not_provided(why: str) -> TlsConfigError:
-    return TlsConfigError("Cannot read a store from its config provider", why, "correct the provider's file")
+    return TlsConfigError(
+        "Cannot read a store from its config provider", why=why, remedy="correct the provider's file"
+    )

@@ -17,6 +17,7 @@ import trio
 
 from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.errors import LogSetBack
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import Endpoint, ReplicaKey, quorum_name, random_uuid, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.packed import PACKED_FORMAT
@@ -68,8 +69,8 @@ _REJOIN: Final = (
 _log = structlog.get_logger("node")
 
 
-class CannotListen(Exception):
-    """A listener's address cannot be bound. The message has the address, the reason and a remedy."""
+class CannotListen(ExplainedError):
+    """A listener's address cannot be bound."""
 
 
 @attrs.frozen(kw_only=True)
@@ -384,9 +385,9 @@ async def _bind(config: NodeConfig, where: Address, what: str, setting: str) -> 
     except OSError as problem:
         remedy = remedy_for(problem, f"`{setting}` in this node's configuration")
         raise CannotListen(
-            f"Cannot listen on {where} ({what} of node {config.node_id})\n"
-            f"  why: {problem.strerror or problem}\n"
-            f"  what to do: {remedy}"
+            f"Cannot listen on {where} ({what} of node {config.node_id})",
+            why=problem.strerror or str(problem),
+            remedy=remedy,
         ) from problem
     warn_if_only_loopback(where, sources, f"use 0.0.0.0 in `{setting}`")
     return sources

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import attrs
 
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.zookeeper.acls import OPEN, Acl
 from quorate.metadata.zookeeper.paths import is_reserved
 from quorate.metadata.zookeeper.tree import ZnodeTree, all_znodes
@@ -58,11 +59,12 @@ def dump_of(tree: ZnodeTree) -> Dump:
     )
 
 
-class DumpUnreadable(Exception):
+class DumpUnreadable(ExplainedError):
     """An invalid line."""
 
     def __init__(self, line: int, why: str) -> None:
-        super().__init__(f"line {line}: {why}")
+        reason = f"line {line}: {why}"
+        super().__init__("The file is not a ZooKeeper dump.", why=reason, brief=reason)
         self.line: Final = line
 
 

@@ -9,6 +9,7 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.explained import ExplainedError, Kind
 from quorate.metadata.values import value_class
 from quorate.metadata.zookeeper.acls import OPEN, Acl
 
@@ -143,27 +144,57 @@ class ErrorCode(enum.IntEnum):
     THROTTLED = -127
 
 
-class ZooKeeperError(Exception):
+_OUTCOME_UNKNOWN: Final = frozenset(
+    {
+        ErrorCode.CONNECTION_LOSS,
+        ErrorCode.OPERATION_TIMEOUT,
+        ErrorCode.REQUEST_TIMEOUT,
+        ErrorCode.SESSION_EXPIRED,
+    }
+)
+_CREDENTIALS: Final = (
+    "the file of --zookeeper-config (`quorate migrate`) or --command-config (`quorate zookeeper`)"
+)
+_REMEDIES: Final = {
+    ErrorCode.NO_NODE: "list the znodes with `quorate zookeeper ls`; a chroot must exist",
+    ErrorCode.NO_AUTH: f"set credentials (quorate.zookeeper.digest or .sasl) in {_CREDENTIALS}",
+    ErrorCode.INVALID_ACL: "zookeeper.set.acl requires authentication (quorate.zookeeper.digest or .sasl)",
+    ErrorCode.QUOTA_EXCEEDED: "see the leader's log: its disk may be below quorate.free.space.floor.bytes, or the "
+    "tree at quorate.tree.max.bytes. On Apache's server, check the path's quota",
+    ErrorCode.AUTH_FAILED: f"check the credentials in {_CREDENTIALS}",
+}
+_LOOK_UP: Final = "look up this code in the documentation of ZooKeeper's KeeperException"
+
+
+class ZooKeeperError(ExplainedError):
     """An operation that was rejected, or whose outcome is unknown."""
 
     def __init__(self, code: ErrorCode, path: str = "") -> None:
-        super().__init__(f"{code.name} {path}".rstrip())
         self.code: Final = code
         self.path: Final = path
+        name = code.name
+        if self.outcome_unknown:
+            self.kind = Kind.NO_ANSWER
+            what = f"The connection to ZooKeeper was lost ({name})."
+            why, remedy = "the write may have succeeded", "check the znodes before you retry"
+        else:
+            what = f"ZooKeeper rejected the request: {name}."
+            why, remedy = None, _REMEDIES.get(code, _LOOK_UP)
+        super().__init__(what, where=path or None, why=why, remedy=remedy, brief=f"{name} {path}".rstrip())
 
     @property
     def outcome_unknown(self) -> bool:
         """Whether the operation may have been applied."""
-        return self.code in (
-            ErrorCode.CONNECTION_LOSS,
-            ErrorCode.OPERATION_TIMEOUT,
-            ErrorCode.REQUEST_TIMEOUT,
-            ErrorCode.SESSION_EXPIRED,
-        )
+        return self.code in _OUTCOME_UNKNOWN
 
 
 class ReadFailed(ZooKeeperError):
     """A request that changes nothing got no response."""
+
+    def __init__(self, code: ErrorCode, path: str = "") -> None:
+        super().__init__(code, path)
+        self.why = "a read got no response"
+        self.remedy = "check that the servers run, and try again"
 
 
 class MultiFailed(ZooKeeperError):

@@ -21,7 +21,7 @@ def promises():
         kind = getattr(quorate, name)
         lines.append(name)
         if issubclass(kind, Exception):
-            lines += [f"{name} is a {base.__name__}" for base in kind.__bases__]
+            lines += [f"{name} is a {base.__name__}" for base in _public_bases(kind)]
             continue
         if name in _MADE_BY_USERS:
             lines += _parameters(name, kind)
@@ -31,6 +31,15 @@ def promises():
             if inspect.isfunction(value) and member not in _PROTOCOLS:
                 lines += _parameters(f"{name}.{member}", value)
     return sorted(lines)
+
+
+def _public_bases(kind):
+    """An internal base is no promise, so its own bases stand for it."""
+    for base in kind.__bases__:
+        if base.__module__ == "builtins" or base.__name__ in quorate.__all__:
+            yield base
+        else:
+            yield from _public_bases(base)
 
 
 def _members(kind):

@@ -15,12 +15,13 @@ import quorate
 from quorate.ensemble.config.sasl_keys import JAAS_FILE
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.logins.kerberos import KerberosLogin
+from quorate.metadata.explained import Kind
 from quorate.metadata.network.security.kerberos import sasl
 from quorate.metadata.network.security.kerberos.library import ClientKey, ServerKey
 from quorate.metadata.network.security.kerberos.names import NameMapping
 from quorate.metadata.server.config.settings import InvalidSettings
 from quorate.metadata.zookeeper.client.connect_settings import connect_settings
-from quorate.metadata.zookeeper.client.session import CannotConnect, Cause, KazooZooKeeper, connected
+from quorate.metadata.zookeeper.client.session import CannotConnect, KazooZooKeeper, connected
 from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState
 from quorate.testing import ensemble
 from tests.admin.command import quorate as command
@@ -306,22 +307,22 @@ def test_a_command_logs_in_with_the_tickets_of_kinit(realm, secured, tmp_path, m
 
 
 @pytest.mark.parametrize(
-    ("changes", "cause", "why"),
+    ("changes", "kind", "why"),
     [
-        ({"keytab": "missing"}, Cause.SETTINGS, "cannot be read"),
-        ({"principal": "bob"}, Cause.SETTINGS, "has no usable key of bob"),
-        ({"server.principal": "nobody/_HOST"}, Cause.LOGIN, "nobody/127.0.0.1.* not found"),
-        ({"server.principal": "hbase/node"}, Cause.LOGIN, "authentication failed"),
+        ({"keytab": "missing"}, Kind.SETTINGS, "cannot be read"),
+        ({"principal": "bob"}, Kind.SETTINGS, "has no usable key of bob"),
+        ({"server.principal": "nobody/_HOST"}, Kind.REFUSED, "nobody/127.0.0.1.* not found"),
+        ({"server.principal": "hbase/node"}, Kind.REFUSED, "authentication failed"),
     ],
 )
-async def test_a_failed_login_says_why(realm, secured, changes, cause, why):
+async def test_a_failed_login_says_why(realm, secured, changes, kind, why):
     realm.keytab("hbase/node")
     keys = login(realm, "alice") | {PREFIX + name: value for name, value in changes.items()}
 
     with pytest.raises(CannotConnect, match=why) as caught:
         async with session(secured.hosts, keys):
             pass
-    assert caught.value.cause is cause
+    assert caught.value.kind is kind
 
 
 @pytest.mark.parametrize("allows_failures", ["false", "true"])

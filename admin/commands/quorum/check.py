@@ -17,6 +17,7 @@ from quorate.admin.mixed_quorum.kafka_files import KafkaFile, Place, WrittenFile
 from quorate.admin.text.wording import printable
 from quorate.controller.mixed.findings import Severity
 from quorate.library.cluster.access import ClientSettings
+from quorate.metadata.explained import error_text
 from quorate.metadata.network.addresses import parse_server
 
 _LABELS: Final = {
@@ -157,9 +158,8 @@ def _written_lines(config: pathlib.Path, written: WrittenFile) -> Iterator[str]:
 
 def _finding_lines(verdict: Verdict) -> Iterator[str]:
     for finding in verdict.findings:
-        yield printable(f"{_LABELS[finding.severity]}: {finding.what}")
-        yield printable(f"  why: {finding.why}")
-        yield printable(f"  what to do: {finding.remedy}")
+        what = printable(f"{_LABELS[finding.severity]}: {finding.what}")
+        yield error_text(what, why=printable(finding.why), remedy=printable(finding.remedy))
         yield ""
 
 

@@ -13,10 +13,11 @@ from quorate.admin.cli.explain import translate
 from quorate.admin.client.quorum_health import SHOWN_WORDS, Kind, QuorumView, Replica
 from quorate.admin.client.quorum_view import quorum_view
 from quorate.admin.client.running_brokers import with_broker_findings
-from quorate.admin.errors import CommandError, TimedOut, Unhealthy
+from quorate.admin.errors import TimedOut, Unhealthy
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.metadata.errors import RequestRejected
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.network import cluster_client
 
@@ -156,7 +157,7 @@ async def watch(
     exit code is that of the last status.
     """
     printed = 0
-    failure: CommandError | None = None
+    failure: ExplainedError | None = None
     while count is None or printed < count:
         if printed:
             await trio.sleep(interval)
@@ -174,7 +175,7 @@ async def watch(
         raise failure
 
 
-def _watch_line(session: CommandSession, view: QuorumView) -> CommandError | None:
+def _watch_line(session: CommandSession, view: QuorumView) -> ExplainedError | None:
     """Prints one line. Returns the error to exit with if it is the last line."""
     problems = view.problems()
     lags = " ".join(
@@ -191,7 +192,7 @@ def _watch_line(session: CommandSession, view: QuorumView) -> CommandError | Non
     session.printer.line({"time": _now(), **view.document()}, text)
     try:
         _end(view)
-    except CommandError as error:
+    except ExplainedError as error:
         return error
     return None
 

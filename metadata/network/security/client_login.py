@@ -115,8 +115,7 @@ class ClientLogin:
         try:
             lifetime_ms = await _log_in(account, ask, address)
         except trio.BrokenResourceError as error:
-            failure = Disconnected if closed_without_alert(error) else AuthenticationFailed
-            raise failure(_broken(error, address, account.advice)) from None
+            raise _broken(error, address, account.advice) from None
         return SecuredStream(stream, _renew_after_ms(lifetime_ms), logged_in=True)
 
     async def renew(self, call: _Ask, address: Address) -> int:
@@ -140,15 +139,19 @@ async def _secure(stream: trio.abc.Stream, tls: TlsContexts, address: Address) -
         remedy = "Check the port, security.protocol, and ssl.truststore.location"
         if is_wrong_host(error.__cause__):
             remedy = "Connect to a host that it names, or add this one to its subject alternative names"
-        raise failure(f"cannot connect to {address} over TLS: {explain_handshake(error)}. {remedy}") from None
+        raise failure(
+            f"cannot connect to {address} over TLS", why=explain_handshake(error), remedy=remedy
+        ) from None
     tls.reached(address)
     return secured
 
 
-def _broken(error: BaseException, address: Address, advice: LoginAdvice) -> str:
-    if error.__cause__ is not None:
-        return f"{address} closed the connection during authentication: {explain_handshake(error)}"
-    return f"{address} closed the connection during authentication. {advice.closed}"
+def _broken(error: BaseException, address: Address, advice: LoginAdvice) -> AuthenticationFailed:
+    what = f"{address} closed the connection during authentication"
+    if not closed_without_alert(error):  # TLS 1.3 rejects a client's certificate late
+        return AuthenticationFailed(what, why=explain_handshake(error), remedy="Check this side's keystore")
+    why = None if error.__cause__ is None else explain_handshake(error)
+    return Disconnected(what, why=why, remedy=advice.closed)
 
 
 async def _log_in(account: Account, ask: _Ask, address: Address) -> int:
@@ -156,8 +159,8 @@ async def _log_in(account: Account, ask: _Ask, address: Address) -> int:
     welcome = await ask(SaslHandshakeRequest(mechanism=account.mechanism))
     if welcome.error_code is not ErrorCode.none:
         raise AuthenticationFailed(
-            f"{address} does not support {account.mechanism}; it supports {', '.join(welcome.mechanisms) or 'none'}. "
-            f"{account.advice.unsupported}"
+            f"{address} does not support {account.mechanism}; it supports {', '.join(welcome.mechanisms) or 'none'}",
+            remedy=account.advice.unsupported,
         )
     mechanism = await account.begin(address)
     token: bytes | None = mechanism.first()
@@ -167,14 +170,15 @@ async def _log_in(account: Account, ask: _Ask, address: Address) -> int:
         if response.error_code is not ErrorCode.none:
             why = response.error_message or response.error_code.name.upper()
             raise AuthenticationFailed(
-                f"{address} rejected the user {account.user}: {why}. {account.advice.rejected}"
+                f"{address} rejected the user {account.user}", why=why, remedy=account.advice.rejected
             )
         lifetime_ms = response.session_lifetime_ms
         try:
             token = mechanism.next(response.auth_bytes)
         except SaslAuthenticationError as error:
             raise AuthenticationFailed(
-                f"{address} could not be verified: {error}. It does not know this password, or it is an impostor"
+                f"{address} could not be verified",
+                why=f"{error}. It does not know this password, or it is an impostor",
             ) from None
     return lifetime_ms
 
@@ -194,7 +198,9 @@ def password_account(sasl: SaslClientSettings, advice: LoginAdvice = _CLIENT_ADV
                 by_token=login.by_token,
             )
         except ValueError as error:
-            raise AuthenticationFailed(f"{address} cannot be sent these credentials: {error}") from None
+            raise AuthenticationFailed(
+                f"{address} cannot be sent these credentials", why=str(error)
+            ) from None
 
     return Account(mechanism=sasl.mechanism, user=user, begin=begin, advice=advice)
 

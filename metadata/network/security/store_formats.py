@@ -13,6 +13,8 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.explained import ExplainedError, Kind
+
 _JAVA_FORMATS: Final = {b"\xfe\xed\xfe\xed": "JKS", b"\xce\xce\xce\xce": "JCEKS"}
 _SEQUENCE: Final = rb"\x30(?:[\x00-\x80]|\x81.|\x82..|\x83...|\x84....)"
 _PKCS12: Final = re.compile(_SEQUENCE + rb"\x02\x01\x03\x30", re.DOTALL)
@@ -38,13 +40,13 @@ _SHARED_LINE: Final = re.compile(rb"(?<![^\r\n])(?>[^\r\n]*?CERTIFICATE-)[^\r\n]
 _LINE: Final = 64
 
 
-class UnusableStore(Exception):
-    """A store cannot be read. Neither text has any of its content."""
+class UnusableStore(ExplainedError):
+    """A store cannot be read. No part of the error has any of its content."""
+
+    kind = Kind.SETTINGS
 
     def __init__(self, why: str, remedy: str) -> None:
-        super().__init__(why)
-        self.why: Final = why
-        self.remedy: Final = remedy
+        super().__init__("Cannot read the store", why=why, remedy=remedy, brief=why)
 
 
 @attrs.frozen

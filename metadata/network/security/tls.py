@@ -15,6 +15,7 @@ from typing import Final, TypeVar
 import attrs
 
 from quorate.metadata import system
+from quorate.metadata.explained import ExplainedError, Kind
 from quorate.metadata.network.security.peer_verification import VerifyingContext
 from quorate.metadata.network.security.settings import StoreSource, TlsSettings
 from quorate.metadata.network.security.store_formats import (
@@ -39,14 +40,10 @@ _TOO_WEAK: Final = {
 }
 
 
-class TlsConfigError(Exception):
-    """Unusable certificates or keys; the text has the file, the reason and the remedy."""
+class TlsConfigError(ExplainedError):
+    """Certificates or keys cannot be used."""
 
-    def __init__(self, what: str, why: str, remedy: str) -> None:
-        super().__init__(f"{what}\n  why: {why}\n  what to do: {remedy}")
-        self.what: Final = what
-        self.why: Final = why
-        self.remedy: Final = remedy
+    kind = Kind.SETTINGS
 
 
 @attrs.frozen(slots=False)
@@ -79,7 +76,7 @@ class Store:
 
     def error(self, fault: UnusableStore) -> TlsConfigError:
         kind = "keystore" if isinstance(self, Keystore) else "truststore"
-        return TlsConfigError(f"Cannot read the {kind} in {self.where}", fault.why, fault.remedy)
+        return TlsConfigError(f"Cannot read the {kind} in {self.where}", why=fault.why, remedy=fault.remedy)
 
     def _from_pkcs12(self) -> bytes:
         from quorate.metadata.network.security.store_decoding import keystore_as_pem, truststore_as_pem
@@ -153,7 +150,7 @@ def _unreadable(source: StoreSource, why: str) -> TlsConfigError:
     remedy = (
         f"make sure that the file exists and that this user may read it, or change {source.keys.location}"
     )
-    return TlsConfigError(f"Cannot read {source.path}", why, remedy)
+    return TlsConfigError(f"Cannot read {source.path}", why=why, remedy=remedy)
 
 
 def make_context(settings: TlsSettings, stores: Stores, *, serves: bool) -> ssl.SSLContext:

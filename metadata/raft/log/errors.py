@@ -8,6 +8,7 @@ import contextlib
 from collections.abc import Iterator
 from pathlib import Path
 
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import Offset
 from quorate.metadata.raft.core.log_interface import StorageFailed
 
@@ -26,22 +27,11 @@ _REPLACE_MEMBER: str = (
 )
 
 
-class StorageRefused(Exception):
-    """What, where, why, what to do; `str()` is the text for operators."""
+class StorageRefused(ExplainedError):
+    """A directory or a file cannot be used. Such an error has all its parts."""
 
     def __init__(self, what: str, *, where: Path | str, why: str, remedy: str) -> None:
-        self.what = what
-        self.where = where
-        self.why = why
-        self.remedy = remedy
-        super().__init__(error_text(what, where=str(where), why=why, remedy=remedy))
-
-
-def error_text(what: str, *, where: str, why: str, remedy: str) -> str:
-    def part(title: str, text: str) -> str:
-        return f"  {title}: " + _indented(text)
-
-    return "\n".join([what, part("where", where), part("why", why), part("what to do", remedy)])
+        super().__init__(what, where=str(where), why=why, remedy=remedy)
 
 
 @contextlib.contextmanager
@@ -49,26 +39,18 @@ def in_members_words() -> Iterator[None]:
     """For the directory of a ZooKeeper member. The remedies of the log are written for controllers."""
     try:
         yield
-    except StorageRefused as error:
-        error.remedy = error.remedy.replace(REPLACE, _REPLACE_MEMBER).replace("metadata.log.dir", "dataDir")
-        error.args = (error_text(error.what, where=str(error.where), why=error.why, remedy=error.remedy),)
-        raise
-    except (StorageFailed, ExceptionGroup) as error:
+    except (StorageRefused, StorageFailed, ExceptionGroup) as error:
         _reword_failures(error)
         raise
 
 
 def _reword_failures(error: BaseException) -> None:
-    """A running member's storage fails in one of its tasks, and such an error has only its finished text."""
+    """A running member's storage fails in one of its tasks, so the error may be in a group."""
     if isinstance(error, ExceptionGroup):
         for one in error.exceptions:
             _reword_failures(one)
-    elif isinstance(error, StorageFailed):
-        error.args = (str(error).replace(_indented(REPLACE), _indented(_REPLACE_MEMBER)),)
-
-
-def _indented(text: str) -> str:
-    return text.replace("\n", "\n    ")
+    elif isinstance(error, StorageRefused | StorageFailed) and error.remedy is not None:
+        error.remedy = error.remedy.replace(REPLACE, _REPLACE_MEMBER).replace("metadata.log.dir", "dataDir")
 
 
 class NotFormatted(StorageRefused):
@@ -88,7 +70,16 @@ class ForeignDirectory(StorageRefused):
 
 
 class MemberDirectory(ForeignDirectory):
-    """It is a ZooKeeper member's, and that of a controller or a broker is needed."""
+    """Kafka's metadata is needed, and the directory is a ZooKeeper member's."""
+
+    def __init__(self, where: Path | str, subject: str = "This directory") -> None:
+        super().__init__(
+            f"{subject} belongs to a ZooKeeper ensemble.",
+            where=where,
+            why="it has a tree of znodes, and this command needs the metadata of a Kafka cluster",
+            remedy="`quorate zookeeper ls`, `get` and `dump` read the tree, with --directory or --zookeeper;\n"
+            "`quorate log` reads a member's records, and `quorate quorum` asks a quorum port",
+        )
 
 
 class IdentityMismatch(StorageRefused):

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final, NamedTuple, Self
 
 from quorate.metadata.raft.core.log_interface import StorageFailed
-from quorate.metadata.raft.log.errors import REPLACE, error_text
+from quorate.metadata.raft.log.errors import REPLACE
 from quorate.metadata.raft.log.files import File, Files, Mode, read_fully, storage_failed
 
 _PROBE_BYTES: Final = 64
@@ -27,13 +27,11 @@ class FileLost(StorageFailed):
         self.how = how
         why = "a restart would not find what this node has acknowledged, so it stops"
         super().__init__(
-            error_text(
-                f"{path.name} was {how} while the node was running",
-                where=str(path),
-                why=why,
-                remedy="find what changed the directory: a cleaner of temporary files, a mount, a restore.\n"
-                f"If the files were only moved, move them back and start the node. Otherwise:\n{remedy}",
-            )
+            f"{path.name} was {how} while the node was running",
+            where=str(path),
+            why=why,
+            remedy="find what changed the directory: a cleaner of temporary files, a mount, a restore.\n"
+            f"If the files were only moved, move them back and start the node. Otherwise:\n{remedy}",
         )
 
 

@@ -235,21 +235,23 @@ def failing_storage(doing: str, path: Path) -> Iterator[None]:
 
 def storage_failed(doing: str, path: Path, error: OSError) -> StorageFailed:
     name = errno.errorcode.get(error.errno or 0, "no error number")
-    lines = [f"{doing} failed: {error.strerror or error} ({name})", f"  where: {path}"]
     if error.errno == errno.ENOSPC:
-        lines.append("  why: the file system is full, and the node's reserve is used up or too small")
-        lines.append("  what to do: free some space on this file system, then start the node again")
+        why = "the file system is full, and the node's reserve is used up or too small"
+        remedy = "free some space on this file system, then start the node again"
     elif error.errno in _NOT_ALLOWED:
-        lines.append("  why: this user lacks the permission")
-        lines.append(
-            "  what to do: start the node as the user who owns the directory, or give it that directory;"
+        why = "this user lacks the permission"
+        remedy = (
+            "start the node as the user who owns the directory, or give it that directory;\n"
+            "the file system must not be mounted read-only"
         )
-        lines.append("    the file system must not be mounted read-only")
     else:
-        lines.append("  why: after such an error the content of the disk is unknown, so nothing is retried")
-        lines.append("  what to do: check the system log for disk errors, then start the node again;")
-        lines.append("    it reads the whole log and refuses to start if acknowledged data is missing")
-    return StorageFailed("\n".join(lines))
+        why = "after such an error the content of the disk is unknown, so nothing is retried"
+        remedy = (
+            "check the system log for disk errors, then start the node again;\n"
+            "it reads the whole log and refuses to start if acknowledged data is missing"
+        )
+    what = f"{doing} failed: {error.strerror or error} ({name})"
+    return StorageFailed(what, where=str(path), why=why, remedy=remedy)
 
 
 def write_fully(file: File, buffers: Sequence[bytes | memoryview], position: int) -> int:

@@ -153,9 +153,10 @@ def _parse(content: bytes, path: Path, form: str) -> MetaProperties:
             remedy="give this node an empty directory (metadata.log.dir)",
         )
     if {pairs.get(_FORMAT_KEY), form} == {FORMAT, ENSEMBLE_FORMAT}:
-        owner = "a member of a ZooKeeper ensemble" if form == FORMAT else "a controller or a broker"
-        raise (MemberDirectory if form == FORMAT else ForeignDirectory)(
-            f"This directory belongs to {owner}",
+        if form == FORMAT:
+            raise MemberDirectory(path)
+        raise ForeignDirectory(
+            "This directory belongs to a controller or a broker",
             where=path,
             why=f"{META_PROPERTIES} has {_FORMAT_KEY}={pairs[_FORMAT_KEY]}",
             remedy="name another directory",

@@ -19,7 +19,7 @@ from typing import Final
 
 import attrs
 
-from quorate.metadata.errors import check
+from quorate.metadata.errors import UnreadableLog, check
 from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.records.batch import MAX_STORED_BATCH_BYTES, RecordBatch
 from quorate.metadata.records.batching import SNAPSHOT_BATCH, BatchLimit, cut_into_batches
@@ -35,7 +35,7 @@ from quorate.metadata.records.declare import Record
 EXACT_TIME_MARK_MS: Final = 1
 
 
-class BadSnapshot(ValueError):
+class BadSnapshot(UnreadableLog):
     """The batches are not a snapshot; the text has the reason."""
 
 

@@ -22,6 +22,7 @@ from quorate.metadata.configs.keys import BROKER_KEYS, ConfigKey, InvalidConfigV
 from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.configs.spelling import closest
 from quorate.metadata.configs.validators import ConfigValue, InRange, Validator
+from quorate.metadata.explained import ExplainedError, Kind
 from quorate.metadata.values import FROZEN_VALUES
 
 ENVIRONMENT_PREFIX: Final = "QUORATE_"
@@ -46,18 +47,27 @@ class Problem:
         return f"{self.origin}: {what}\n    {self.why}"
 
 
-class InvalidSettings(Exception):
+class InvalidSettings(ExplainedError):
     """The configuration cannot be used; `problems` has all the reasons.
 
     The text has the warnings too, because a setting that was ignored may be the cause of a problem.
     """
 
+    kind = Kind.SETTINGS
+
     def __init__(self, problems: Iterable[Problem], warnings: Iterable["SettingsWarning"] = ()) -> None:
         self.problems = tuple(problems)
         count = "1 problem" if len(self.problems) == 1 else f"{len(self.problems)} problems"
-        lines = [f"This configuration cannot be used ({count}):", *map(str, self.problems)]
-        lines += [f"warning: {warning}" for warning in warnings]
-        super().__init__("\n".join(lines))
+        lines = [*map(str, self.problems), *(f"warning: {warning}" for warning in warnings)]
+        super().__init__(
+            f"This configuration cannot be used ({count}).",
+            where=", ".join(dict.fromkeys(problem.origin for problem in self.problems)),
+            why="\n".join(lines),
+        )
+
+    def text(self) -> str:
+        """Each problem begins a line with its file and line number, where editors look for them."""
+        return f"{self.what.removesuffix('.')}:\n{self.why}"
 
 
 @attrs.frozen(kw_only=True)

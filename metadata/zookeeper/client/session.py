@@ -6,7 +6,6 @@ once, and the caller decides. kazoo reconnects, and opens a new session after an
 """
 
 import contextlib
-import enum
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -27,6 +26,7 @@ from kazoo.protocol.states import KazooState, KeeperState
 from kazoo.retry import KazooRetry
 from kazoo.security import ACL, Id
 
+from quorate.metadata.explained import ExplainedError, Kind
 from quorate.metadata.network.security.kerberos.library import ClientKey
 from quorate.metadata.network.security.kerberos.sasl import KerberosError
 from quorate.metadata.network.workers import run_blocking
@@ -74,23 +74,8 @@ _EVENTS: Final = {
 }
 
 
-class Cause(enum.Enum):
-    """Why no session was established."""
-
-    SILENCE = enum.auto()
-    LOGIN = enum.auto()
-    SETTINGS = enum.auto()
-
-
-class CannotConnect(Exception):
-    """No session was established: what, why, what to do."""
-
-    def __init__(self, what: str, *, why: str, remedy: str, cause: Cause) -> None:
-        super().__init__(f"{what}\n  why: {why}\n  what to do: {remedy}")
-        self.what: Final = what
-        self.why: Final = why
-        self.remedy: Final = remedy
-        self.cause: Final = cause
+class CannotConnect(ExplainedError):
+    """No session was established. Its kind tells silence from a refusal, and from unusable settings."""
 
 
 @contextlib.asynccontextmanager
@@ -167,7 +152,7 @@ class KazooZooKeeper:
                 f"No ZooKeeper session at {self._settings.hosts}.",
                 why="SASL is configured, and the package pure-sasl is not installed",
                 remedy="install it: pip install pure-sasl",
-                cause=Cause.SETTINGS,
+                kind=Kind.SETTINGS,
             )
         if self._settings.tls:
             await self._check_stores()
@@ -188,7 +173,7 @@ class KazooZooKeeper:
             f"No ZooKeeper session at {self._settings.hosts}.",
             why="; ".join(problems),
             remedy="check the addresses, that the servers run, and whether they require TLS or authentication",
-            cause=Cause.SILENCE,
+            kind=Kind.NO_ANSWER,
         )
 
     async def _check_kerberos(self, key: ClientKey) -> None:
@@ -199,7 +184,7 @@ class KazooZooKeeper:
                 f"No ZooKeeper session at {self._settings.hosts}.",
                 why=str(error),
                 remedy="correct that, or log in with another mechanism than GSSAPI",
-                cause=Cause.SETTINGS,
+                kind=Kind.SETTINGS,
             ) from None
 
     def _failed_login(self) -> CannotConnect:
@@ -210,7 +195,7 @@ class KazooZooKeeper:
             f"No ZooKeeper session at {self._settings.hosts}.",
             why=self._client.kerberos_problem or "authentication failed",
             remedy=remedy,
-            cause=Cause.LOGIN,
+            kind=Kind.REFUSED,
         )
 
     async def _check_stores(self) -> None:
@@ -223,7 +208,7 @@ class KazooZooKeeper:
                 f"No ZooKeeper session at {self._settings.hosts}. {error.what}.",
                 why=error.why,
                 remedy=error.remedy,
-                cause=Cause.SETTINGS,
+                kind=Kind.SETTINGS,
             ) from None
 
     async def _authenticated(self, *, confirm: bool = False) -> None:

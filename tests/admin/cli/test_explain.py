@@ -1,15 +1,14 @@
 """Every exception is translated to an exit code and a text."""
 
 import errno
-import pkgutil
 
 import pytest
 
 from quorate.admin import errors
 from quorate.admin.cli.exit_codes import EXIT_CODES
 from quorate.admin.cli.explain import translate
-from quorate.admin.error_translation import TRANSLATIONS
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
+from quorate.metadata.explained import Kind
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.network.connection import ConnectFailed, FailureKind
@@ -53,15 +52,6 @@ def test_translate_gives_each_exception_its_exit_code_and_text(error, code, word
     assert "Traceback" not in ending.text()
 
 
-@pytest.mark.parametrize("name", [name for name in TRANSLATIONS if name.startswith("quorate.")])
-def test_every_name_in_the_translation_table_is_an_existing_exception(name):
-    """The table has only names, so a class that moved would be reported as a bug."""
-    module, _, kind = name.rpartition(".")
-
-    assert issubclass(pkgutil.resolve_name(f"{module}:{kind}"), Exception)
-    assert pkgutil.resolve_name(f"{module}:{kind}").__module__ == module
-
-
 def test_an_exception_group_is_translated_as_its_first_cause():
     group = BaseExceptionGroup("g", [ExceptionGroup("h", [errors.TimedOut("Silence.")]), ValueError("x")])
 
@@ -91,6 +81,4 @@ def test_the_error_document_has_a_member_for_each_part():
 
 
 def test_every_kind_of_error_has_an_exit_code():
-    kinds = {error.kind for error in errors.CommandError.__subclasses__()}
-
-    assert kinds == EXIT_CODES.keys()
+    assert set(Kind) == EXIT_CODES.keys()

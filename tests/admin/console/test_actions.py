@@ -2,7 +2,8 @@ import pytest
 
 from quorate.admin.console.actions import Actions, plan
 from quorate.admin.console.query import Query
-from quorate.admin.errors import CommandError, Refused
+from quorate.admin.errors import Refused
+from quorate.metadata.explained import ExplainedError
 from tests.admin.console.logs import Log, config
 
 
@@ -20,7 +21,7 @@ from tests.admin.console.logs import Log, config
     ],
 )
 def test_an_invalid_or_unsafe_form_is_rejected(form):
-    with pytest.raises(CommandError) as caught:
+    with pytest.raises(ExplainedError) as caught:
         plan(form)
     assert "hunter2" not in caught.value.text()
 

@@ -13,9 +13,10 @@ from quorate.admin.console.history import History
 from quorate.admin.console.query import Query
 from quorate.admin.console.state import Health, State, advance
 from quorate.admin.directories.image import ImageBuilder
-from quorate.admin.errors import CommandError, Refused
+from quorate.admin.errors import Refused
 from quorate.metadata import records as r
 from quorate.metadata.acls.permissions import Permission
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.image.configs import BROKER
 from tests.admin.console.logs import MIN_ISR, Log, config
 
@@ -208,5 +209,5 @@ def test_history_stays_near_its_budget_by_dropping_the_oldest_steps(log):
 
 @pytest.mark.parametrize("wrong", [{"at": "nine"}, {"at": 10**30}, {"at": -5}, {"at": "t"}, {"broker": "²"}])
 def test_an_invalid_query_parameter_gets_a_command_error(log, wrong):
-    with pytest.raises(CommandError):
+    with pytest.raises(ExplainedError):
         ask(history_views.history, log, **wrong)

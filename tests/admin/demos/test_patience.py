@@ -8,7 +8,8 @@ import pytest
 from quorate.admin import app
 from quorate.admin.clusters import cluster, ensemble
 from quorate.admin.clusters.child_process import ChildProcess
-from quorate.admin.errors import CommandError, TimedOut
+from quorate.admin.errors import TimedOut
+from quorate.metadata.explained import ExplainedError
 
 
 @pytest.mark.parametrize("demo", ["demo", "zookeeper demo", "migrate demo"])
@@ -31,7 +32,7 @@ def test_a_demo_waits_for_its_nodes_as_long_as_dev(
         monkeypatch.setattr(module, "wait_until_ready", time_out)
 
     for command in ("dev --dir dev", demo):
-        with pytest.raises(CommandError):
+        with pytest.raises(ExplainedError):
             app.run(command.split())
 
     dev_s, demo_s = waits_s

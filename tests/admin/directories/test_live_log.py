@@ -10,7 +10,6 @@ import trio.testing
 
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.directories.offline_log import LogFiles
-from quorate.admin.error_translation import as_command_error
 from quorate.library.cluster import live_log, log_leader
 from quorate.metadata.ids import METADATA_TOPIC_ID
 from quorate.metadata.network.cluster_client import NoResponse
@@ -44,10 +43,10 @@ def test_a_leader_that_only_brokers_can_reach_ends_in_a_timeout(monkeypatch):
         trio.run(read, clock=trio.testing.MockClock(autojump_threshold=0))
 
     assert "--" not in str(raised.value)
-    assert as_command_error(raised.value).what == (
-        "Only the leader's controller listener serves the metadata log, and it does not respond to this client.\n"
-        "Use that listener's client settings (--command-config), or read a node's files (--directory)."
+    assert raised.value.what == (
+        "Only the leader's controller listener serves the metadata log, and it does not respond to this client."
     )
+    assert "client settings (--command-config);\nor read a node's files (--directory)" in raised.value.remedy
 
 
 @pytest.mark.e2e

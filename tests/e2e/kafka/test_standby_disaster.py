@@ -8,7 +8,7 @@ import pytest
 
 from quorate.admin.clusters.cluster import QUORATE, STOP_AT_EOF
 from quorate.admin.directories.offline_log import LogFiles
-from quorate.admin.errors import CommandError
+from quorate.metadata.explained import ExplainedError
 from tests.e2e.conftest import needs
 from tests.e2e.java.jvm import Jvm
 from tests.e2e.kafka.kraft import FIRST_BROKER, kraft_cluster
@@ -67,7 +67,7 @@ def running(config):
 def image_of(directory):
     try:
         return LogFiles.at(directory).image()
-    except CommandError:
+    except ExplainedError:
         return None
 
 

@@ -17,7 +17,7 @@ from quorate.admin.client.session import open_session
 from quorate.library.cluster import log_leader
 from quorate.library.cluster.live_log import LiveLog
 from quorate.library.feed import follower, replay, source
-from quorate.library.feed.failures import public_error
+from quorate.library.feed.failures import feed_error
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.network import cluster_client
 from quorate.metadata.network.addresses import Address
@@ -411,7 +411,7 @@ async def test_an_error_quotes_no_value_of_a_record(kafka, monkeypatch, caplog, 
 
 @pytest.mark.parametrize("kind", [BadSnapshot, MalformedRecord])
 def test_the_warning_of_an_unreadable_response_quotes_no_value(kind):
-    text = str(public_error(kind("unknown record: type 99 version 1, ('SECRET',)")))
+    text = str(feed_error(kind("unknown record: type 99 version 1, ('SECRET',)")))
 
     assert "type 99 version 1" in text
     assert "SECRET" not in text

@@ -93,7 +93,9 @@ def kerberos_account(key: ClientKey, advice: LoginAdvice, threads: int = THREADS
         try:
             return await run_blocking(get_ticket, limiter=limiter, abandon_on_cancel=True)
         except sasl.KerberosError as error:
-            raise AuthenticationFailed(f"cannot log in to {address}: {error}. {advice.rejected}") from None
+            raise AuthenticationFailed(
+                f"cannot log in to {address}", why=str(error), remedy=advice.rejected
+            ) from None
 
     user = key.principal or "of the ticket cache"
     return Account(mechanism=sasl.MECHANISM, user=user, begin=begin, advice=advice)

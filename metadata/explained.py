@@ -1,0 +1,87 @@
+"""The base of every error that a user may see (pure).
+
+An error gets its kind and its parts where it is raised. Its text, its JSON, the command's exit code and the library's
+exception all follow from them. Every command imports this module, so it imports no other of ours.
+"""
+
+import enum
+from typing import Any, ClassVar, Self
+
+
+class Kind(enum.StrEnum):
+    """What a program needs to know of a failure."""
+
+    REFUSED = "refused"
+    """The operation was rejected, or has failed. A refused login or certificate is of this kind."""
+    SETTINGS = "settings"
+    """A setting, or a file that it names, cannot be used. The command reports it as REFUSED."""
+    USAGE = "usage"
+    """The command line or an argument is invalid."""
+    NO_ANSWER = "no-answer"
+    """The time has run out. Trying again may help."""
+    UNHEALTHY = "unhealthy"
+    """The result was printed, and it reports a problem."""
+    INTERRUPTED = "interrupted"
+    FAULT = "fault"
+    """A bug in Quorate."""
+
+
+class ExplainedError(Exception):
+    """What has happened, where, why, and what to do about it. A part without new information is left out.
+
+    `str()` gives the whole text. An error that log lines and other errors quote passes a `brief` form for it instead.
+    """
+
+    kind: Kind = Kind.REFUSED
+    library_remedy: ClassVar[str | None] = None
+    """The remedy for a caller of the library, if the usual one names the command's options."""
+
+    def __init__(
+        self,
+        what: str = "",
+        *,
+        where: str | None = None,
+        why: str | None = None,
+        remedy: str | None = None,
+        kind: Kind | None = None,
+        brief: str | None = None,
+    ) -> None:
+        self.kind = kind or self.kind
+        self.what = what
+        self.where = where
+        self.why = why
+        self.remedy = remedy
+        self.brief = brief
+        super().__init__(brief or self.text())
+
+    def __str__(self) -> str:
+        return self.text() if self.brief is None else self.brief
+
+    @classmethod
+    def like(cls, error: "ExplainedError") -> Self:
+        """Returns an error of this class with the kind and the parts of another."""
+        return cls(error.what, where=error.where, why=error.why, remedy=error.remedy, kind=error.kind)
+
+    def text(self) -> str:
+        """Returns the text for stderr."""
+        return error_text(self.what, where=self.where, why=self.why, remedy=self.remedy)
+
+    def document(self) -> dict[str, Any]:
+        """Returns the member "error" of a JSON document."""
+        kind = Kind.REFUSED if self.kind is Kind.SETTINGS else self.kind
+        return {
+            "kind": kind.value,
+            "what": self.what,
+            "where": self.where,
+            "why": self.why,
+            "what_to_do": self.remedy,
+        }
+
+
+def error_text(
+    what: str, *, where: str | None = None, why: str | None = None, remedy: str | None = None
+) -> str:
+    """Lays out an error or a finding: `what`, and each further part below it with its label."""
+    parts = {"where": where, "why": why, "what to do": remedy}
+    lines = [f"\n  {label}: " + text.replace("\n", "\n    ") for label, text in parts.items() if text]
+    return f"{what}{''.join(lines)}"
