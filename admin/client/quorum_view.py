@@ -236,7 +236,7 @@ def _quorums(session: Session, responses: Mapping[Any, Any]) -> dict[ReportedQuo
 def remarks(responses: Collection[Any]) -> tuple[str, ...]:
     """The problems that these responses report, each once. Failures are skipped."""
     texts = [one.remarks for one in responses if isinstance(one, DescribeQuorumResponse)]
-    if has_members(responses):  # Raft words its remedies for controllers
+    if has_members(responses):  # members before release 0.5.0 give the advice for controllers
         texts = [
             re.sub(r"format (\w+ directory[\w ]*?) again", r"move the files of \1 away except myid", one)
             for one in texts

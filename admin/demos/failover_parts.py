@@ -36,6 +36,7 @@ from quorate.metadata.protocol.configs import (
     IncrementalAlterConfigsResource,
 )
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
+from quorate.metadata.raft.core.transitions import Why
 from quorate.metadata.records import ConfigRecord
 
 TOPIC: Final = "orders"
@@ -258,7 +259,7 @@ class NodeLogs:
                 file.seek(start)
                 for line in file:
                     entry = _entry(line)
-                    if entry is not None and entry["node"] == node.id:
+                    if entry is not None and entry["node"] == node.id and not _repeats_vote(entry["event"]):
                         found.append(
                             (_seconds(entry["timestamp"]) - wall_s, f"{node.name}: {entry['event']}")
                         )
@@ -271,6 +272,11 @@ def _entry(line: bytes) -> dict[str, Any] | None:
     except ValueError:
         return None
     return entry if isinstance(entry, dict) and {"node", "timestamp", "event"} <= entry.keys() else None
+
+
+def _repeats_vote(event: str) -> bool:
+    """Tells whether this is the change of role that a vote causes. The node's next line says who got the vote."""
+    return event.endswith(Why.VOTE_GIVEN.value)
 
 
 def _seconds(timestamp: str) -> float:

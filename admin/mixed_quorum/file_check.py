@@ -181,7 +181,7 @@ def _own_findings(file: ControllerFile, report: VoterReport) -> Iterator[MixedFi
             "kafkas-directory",
             Severity.REFUSED,
             f"metadata.log.dir is {directory}, which has Kafka's log.",
-            why="Quorate's controller fetches its own copy, and Kafka's directory is the way back",
+            why="Quorate's controller fetches its own copy, and Kafka's directory is needed for a rollback",
             remedy="name a new directory",
         )
 
@@ -223,6 +223,7 @@ def _cannot_fetch(error: ExplainedError) -> MixedFinding:
         Severity.REFUSED,
         "The log cannot be fetched with the controller's own bootstrap servers and login.",
         why=reason.rstrip("."),
-        remedy="correct controller.quorum.bootstrap.servers or the security keys, or add the controller's principal "
-        "to super.users of the other controllers",
+        remedy="correct controller.quorum.bootstrap.servers or the security keys, or give the controller's principal "
+        "its rights: ClusterAction and Describe on the cluster for a standby, or super.users of the other controllers "
+        "for a voter",
     )

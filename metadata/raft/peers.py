@@ -52,6 +52,7 @@ from quorate.metadata.raft.core.messages import (
     VersionsResponse,
     VoteRequest,
 )
+from quorate.metadata.raft.core.remedies import FOR_KRAFT_NODES, Remedies
 from quorate.metadata.raft.fetch_codec import FetchCodec
 from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire
 from quorate.metadata.records.control import KRAFT_VERSION
@@ -105,9 +106,11 @@ class PeerLinks:
         request_timeout_ms: int,
         security: ClientSecurity | None = None,
         kafka: Dialect | None = None,
+        remedies: Remedies = FOR_KRAFT_NODES,
     ) -> None:
         """A node without the dialect `kafka` sends nothing to Kafka's controllers."""
         self._kafka = kafka
+        self._remedies = remedies
         self._node_id = node_id
         self._client_id = f"raft-client-{node_id}"
         self._cluster_id = cluster_id
@@ -174,7 +177,7 @@ class PeerLinks:
             found = connection.replica
             if replica is None or found is None or found.matches(replica) or self._is_another_log(connection):
                 return None
-            return _wrong_replica(endpoint, replica, found)
+            return _wrong_replica(endpoint, replica, found, self._remedies)
 
         return await self.open(endpoint, check)
 
@@ -232,8 +235,8 @@ class PeerLinks:
         if is_accepted:
             return None
         if peer.replica is None:
-            return _no_voter(peer, found)
-        return _wrong_replica(peer.endpoint, peer.replica, None).failure
+            return _no_voter(peer, found, self._remedies)
+        return _wrong_replica(peer.endpoint, peer.replica, None, self._remedies).failure
 
     def _on_arriving(self, connection: Connection, correlation: Correlation, bytes_per_s: int) -> None:
         if correlation == self._awaited_fetch:
@@ -296,13 +299,13 @@ class PeerLinks:
         if received.error_code is ErrorCode.inconsistent_cluster_id:
             why = (
                 f"it belongs to another cluster than this node, whose directory is of cluster {self._cluster_id}; "
-                "controller.quorum.bootstrap.servers or metadata.log.dir is wrong, or the quorum was recovered without "
-                "this directory, which then has to be formatted again (docs/recovery.md)"
+                f"{self._remedies.other_cluster}"
             )
         elif received.error_code is ErrorCode.cluster_authorization_failed:
             why = (
-                "it does not accept this node as one of the cluster: super.users of all nodes must name the principal "
-                "as which this node authenticates there (its log has it, as denied)"
+                "it does not accept this node as one of the cluster: its log names this node's principal as denied. "
+                "For a standby or a broker, allow that principal ClusterAction on the cluster with an ACL. For a "
+                "voter, add it to super.users of all nodes"
             )
         elif received.error_code is ErrorCode.broker_not_available:
             why = (
@@ -343,15 +346,14 @@ def _cannot_follow_kafka(endpoint: Endpoint) -> Failure:
     return Failure(kind=FailureKind.UNREACHABLE, written=False, text=text)
 
 
-def _no_voter(peer: Peer, found: ReplicaKey | None) -> Failure:
+def _no_voter(peer: Peer, found: ReplicaKey | None, remedies: Remedies) -> Failure:
     """Only a voter's id with another directory shows a lost disk. Any other node may be a healthy observer."""
     where = Address(peer.endpoint.host, peer.endpoint.port)
     text = f"{where} is node {found}, which is not a voter in this node's log: "
     if found is not None and peer.voters is not None and found.id in peer.voters.keys:
         text += (
-            "it has another directory, and may be of another quorum with the same cluster id. If all controllers were "
-            "replaced while this node was down, or formatted again: move its metadata.log.dir away, and run "
-            "`quorate storage format` for it"
+            "it has another directory, and may be of another quorum with the same cluster id. "
+            f"{remedies.replaced_voters}"
         )
     else:
         text += (
@@ -361,15 +363,14 @@ def _no_voter(peer: Peer, found: ReplicaKey | None) -> Failure:
     return Failure(kind=FailureKind.WRONG_REPLICA, written=False, text=text)
 
 
-def _wrong_replica(endpoint: Endpoint, wanted: ReplicaKey, found: ReplicaKey | None) -> ConnectFailed:
+def _wrong_replica(
+    endpoint: Endpoint, wanted: ReplicaKey, found: ReplicaKey | None, remedies: Remedies
+) -> ConnectFailed:
     who = "a node that does not report its identity" if found is None else f"node {found}"
     if found is not None and found.id == wanted.id:
-        advice = (
-            "it has another directory. Is this the address of another quorum's node? Or was its directory formatted "
-            "again (`quorate quorum replace-controller`)?"
-        )
+        advice = f"it has another directory. Is this the address of another quorum's node? {remedies.replaced_peer}"
     else:
-        advice = "is this address, or that node's advertised.listeners, a mistake?"
+        advice = remedies.wrong_address
     where = Address(endpoint.host, endpoint.port)
     return ConnectFailed(FailureKind.WRONG_REPLICA, f"{where} is {who}, not node {wanted}: {advice}")
 

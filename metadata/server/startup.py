@@ -35,13 +35,14 @@ from quorate.metadata.network.security.settings import ListenerSettings
 from quorate.metadata.network.workers import run_blocking
 from quorate.metadata.protocol import brokers
 from quorate.metadata.raft.core.core import RaftCore
+from quorate.metadata.raft.core.remedies import FOR_KRAFT_NODES, FOR_MEMBERS
 from quorate.metadata.raft.core.state import QuorumConfig
 from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.raft.fetched_snapshot import ChooseConverter
 from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.log.directory import OpenDirectory, discard_copy, open_directory
 from quorate.metadata.raft.log.errors import StorageRefused
-from quorate.metadata.raft.log.identity import MetaProperties
+from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, MetaProperties
 from quorate.metadata.raft.log.layout import IMAGE_CACHE
 from quorate.metadata.raft.log.segments import LogConfig
 from quorate.metadata.raft.node import RaftNode, Transport
@@ -176,11 +177,11 @@ def explaining_set_back(directory: Path, rejoin: str) -> Iterator[None]:
         raise StorageRefused(
             "This node stops: its log has records that the quorum does not have",
             where=directory,
-            why=f"{first_error(found)}.\nThis happens when voters were set back to older copies of their disks, "
+            why=f"{first_error(found)}.\nThis happens when voters were reverted to older copies of their disks, "
             "such as volume snapshots",
             remedy="keep this directory: it may have the last copy of acknowledged changes. To go on with the\n"
             f"quorum's log, {rejoin}.\n"
-            'To undo the set-back instead, see "Disks that were set back" in docs/recovery.md',
+            'To keep those changes instead, see "Disks that were set back" in docs/recovery.md',
         ) from error
 
 
@@ -233,6 +234,7 @@ def assemble(
         request_timeout_ms=config.request_timeout_ms,
         security=login,
         kafka=kafka,
+        remedies=quorum.remedies,
     )
     schedule = SnapshotSchedule.of(config.node_id, config.snapshot_after_bytes, config.snapshot_interval_ms)
     node = RaftNode(
@@ -265,6 +267,7 @@ def _quorum_config(
         replica=ReplicaKey(config.node_id, meta.directory_id),
         cluster_id=meta.cluster_id,
         recovery_id=meta.recovery_id,
+        remedies=FOR_MEMBERS if meta.format == ENSEMBLE_FORMAT else FOR_KRAFT_NODES,
         incarnation_id=random_uuid(rng),
         listener=config.listener_name,
         endpoints=endpoints,

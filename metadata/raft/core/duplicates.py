@@ -56,8 +56,8 @@ def describe(core: CoreState) -> str | None:
         return None
     return (
         f"another process at {core.duplicate.found_at} is {core.config.replica} too, so one of the two directories is "
-        "a copy. Stop the process that is not wanted, and format its directory again; then start this node again if it "
-        "is the one to stay"
+        f"a copy. Stop the process that is not wanted, and {core.config.remedies.copied_directory}; then start this "
+        "node again if it is the one to stay"
     )
 
 
@@ -93,7 +93,7 @@ def copies(core: CoreState, now_ms: int) -> tuple[str, ...]:
         return ()
     text = (
         f"another process is controller {core.config.replica} too, and says that it is reached at {search.copy_at}: "
-        "its directory, or this one, is a copy. It takes no part. Stop it, and format its directory again"
+        f"its directory, or this one, is a copy. It takes no part. Stop it, and {core.config.remedies.copied_directory}"
     )
     return (text,)
 

@@ -65,10 +65,7 @@ def on_other_history(core: CoreState, peer: Peer, theirs: int) -> None:
     if theirs < own:
         core.warn_once(f"does not follow: {found}. That history is older, and was left behind")
     elif core.is_voter or recovery_id is None:
-        core.warn_once(
-            f"takes no part: {found}. The other controllers were formatted or restored again. If that was intended: "
-            "stop this node, move the directory away, and format an empty one with --no-initial-controllers"
-        )
+        core.warn_once(f"takes no part: {found}. {core.config.remedies.newer_history}")
     else:
         core.note(f"discards its copy of the log, which ends at {core.log.end}: {found}")
         core.effects.superseded_by = recovery_id

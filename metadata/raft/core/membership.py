@@ -180,7 +180,7 @@ def _on_tried(core: CoreState, role: Leader, trial: AddressTrial, asked: Correla
     text = (
         f"voter {voter} is two processes, at {core.voters.endpoint(voter.id, listener)} and at "
         f"{_listener_endpoint(core, trial.request.endpoints)}: one of their directories is a copy. "
-        "Neither counts until one of them is stopped; format the directory of that one again"
+        f"Neither counts while both run. Stop one of them, and {core.config.remedies.copied_directory}"
     )
     core.warn_once(text)
     role.duplicates[voter] = DuplicateVoter(text, now_ms + _DUPLICATES_FOR * core.config.fetch_timeout_ms)

@@ -109,8 +109,7 @@ def on_other_log(core: CoreState, peer: Peer, response: FetchResponse, now_ms: i
     elif core.is_voter:
         core.warn_once(
             f"takes no part: {peer.endpoint} serves {name}, and this directory is older. If that recovery was "
-            "intended: stop this node, move the directory away, format an empty one with --no-initial-controllers, "
-            "start the node and run `quorate quorum add-controller`",
+            f"intended: {core.config.remedies.newer_recovery}",
         )
     else:
         end = core.log.end

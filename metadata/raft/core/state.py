@@ -42,6 +42,7 @@ from quorate.metadata.raft.core.messages import (
     UpdateVoterResponse,
     VersionsRequest,
 )
+from quorate.metadata.raft.core.remedies import FOR_KRAFT_NODES, Remedies
 from quorate.metadata.raft.core.roles import (
     Follower,
     HeldResponse,
@@ -423,6 +424,8 @@ class QuorumConfig:
     """Whether it adds itself to the voters (controller.quorum.auto.join.enable)."""
     durable: bool = True
     """False for brokers: their log is a cache, so a Fetch need not wait for a flush."""
+    remedies: Remedies = FOR_KRAFT_NODES
+    """The advice in this replica's warnings."""
     wall_offset_ms: int = 0
     """Wall clock minus the clock of `step`: for the append times in batches, which are only compared for equality."""
     election_timeout_ms: int = 1000

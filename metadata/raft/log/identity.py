@@ -123,6 +123,13 @@ def _without_meta(directory: Path, names: list[str]) -> NotFormatted | HalfForma
             why=f"the directory holds data ({data[0]}), but its node and cluster are unknown",
             remedy="restore the file from a backup of this directory, or:\n" + REPLACE,
         )
+    if "myid" in names:
+        return NotFormatted(
+            "This directory of a ZooKeeper member has no log",
+            where=directory,
+            why="the member has not joined an ensemble yet, or keeps its log in a dataLogDir",
+            remedy="name its dataLogDir if it has one; otherwise `quorate zookeeper start` creates the log",
+        )
     if BOOTSTRAP in names or QUORUM_STATE in names:
         return HalfFormatted(
             "The directory is only half formatted",

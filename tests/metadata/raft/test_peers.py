@@ -300,6 +300,17 @@ async def test_a_retry_at_the_moment_of_a_reset_gets_a_new_connection() -> None:
 # --- for people -----------------------------------------------------------------------------------------
 
 
+async def test_a_denied_node_is_told_that_an_acl_is_enough_unless_it_votes() -> None:
+    async with connected() as (links, remote):
+        links.send(vote(2))
+        await remote.answer_next(WireVoteResponse(error_code=ErrorCode.cluster_authorization_failed))
+        await trio.testing.wait_all_tasks_blocked()
+
+        (why,) = links.last_said().values()
+        assert "For a standby or a broker, allow that principal ClusterAction" in why
+        assert "For a voter, add it to super.users" in why
+
+
 async def test_a_peer_of_another_cluster_is_logged_once() -> None:
     async with connected() as (links, remote):
         with structlog.testing.capture_logs() as logs:

@@ -17,6 +17,7 @@ from quorate.metadata.raft.core.messages import (
     LeaderAndEpoch,
     UpdateVoterRequest,
 )
+from quorate.metadata.raft.core.remedies import FOR_MEMBERS
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
 from quorate.metadata.raft.messages_codec import (
@@ -147,6 +148,13 @@ def test_only_an_observer_discards_its_log_and_only_for_a_later_restore(
     assert (effects.append, rig.core.election.history_id) == ([], 77)
     assert effects.superseded_by == (RESTORED if warning is None else None)
     assert [warning in text for text in effects.warnings] == ([] if warning is None else [True])
+
+
+def test_a_member_with_an_older_history_is_not_told_to_format() -> None:
+    (warning,) = answer_fetch(following(77, remedies=FOR_MEMBERS), history_id=78).warnings
+
+    assert "except myid" in warning
+    assert "format" not in warning
 
 
 @pytest.mark.parametrize(("origin", "history_id"), [(None, None), (0, None), (None, 1_766_000_000_000)])

@@ -1,0 +1,56 @@
+"""What Raft's warnings tell an operator to do, for each kind of node (pure).
+
+An operator formats the directory of a controller or a broker, and adds a voter with a command. A member of a ZooKeeper
+ensemble does both by itself, and has other settings. Each text is the end of a warning that states the fault.
+"""
+
+from typing import Final
+
+import attrs
+
+
+@attrs.frozen(kw_only=True)
+class Remedies:
+    """The advice for each fault."""
+
+    copied_directory: str
+    """For the unwanted one of two processes with one identity, after it has stopped."""
+    newer_history: str
+    """For a node whose peers have begun another log with the same ids."""
+    newer_recovery: str
+    """For a voter that a recovery has left out."""
+    other_cluster: str
+    """For a node whose peer has another cluster id."""
+    replaced_voters: str
+    """For a node that knows none of the present voters."""
+    replaced_peer: str
+    """For a peer with the expected node id and another directory id."""
+    wrong_address: str
+    """For a peer with another node id."""
+
+
+FOR_KRAFT_NODES: Final = Remedies(
+    copied_directory="format its directory again",
+    newer_history="The other controllers were formatted or restored again. If that was intended: stop this node, move "
+    "the directory away, and format an empty one with --no-initial-controllers",
+    newer_recovery="stop this node, move the directory away, format an empty one with --no-initial-controllers, start "
+    "the node and run `quorate quorum add-controller`",
+    other_cluster="controller.quorum.bootstrap.servers or metadata.log.dir is wrong, or the quorum was recovered "
+    "without this directory, which then has to be formatted again (docs/recovery.md)",
+    replaced_voters="If all controllers were replaced while this node was down, or formatted again: move its "
+    "metadata.log.dir away, and run `quorate storage format` for it",
+    replaced_peer="Or was its directory formatted again (`quorate quorum replace-controller`)?",
+    wrong_address="is this address, or that node's advertised.listeners, a mistake?",
+)
+
+_RESET_MEMBER: Final = "stop this member, move its files away except myid, and start it (docs/ensemble.md)"
+FOR_MEMBERS: Final = Remedies(
+    copied_directory="move its files away except myid",
+    newer_history=f"The other members have begun a new log. If that was intended: {_RESET_MEMBER}",
+    newer_recovery=_RESET_MEMBER,
+    other_cluster="a server line or dataDir is wrong, or one of the two was recovered or restored. `quorate quorum "
+    "status` names the members that differ",
+    replaced_voters=f"If all other members got new disks while this one was down: {_RESET_MEMBER}",
+    replaced_peer="If that member has a new disk, it gets its vote back by itself while the others are a majority",
+    wrong_address="is this server line, or that member's myid, a mistake?",
+)
