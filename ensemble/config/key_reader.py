@@ -226,7 +226,7 @@ class KeyReader:
             self.refuse(key, f"There is no such key. Did you mean {meant}?", hide=True)
         elif unused_keys.ABOUT_SECURITY.search(key) or key.startswith("quorate."):
             self.refuse(
-                key, "There is no such key here. Remove it; docs/ensemble.md lists the keys.", hide=True
+                key, "There is no such key here. Remove it; docs/zoo-cfg.md lists the keys.", hide=True
             )
         else:
             self.ignore(key, "there is no such key here")

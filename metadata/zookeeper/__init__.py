@@ -1,5 +1,5 @@
 """ZooKeeper: its protocol, its tree with sessions and watches, and a client.
 
 `quorate.ensemble` serves this tree from a Raft log, and `embedded` within one process. The results, stats and errors
-are those of Apache ZooKeeper 3.9: the same tests run on all three. docs/ensemble.md lists the differences.
+are those of Apache ZooKeeper 3.9: the same tests run on all three. docs/ensemble-migration.md lists the differences.
 """

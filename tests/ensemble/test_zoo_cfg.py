@@ -1,12 +1,9 @@
 """zoo.cfg, myid and the JAAS file: what is read, what is ignored with a warning, and what is refused."""
 
-import re
-
 import pytest
 
-from quorate.ensemble.config.client_keys import LIMIT_KEYS
 from quorate.ensemble.config.sasl_keys import JAAS_FILE
-from quorate.ensemble.config.zoo_cfg import OWN_KEYS, read_zoo_cfg
+from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.inspection import four_letter_words
 from quorate.ensemble.limits import ServerLimits
 from quorate.metadata.network.addresses import Address
@@ -305,15 +302,6 @@ def test_the_sample_files_are_read(read, tmp_path, name):
     text = (ROOT / "configs" / "ensemble" / name).read_text().replace("/etc/zookeeper/", "")
     config, warnings = read(text.replace("/var/lib/zookeeper", "data").replace("zk2", "127.0.0.1"), head="")
     assert (config.peers, warnings) == ([1, 3], [])
-
-
-def test_the_manual_has_the_own_keys():
-    page = (ROOT / "docs" / "ensemble.md").read_text()
-    assert set(re.findall(r"`(quorate\.[a-z.]+)` \|", page)) == {
-        *OWN_KEYS,
-        *LIMIT_KEYS,
-        "quorate.quorum.listen.address",
-    }
 
 
 @pytest.mark.parametrize(

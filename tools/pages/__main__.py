@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from tools.pages import apis, commands, configuration, metrics, migration, transitions
+from tools.pages import apis, commands, configuration, metrics, migration, transitions, zoo_cfg
 
 Generators = Mapping[pathlib.Path, Callable[[], str]]
 
@@ -20,6 +20,7 @@ PAGES: Final[Mapping[str, Generators]] = {
     "metrics": {metrics.PAGE: metrics.page},
     "migration": {migration.PAGE: migration.page},
     "transitions": {transitions.PAGE: transitions.page},
+    "zoo_cfg": {zoo_cfg.PAGE: zoo_cfg.page},
 }
 """For each name on the command line, its files and the functions that return their texts."""
 

@@ -266,7 +266,7 @@ async def test_empty_path_reads_the_root(apache: int, tmp_path: pathlib.Path) ->
 
 class Difference(NamedTuple):
     documented: str
-    """Words of docs/ensemble.md or docs/limits.md."""
+    """Words of docs/ensemble-migration.md or docs/limits.md."""
     requests: Callable[[str], Sequence[Any]]
     """Of a znode that exists. Only the response to the last one differs."""
     apache: int
@@ -327,7 +327,7 @@ DIFFERENCES: Final = (
 
 
 async def test_each_difference_is_real_and_documented(apache: int, tmp_path: pathlib.Path) -> None:
-    page = "".join((ROOT / "docs" / name).read_text() for name in ("ensemble.md", "limits.md"))
+    page = "".join((ROOT / "docs" / name).read_text() for name in ("ensemble-migration.md", "limits.md"))
     async with paired(apache, tmp_path) as pair:
         for difference in DIFFERENCES:
             top = new_top()

@@ -151,7 +151,9 @@ def test_only_an_observer_discards_its_log_and_only_for_a_later_restore(
 
 
 def test_a_member_with_an_older_history_is_not_told_to_format() -> None:
-    (warning,) = answer_fetch(following(77, remedies=FOR_MEMBERS), history_id=78).warnings
+    rig = following(77)
+    rig.core.config = attrs.evolve(rig.core.config, remedies=FOR_MEMBERS)
+    (warning,) = answer_fetch(rig, history_id=78).warnings
 
     assert "except myid" in warning
     assert "format" not in warning
