@@ -12,11 +12,11 @@ from quorate.metadata.server.metrics.families import Family, Sample, counter, ga
 
 ACTIVE: Final = gauge(
     "controller_active",
-    "1 on the active controller, 0 on standby controllers.",
+    "1 on the active controller, 0 on the other controllers.",
     kafka="ActiveControllerCount",
 )
 QUEUE: Final = gauge(
-    "controller_queue_length", "Requests in the event queue; always 0 on standby controllers."
+    "controller_queue_length", "Requests in the event queue; 0 unless this controller is active."
 )
 PARKED: Final = gauge(
     "controller_parked_answers", "Responses in the purgatory, waiting for their records to be committed."

@@ -5,7 +5,7 @@ Raft requests                    to `RaftService`; `kafka_brokers.service` serve
 an Envelope                      is opened, and its request handled like a direct one (KIP-590)
 writes, registrations            to the active controller, which responds when their records are committed
 reads                            from the committed image: the active controller first confirms its leadership, so its
-                                 responses are never stale; those of standbys may be
+                                 responses are never stale; those of followers may be
 """
 
 from collections.abc import Callable, Sequence
@@ -300,7 +300,7 @@ class ControllerServer:
             self._read_now(call)
 
     def _read_after_confirmation(self, call: Call, leads: bool) -> None:
-        """A former leader responds like a standby: its response names another active controller, or none. Reads without
+        """A former leader responds like a follower: it names another active controller, or none. Reads without
         that field get NOT_CONTROLLER."""
         if not leads and isinstance(call.request, _NAMING_NO_CONTROLLER):
             call.reject(ErrorCode.not_controller, "This controller was replaced; ask the active one.")

@@ -239,7 +239,7 @@ class ControllerMachine(ImageMachine):
         return effects
 
     def _report_unclean_elections(self, publications: Sequence[CommittedStep], now_ms: int) -> None:
-        """Standbys report them too: the controller that decided one may end before it is committed, or scraped."""
+        """Followers report them too: the controller that decided one may end before it is committed, or scraped."""
         for step in publications:
             for delta in step.deltas:
                 if elections := delta.unclean_elections:

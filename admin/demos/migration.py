@@ -50,7 +50,7 @@ KafkaOption = Annotated[
     typer.Option(
         "--kafka",
         metavar="RELEASE",
-        help="Instead, move this release of Apache Kafka (2.0.0 to 3.9.x) to 4.4 in one stop. Needs a JDK and Maven.",
+        help="Instead, move this release of Apache Kafka (2.0.0 to 3.9.x) to 4.4 offline. Needs a JDK and Maven.",
     ),
 ]
 

@@ -112,7 +112,7 @@ def unasked(nodes: Iterable[AskedNode]) -> Iterator[MixedFinding]:
                 "not-asked",
                 Severity.UNKNOWN,
                 f"Controller {node.node_id} did not describe its settings: {node.error.rstrip('.')}.",
-                why="it may have settings that differ, or that Quorate cannot carry",
+                why="it may have settings that differ, or that Quorate does not support",
                 remedy="give its file to `quorate quorum check-controller` with --kafka-config, or use a login that "
                 "may describe the cluster's configs",
             )

@@ -1,4 +1,4 @@
-"""Moving an Apache Kafka cluster off ZooKeeper in one stop: the logic of `quorate migrate offline`.
+"""Moving an Apache Kafka cluster off ZooKeeper offline: the logic of `quorate migrate offline`.
 
     inspect   each broker host   log directories            -> inventory
     convert   once               znodes and inventories     -> manifest and backup

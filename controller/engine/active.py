@@ -1,7 +1,7 @@
-"""ActiveController: the pure state machine of every controller node, active or standby.
+"""ActiveController: the pure state machine of every controller node, active or follower.
 
 Its caller passes each event to `step`, executes the effects that it returns, and gives it a turn at `next_deadline`.
-A standby follows the log (`image.committed`) and rejects requests. The active controller handles them:
+A follower replays the log (`image.committed`) and rejects requests. The active controller handles them:
 
     Submitted ─▶ queue ──Turn──▶ handler(context) ─▶ records ─▶ replay on the newest image ─▶ open batch ─▶ append
                                                      response ─▶ purgatory ──Committed──▶ client
@@ -88,7 +88,7 @@ class _MissedDeadline(NamedTuple):
 
 
 class ActiveController:
-    """Turns requests into records while this node is the active controller; as a standby it only replays the log."""
+    """Turns requests into records while this node is the active controller; as a follower it only replays the log."""
 
     def __init__(
         self,
@@ -115,7 +115,7 @@ class ActiveController:
         self._purgatory = Purgatory()
         self._leader = LeaderAndEpoch(Epoch(0))
         self._leadership: Leadership | None = None
-        """It is None on a standby."""
+        """It is None on a follower."""
         self._now_ms = 0
         """The time of the last step. Invariant: it never goes back."""
         self._last_turn_ms = 0
@@ -136,12 +136,12 @@ class ActiveController:
 
     @property
     def newest_image(self) -> MetadataImage:
-        """The uncommitted image, on which handlers run; on a standby the committed image."""
+        """The uncommitted image, on which handlers run; on a follower the committed image."""
         return self._committed.image if self._leadership is None else self._leadership.uncommitted.image
 
     @property
     def active_epoch(self) -> Epoch | None:
-        """The epoch in which this node is the active controller; None on a standby."""
+        """The epoch in which this node is the active controller; None on a follower."""
         return None if self._leadership is None else self._leadership.epoch
 
     @property
@@ -156,7 +156,7 @@ class ActiveController:
 
     @property
     def sessions(self) -> BrokerSessions | None:
-        """The sessions of the brokers, or None on a standby."""
+        """The sessions of the brokers, or None on a follower."""
         return None if self._leadership is None else self._leadership.sessions
 
     @property

@@ -1,6 +1,6 @@
 """The result of a handler: records for the log, and the response that is sent once they are committed.
 
-A handler changes no state. It makes the records for a request from an image; active controller, standbys and brokers
+A handler changes no state. It makes the records for a request from an image; active controller, followers and brokers
 then replay the same records (KIP-631).
 """
 

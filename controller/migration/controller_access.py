@@ -32,7 +32,7 @@ class ControllerAccess(Protocol):
 
     @property
     def epoch(self) -> Epoch | None:
-        """The epoch in which this node is the active controller; None on a standby."""
+        """The epoch in which this node is the active controller; None on a follower."""
         ...
 
     @property

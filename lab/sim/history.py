@@ -8,7 +8,7 @@ The final log gives the order of the changes, but not which client deleted or gr
 match every change in the log with an operation. This resolves unknown outcomes, keeps the search short, and
 is stricter than accepting any order.
 
-Rejections and reads confirmed by a majority must be current. Reads from brokers and standby controllers may
+Rejections and reads confirmed by a majority must be current. Reads from brokers and follower controllers may
 be `stale`: they need only match some state before their end.
 
 Operations are sorted by start time. Each step examines only the window between the first remaining operation

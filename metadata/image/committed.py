@@ -1,6 +1,6 @@
 """The image of the committed records, on controllers and brokers and in offline tools.
 
-Standbys and brokers replay committed batches. The active controller has replayed its own batches before it appended
+Followers and brokers replay committed batches. The active controller has replayed its own batches before it appended
 them, so it takes their images. All produce steps, one for each own batch or run of replayed batches. A node replays a
 large batch ahead (`prepare`), with pauses for its clients and peers.
 """

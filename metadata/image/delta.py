@@ -1,6 +1,6 @@
 """MetadataDelta: the only interpreter of records.
 
-The active controller, its standbys and the brokers all replay records here, so each record has one meaning. A delta
+The active controller, its followers and the brokers all replay records here, so each record has one meaning. A delta
 collects changes in plain dicts and only reads its base image. `apply` then writes each changed entry once. Sub-deltas
 are created on first use, since most batches need only one.
 

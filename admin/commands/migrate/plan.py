@@ -182,7 +182,7 @@ def _plan_offline(
     printer.show(
         document,
         *changed_tree_notes(found),
-        f"Cluster {reading.cluster_id or '(unknown)'}, from {found.source}, to Kafka {target} in one stop",
+        f"Cluster {reading.cluster_id or '(unknown)'}, from {found.source}, to Kafka {target}, offline",
         f"{plural(records['TopicRecord'], 'topic')}, {plural(records['PartitionRecord'], 'partition')}, "
         f"{plural(len(brokers), 'broker')}",
         "",

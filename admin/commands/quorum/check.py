@@ -1,4 +1,4 @@
-"""`quorate quorum check-controller`: what Quorate could not carry in a quorum of Kafka's controllers."""
+"""`quorate quorum check-controller`: what Quorate does not support in a quorum of Kafka's controllers."""
 
 import pathlib
 from collections.abc import Callable, Iterator, Sequence
@@ -85,7 +85,8 @@ def check_controller(
 ) -> None:
     """Checks a controller's file against Kafka's quorum.
 
-    Says what Quorate could not carry in this cluster, and which settings differ. It changes nothing in the cluster, and
+    Lists the features and settings of this cluster that Quorate does not support, and the settings that differ.
+    It changes nothing in the cluster, and
     the controller need not run. Without --bootstrap and --command-config it uses the servers and the login of CONFIG.
 
     Exit code 10 if the controller cannot replace the voter that has its node.id, or, with another id, be a standby.
@@ -140,7 +141,7 @@ def _report(printer: Printer, verdict: Verdict, written: WrittenFile | None) -> 
     if not verdict.allows(voting=verdict.replaces_voter):
         role = f"replace voter {verdict.node_id}" if verdict.replaces_voter else "join this quorum"
         raise Unhealthy(
-            f"The controller cannot {role} yet.", remedy="mend what is listed, and repeat the check"
+            f"The controller cannot {role} yet.", remedy="fix the listed errors, and repeat the check"
         )
 
 

@@ -1,4 +1,4 @@
-"""Metadata transactions: active and standby controllers have equal images, and no partial transaction is visible."""
+"""Metadata transactions: active and follower controllers have equal images, and no partial transaction is visible."""
 
 import uuid
 from collections.abc import Sequence

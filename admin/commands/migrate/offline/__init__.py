@@ -1,4 +1,4 @@
-"""`quorate migrate offline`: an Apache Kafka cluster leaves ZooKeeper in one stop."""
+"""`quorate migrate offline`: an Apache Kafka cluster leaves ZooKeeper offline."""
 
 from quorate.admin.cli.lazy import Entry, lazy_group
 

@@ -46,7 +46,7 @@ def undelete(
     following = (
         "run this command without --dry-run"
         if dry_run
-        else "do the same on the other brokers, and mend the retention. Then start the brokers, and verify"
+        else "do the same on the other brokers, and correct the retention. Then start the brokers, and verify"
     )
     count = plural(sum(len(one.bases) for one in done.replicas), "segment")
     table = Table(

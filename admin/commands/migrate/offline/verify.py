@@ -45,13 +45,13 @@ _UNSEEN: Final = (
     "--accept; further super users"
 )
 _MEND: Final = (
-    "Mend what differs, and verify again; --accept KEY allows a change, and `quorate migrate offline revert` "
+    "Fix the differences, and verify again; --accept KEY allows a change, and `quorate migrate offline revert` "
     "rolls the migration back"
 )
 _UNDELETE: Final = """Retention may have removed messages, and they can be brought back:
 1. Stop all brokers now. Removed segments stay for an hour, and a start deletes them: do not restart one.
 2. On each broker host: quorate migrate offline undelete SERVER_PROPERTIES --manifest {manifest}
-3. Mend the retention in the brokers' files, or with `quorate configs alter` at the controllers.
+3. Correct the retention in the brokers' files, or with `quorate configs alter` at the controllers.
 4. Start the brokers, and verify again."""
 _REPAIR: Final = """Stop all brokers now: followers cut their logs to those of the leaders.
 If a broker was started before `prepare`: quorate migrate offline repair SERVER_PROPERTIES… --manifest {manifest}
