@@ -27,8 +27,8 @@ warning, and the members do not log in.
 
 ## Where keys come from
 
-Apache's system properties are keys too, with or without `zookeeper.`. zoo.cfg overrides the JVM's flags, and `-D
-KEY=VALUE` overrides zoo.cfg. Relative paths begin at the working directory.
+Apache's system properties are keys too, with or without `zookeeper.`. zoo.cfg overrides the JVM's flags, and
+`-D KEY=VALUE` overrides zoo.cfg. Relative paths begin at the working directory.
 
 The flags are read from `JAVA_TOOL_OPTIONS`, `JDK_JAVA_OPTIONS`, `SERVER_JVMFLAGS`, `JVMFLAGS` and `_JAVA_OPTIONS`. A
 later variable in this list wins. The variables come from the environment, and from `zookeeper-env.sh` and `java.env`,
