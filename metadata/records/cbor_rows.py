@@ -9,7 +9,7 @@ long. After an error the fields are tried one by one, for the message.
 `codec` converts rows to bytes.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sized
 from functools import partial
 from operator import ne
 from typing import Any, Final, TypeAlias, assert_never, cast
@@ -221,7 +221,7 @@ def _without_quoting(converter: _Converter) -> _Converter:
             except InvalidValue as error:
                 why = str(error)
             for quoted in (value, *value) if type(value) is tuple else (value,):
-                if isinstance(quoted, str | bytes | tuple):
+                if isinstance(quoted, Sized):
                     why = why.replace(f"{quoted!r:.50}", REDACTED)
             raise InvalidValue(why)
 

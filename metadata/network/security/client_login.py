@@ -27,6 +27,7 @@ from quorate.metadata.network.security.tls_stream import TlsStream
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from quorate.metadata.protocol.table import correlation_id_of, decode_response, encode_request
+from quorate.metadata.records.redaction import redacted_id
 
 _HANDSHAKE_VERSION: Final = 1
 _AUTHENTICATE_VERSION: Final = 1
@@ -55,6 +56,7 @@ class Account:
 
     mechanism: str
     user: str
+    """The name for messages."""
     begin: Callable[[Address], Awaitable[ClientMechanism]]
     """Prepares one login at a server. It raises AuthenticationFailed."""
     advice: LoginAdvice
@@ -202,7 +204,8 @@ def password_account(sasl: SaslClientSettings, advice: LoginAdvice = _CLIENT_ADV
                 f"{address} cannot be sent these credentials", why=str(error)
             ) from None
 
-    return Account(mechanism=sasl.mechanism, user=user, begin=begin, advice=advice)
+    shown = redacted_id(user) if login.by_token else user
+    return Account(mechanism=sasl.mechanism, user=shown, begin=begin, advice=advice)
 
 
 async def _ask(stream: trio.abc.Stream, buffer: FrameBuffer, request: Any, number: int) -> Any:

@@ -1,0 +1,126 @@
+"""Secrets of each kind pass through running nodes at the level DEBUG, and reach no output and no log."""
+
+import base64
+import json
+import logging
+
+import pytest
+
+import quorate
+from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.entry import main
+from quorate.controller.config import ControllerConfig
+from tests.admin.command import dev_cluster
+from tests.rigs.planted_secrets import assert_no_secret, secret
+from tests.rigs.secured import NODE_PASSWORD, PASSWORD, TOKEN_SECRET, login_entry, secured
+from tests.rigs.waiting import wait_until
+
+pytestmark = [pytest.mark.e2e, pytest.mark.slow]
+
+_SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule"
+
+
+class Operator:
+    """Runs commands against a cluster, and keeps what they print."""
+
+    def __init__(self, ready, settings, folder, capsys):
+        self.printed = {}
+        self._ready = ready
+        self._settings = settings
+        self._file = folder / "client.properties"
+        self._capsys = capsys
+
+    def run(self, line, login=None, at="bootstrap") -> int:
+        settings = self._settings | (login or {})
+        self._file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+        code = main(
+            [
+                *line.split(),
+                "--bootstrap",
+                self._ready[at],
+                "--command-config",
+                str(self._file),
+                "--timeout=60",
+            ]
+        )
+        self.printed[line] = self.printed.get(line, "") + "".join(self._capsys.readouterr())
+        return code
+
+    def succeed(self, line, at="bootstrap") -> None:
+        assert self.run(line, at=at) == 0, self.printed[line]
+
+
+def _scram(user, password, more=""):
+    entry = f'{_SCRAM} required username="{user}" password="{password}" {more};'
+    return {"sasl.mechanism": "SCRAM-SHA-512", "sasl.jaas.config": entry}
+
+
+def _plant(operator):
+    """Returns the new token. Its owner must learn it, so that one output is not searched."""
+    alter = "configs alter --broker 101 --add-config"
+    operator.succeed(f"users create --user bob --password {secret('scram')}")
+    operator.succeed(
+        f"{alter} listener.name.other.ssl.key.password={secret('old')},of.a.plugin={secret('plugin')}"
+    )
+    operator.succeed(f"{alter} listener.name.other.ssl.key.password={secret('new')} --output json")
+    assert operator.run(f"{alter} ssl.key.password={secret('without-listener')}") != 0
+    assert operator.run(f"{alter} delegation.token.secret.key={secret('read-only')}") != 0
+    assert operator.run(f"topics create --topic t --config of.a.plugin={secret('topic')}") != 0
+    operator.succeed("tokens create --output json")
+    return json.loads(operator.printed.pop("tokens create --output json"))["token"]
+
+
+def _log_in(operator, token):
+    by_token = _scram(token["id"], token["hmac"], 'tokenauth="true"')
+    wait_until(lambda: operator.run("features describe", by_token) == 0, "the token is not accepted")
+    assert operator.run("features describe", _scram("bob", secret("scram"))) == 0
+    for wrong in (
+        _scram("bob", secret("wrong")),
+        _scram(token["id"], secret("wrong-hmac"), 'tokenauth="true"'),
+        {"sasl.jaas.config": login_entry("alice", secret("wrong-plain"))},
+        {"sasl.jaas.config": login_entry("alice", secret("malformed")).removesuffix('";')},
+    ):
+        assert operator.run("features describe", wrong) != 0
+
+
+def _read(operator):
+    for output in ("", " --output json"):
+        operator.succeed(f"configs describe --broker 101 --all{output}")
+        operator.succeed(f"users describe{output}")
+        for line in ("configs describe --broker 1 --all", "log tail --from 0", "image cat /"):
+            operator.succeed(line + output, at="bootstrap_controllers")
+
+
+def test_no_output_and_no_log_has_a_secret(tmp_path, capsys, caplog):
+    caplog.set_level(logging.DEBUG)
+    guard = secured("sasl_ssl", tmp_path / "files")
+    debug = {"quorate.log.level": "debug", "broker.session.timeout.ms": "120000"}
+    own_secrets = {name: secret(name) for name, key in ControllerConfig.own_keys().items() if key.sensitive}
+    audited = {"quorate.audit.log.file": str(tmp_path / "audit.log")}
+    spec = guard.wanted(
+        controllers=1, brokers=1, controller_settings=debug | audited | own_secrets, broker_settings=debug
+    )
+
+    with dev_cluster(tmp_path / "c", spec, in_process=False) as ready:
+        operator = Operator(ready, guard.client_settings, tmp_path, capsys)
+        token = _plant(operator)
+        _log_in(operator, token)
+        _read(operator)
+        with quorate.Feed(ready["bootstrap_controllers"], config=guard.client_settings, timeout=60) as feed:
+            configs = dict(next(iter(feed)).view.configs)
+        operator.succeed(f"tokens renew --hmac {token['hmac']}")
+        operator.succeed(f"tokens expire --hmac {token['hmac']}")
+
+    logs = {path.name: path.read_text() for path in (tmp_path / "audit.log", *tmp_path.glob("c/*.log"))}
+    assert "delete_token" in logs["audit.log"]
+    assert "SCRAM-SHA-512" in logs["broker-101.log"]
+    stored = [
+        getattr(record, field.name)
+        for batch in LogFiles.at(tmp_path / "c" / "controller-1").batches(0)
+        for record in batch.records()
+        for field in record.secret_fields()
+    ]
+    assert token["id"] in stored
+    others = [*stored, base64.b64decode(token["hmac"]), PASSWORD, NODE_PASSWORD, TOKEN_SECRET]
+    for name, text in {**operator.printed, **logs, "the feed": repr(configs), "logging": caplog.text}.items():
+        assert_no_secret(text, f"{name} shows a secret", *others)
