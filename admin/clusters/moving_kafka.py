@@ -22,16 +22,19 @@ import attrs
 import trio
 
 from quorate.admin.clusters import kafka_distribution
-from quorate.admin.clusters.child_process import ChildProcess
-from quorate.admin.clusters.cluster import QUORATE, STOP_AT_EOF, QuorateProcess
 from quorate.admin.clusters.kafka_process import MAIN_CLASS, errors_or_end, java_command
+from quorate.admin.clusters.server_process import (
+    ZOOKEEPER_CLASS,
+    ServerFiles,
+    ServerProcess,
+    start_command,
+    zookeeper_settings,
+)
 from quorate.admin.errors import Refused, TimedOut
-from quorate.admin.ports import LOOPBACK, HeldPorts
-from quorate.admin.text.config_text import properties_text
+from quorate.admin.ports import HeldPorts
 
 BROKERS: Final = (1, 2)
 CONTROLLERS: Final = (101, 102, 103)
-_ZOOKEEPER_CLASS: Final = "org.apache.zookeeper.server.ZooKeeperServerMain"
 _SHORT_LIVED: Final = (
     "-XX:TieredStopAtLevel=1",
     "-XX:+UnlockDiagnosticVMOptions",
@@ -68,49 +71,8 @@ class Release:
         return [*java_command(kafka_distribution.java(), self.class_path, _SHORT_LIVED), *map(str, words)]
 
 
-@attrs.frozen(kw_only=True)
-class ServerFiles:
-    """One server: its id, address and files."""
-
-    id: int
-    port: int
-    config: pathlib.Path
-
-    @property
-    def name(self) -> str:
-        return self.config.parent.name
-
-    @property
-    def address(self) -> str:
-        return f"{LOOPBACK}:{self.port}"
-
-    @property
-    def data(self) -> pathlib.Path:
-        return self.config.with_name("data")
-
-    @property
-    def log(self) -> pathlib.Path:
-        return self.config.with_name("server.log")
-
-    def write(self, settings: Mapping[str, str]) -> None:
-        self.config.parent.mkdir(parents=True, exist_ok=True)
-        self.config.write_text(properties_text(settings))
-
-
-class _JavaServer(ChildProcess[ServerFiles]):
+class _JavaServer(ServerProcess):
     stop_within_s = 120.0
-
-    def __init__(self, files: ServerFiles, command: list[str]) -> None:
-        super().__init__(files)
-        self._words = command
-
-    def _command(self) -> list[str]:
-        return self._words
-
-
-class _Controller(QuorateProcess[ServerFiles]):
-    def _command(self) -> list[str]:
-        return [*QUORATE, "controller", "start", str(self.files.config), STOP_AT_EOF]
 
 
 class MovingKafka:
@@ -124,7 +86,7 @@ class MovingKafka:
         self.zookeeper = files(0, "zookeeper/zoo.cfg")
         self.brokers = [files(id, f"broker-{id}/server.properties") for id in BROKERS]
         self.controllers = [files(id, f"controller-{id}/controller.properties") for id in CONTROLLERS]
-        self._processes: dict[ServerFiles, ChildProcess[ServerFiles]] = {}
+        self._processes: dict[ServerFiles, ServerProcess] = {}
 
     @property
     def bootstrap(self) -> str:
@@ -159,15 +121,8 @@ class MovingKafka:
 
     async def start_zookeeper(self, release: Release) -> None:
         files = self.zookeeper
-        files.write(
-            {
-                "dataDir": str(files.data),
-                "clientPort": str(files.port),
-                "clientPortAddress": LOOPBACK,
-                "admin.enableServer": "false",
-            }
-        )
-        await self._start([_JavaServer(files, release.command(_ZOOKEEPER_CLASS, files.config))])
+        files.write(zookeeper_settings(files))
+        await self._start([_JavaServer(files, release.command(ZOOKEEPER_CLASS, files.config))])
 
     async def start_kafka(
         self, release: Release, servers: Iterable[ServerFiles], *, kraft: bool = False
@@ -182,7 +137,10 @@ class MovingKafka:
 
     async def start_controllers(self, servers: Sequence[ServerFiles] | None = None) -> None:
         """Starts Quorate's controllers: these, or else all."""
-        await self._start([_Controller(files) for files in servers or self.controllers])
+        chosen = servers or self.controllers
+        await self._start(
+            [ServerProcess(files, start_command("controller", files.config)) for files in chosen]
+        )
 
     async def stop(self, servers: Iterable[ServerFiles]) -> None:
         """Shuts them down in turn."""
@@ -201,7 +159,7 @@ class MovingKafka:
             await one.wait()
             del self._processes[one.files]
 
-    async def _start(self, processes: Sequence[ChildProcess[ServerFiles]]) -> None:
+    async def _start(self, processes: Sequence[ServerProcess]) -> None:
         earlier = [len(one.lines()) for one in processes]
         for one in processes:
             self._processes[one.files] = one
@@ -210,11 +168,10 @@ class MovingKafka:
             await _until_listening(one, lines)
 
 
-async def _until_listening(server: ChildProcess[ServerFiles], earlier_lines: int) -> None:
+async def _until_listening(server: ServerProcess, earlier_lines: int) -> None:
     with trio.move_on_after(_LISTENS_WITHIN_S):
         while server.running:
-            with contextlib.suppress(OSError):
-                await (await trio.open_tcp_stream(LOOPBACK, server.files.port)).aclose()
+            if await server.listens():
                 return
             await trio.sleep(_POLL_INTERVAL_S)
     why = f"its last output:\n{errors_or_end(server.lines()[earlier_lines:])}"

@@ -24,8 +24,9 @@ from quorate.admin.client.quorum_view import describe_quorum
 from quorate.admin.client.session import open_session
 from quorate.admin.clusters import kafka_distribution, moving_kafka
 from quorate.admin.clusters.cluster import QUORATE
-from quorate.admin.clusters.moving_kafka import MovingKafka, Release, ServerFiles, output_of
+from quorate.admin.clusters.moving_kafka import MovingKafka, Release, output_of
 from quorate.admin.clusters.scratch import scratch_directory
+from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.demos.ledger import LedgerClient
 from quorate.admin.demos.runs import chapter, run_until_stopped
 from quorate.admin.directories.kraft_log import read_identity as kafkas_identity

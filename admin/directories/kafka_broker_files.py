@@ -185,8 +185,6 @@ def write_meta(directory: pathlib.Path, *, cluster_id: str, broker_id: int, rng:
 
 
 def _values(plan: KafkaBrokerPlan, data: list[pathlib.Path]) -> dict[str, str]:
-    replication = str(plan.replication)
-    in_sync = str(min(2, plan.replication))
     controller = plan.controller_listener
     return {
         "node.id": str(plan.id),
@@ -196,7 +194,15 @@ def _values(plan: KafkaBrokerPlan, data: list[pathlib.Path]) -> dict[str, str]:
         "listener.security.protocol.map": f"{controller}:PLAINTEXT,{_LISTENER}:PLAINTEXT",
         "controller.quorum.bootstrap.servers": plan.controllers,
         "log.dirs": ",".join(map(str, data)),
-        # For a few brokers on one machine: small internal topics, and no rebalance delay.
+        **small_broker_settings(plan.replication),
+    }
+
+
+def small_broker_settings(replicas: int) -> dict[str, str]:
+    """Returns settings for a few brokers on one machine: small internal topics, and no rebalance delay."""
+    replication = str(replicas)
+    in_sync = str(min(2, replicas))
+    return {
         "offsets.topic.num.partitions": "3",
         "offsets.topic.replication.factor": replication,
         "transaction.state.log.num.partitions": "3",

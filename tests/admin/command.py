@@ -1,4 +1,4 @@
-"""Runs the real `quorate` command in its own process, and compares its output with golden files."""
+"""A cluster for tests of commands, and the comparison of their output with golden files."""
 
 import contextlib
 import json
@@ -11,24 +11,13 @@ import sys
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-import attrs
-
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
+from tests.rigs.commands import environment
 from tests.rigs.ports import PORTS
 
 GOLDEN = pathlib.Path(__file__).parent / "golden"
 REWRITE = "REWRITE_GOLDEN"
 """If it is 1, the golden files are rewritten. Review the diff."""
-_TIMEOUT_S = 60
-
-
-@attrs.frozen
-class Ran:
-    """The exit code and output of a command."""
-
-    code: int
-    out: str
-    err: str
 
 
 @contextlib.contextmanager
@@ -54,29 +43,6 @@ def dev_cluster(
         finally:
             process.send_signal(signal.SIGTERM)
         assert process.wait(timeout=30) == 0, process.stderr.read()
-
-
-def quorate(
-    *words: str, env: Mapping[str, str] | None = None, cwd: pathlib.Path | None = None, input: str = ""
-) -> Ran:
-    """Runs one command line to its end."""
-    done = subprocess.run(
-        [sys.executable, "-P", "-m", "quorate.admin", *words],
-        capture_output=True,
-        text=True,
-        input=input,
-        env=environment() | dict(env or {}),
-        cwd=cwd,
-        timeout=_TIMEOUT_S,
-        check=False,
-    )
-    return Ran(done.returncode, done.stdout, done.stderr)
-
-
-def environment() -> dict[str, str]:
-    """This environment, without the variables that colour, wrap or redirect the command."""
-    kept = {name: value for name, value in os.environ.items() if not name.startswith(("QUORATE_", "_TYPER"))}
-    return kept | {"COLUMNS": "80", "TERMINAL_WIDTH": "80", "NO_COLOR": "1"}
 
 
 def check_golden(name: str, text: str, replaced: Mapping[str, str] | None = None) -> None:

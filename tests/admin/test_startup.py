@@ -9,7 +9,7 @@ from typing import Final
 
 import pytest
 
-from tests.admin.command import environment
+from tests.rigs.commands import environment
 
 _CHILD: Final = """
 import json, sys

@@ -16,8 +16,9 @@ from quorate.admin.recovery import recover, recovered_controller
 from quorate.library.cluster.client_settings import load_client_settings
 from quorate.library.reporting import CollectedWarnings
 from quorate.metadata.network.addresses import parse_servers
-from tests.admin.command import dev_cluster, environment
+from tests.admin.command import dev_cluster
 from tests.admin.disks import Disk, topic
+from tests.rigs.commands import environment
 
 _OPERATIONS: Final = (
     "quorate.admin.client",

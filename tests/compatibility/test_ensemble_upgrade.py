@@ -9,7 +9,6 @@ from kazoo.client import KazooClient, KazooState
 from kazoo.exceptions import ConnectionLoss, MarshallingError, NodeExistsError
 
 from quorate.ensemble.records import FORMAT_1_BYTES
-from tests.admin.command import quorate
 from tests.compatibility.releases import check_out, member_command
 from tests.e2e.conftest import needs
 from tests.e2e.ensemble import servers
@@ -17,6 +16,7 @@ from tests.e2e.ensemble.servers import WITHIN_S, Server
 from tests.e2e.ensemble_clients.members import Members
 from tests.e2e.ensemble_clients.writer import Writer
 from tests.ensemble.storage.artefacts import client, served_by
+from tests.rigs.commands import quorate
 from tests.rigs.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]

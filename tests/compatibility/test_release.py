@@ -22,11 +22,11 @@ from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.directories import earlier_releases
 from quorate.admin.ports import HeldPorts
 from tests import ROOT, unpack
-from tests.admin.command import quorate
 from tests.admin.commands.documented_json import EXAMPLES, documents_in
 from tests.admin.commands.zookeeper.server_process import json_of, server
 from tests.compatibility.record import keys, members, metrics
 from tests.compatibility.releases import RELEASES, archive
+from tests.rigs.commands import quorate
 
 PROMISED: Final = {
     release: json.loads(pathlib.Path(__file__).with_name(f"{release}.json").read_text())

@@ -8,8 +8,8 @@ import trio
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.image.invariants import check_state
 from tests import ROOT, unpack
-from tests.admin.command import quorate
 from tests.compatibility.record_wrong_index import controller
+from tests.rigs.commands import quorate
 
 
 @pytest.fixture

@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from quorate.admin.clusters.cluster_files import ClusterSpec
-from tests.admin.command import dev_cluster, quorate
+from tests.admin.command import dev_cluster
+from tests.rigs.commands import quorate
 from tests.rigs.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]

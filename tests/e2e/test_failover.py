@@ -14,10 +14,10 @@ from quorate.metadata.image.writer import digest
 from quorate.metadata.network.addresses import parse_servers
 from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol.quotas import DescribeClientQuotasRequest
-from tests.admin.command import quorate
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster, full
 from tests.e2e.progress import caught_up, progress
+from tests.rigs.commands import quorate
 
 pytestmark = pytest.mark.e2e
 

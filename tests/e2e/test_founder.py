@@ -20,8 +20,8 @@ from quorate.metadata.protocol.configs import (
 )
 from quorate.metadata.raft.core.election_state import BEGAN_UNKNOWN, ElectionState
 from quorate.metadata.server.reported_quorums import ReportedQuorum
-from tests.admin.command import quorate
 from tests.e2e.conftest import WITHIN_S, MakeCluster
+from tests.rigs.commands import quorate
 
 pytestmark = pytest.mark.e2e
 

@@ -24,13 +24,13 @@ from quorate.metadata.zookeeper.client.connect_settings import connect_settings
 from quorate.metadata.zookeeper.client.session import CannotConnect, KazooZooKeeper, connected
 from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState
 from quorate.testing import ensemble
-from tests.admin.command import quorate as command
 from tests.e2e.conftest import WITHIN_S, needs
 from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, QUICK_START, class_path
 from tests.ensemble.cluster import members
 from tests.ensemble.kdc import AMBARI, REALM, SERVER, run, running_realm
 from tests.ensemble.raw_client import Port
 from tests.ensemble.requests import create
+from tests.rigs.commands import quorate as command
 from tests.rigs.waiting import until
 
 pytestmark = pytest.mark.slow

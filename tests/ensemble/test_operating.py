@@ -21,11 +21,11 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol.ensemble import ForwardRequest
 from quorate.metadata.zookeeper.acls import Identity
-from tests.admin.command import environment, quorate
 from tests.ensemble.cluster import members
 from tests.ensemble.operating import get
 from tests.ensemble.raw_client import PATIENCE_S
 from tests.ensemble.requests import PING, create, encoded, set_data
+from tests.rigs.commands import environment, quorate
 from tests.rigs.waiting import until
 from tools.pages.metrics import declared_in
 

@@ -6,8 +6,8 @@ import attrs
 import structlog.testing
 
 from quorate.metadata.raft.core.remedies import FOR_MEMBERS
-from tests.admin.command import quorate
 from tests.ensemble.cluster import members
+from tests.rigs.commands import quorate
 from tests.rigs.waiting import until
 
 _FOR_CONTROLLERS = re.compile(r"format|controller|metadata\.log\.dir|listeners")

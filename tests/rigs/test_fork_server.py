@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.admin.command import environment, quorate
+from tests.rigs.commands import environment, quorate
 from tests.rigs.fork_server import NEW_INTERPRETER
 from tests.rigs.sizes import FULL
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.admin.command import quorate
+from tests.rigs.commands import quorate
 
 
 def _offered(line):

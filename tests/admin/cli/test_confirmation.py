@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from tests.admin.command import environment
 from tests.admin.disks import Disk
+from tests.rigs.commands import environment
 
 _CLOSED_PORT = 9  # discard: nobody listens on it here
 

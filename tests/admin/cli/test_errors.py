@@ -21,7 +21,8 @@ from quorate.admin.entry import main
 from quorate.admin.ports import LOOPBACK
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import DirectoryLock
-from tests.admin.command import Ran, check_golden, quorate
+from tests.admin.command import check_golden
+from tests.rigs.commands import Ran, quorate
 from tests.rigs.ports import PORTS
 
 _CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.admin.command import environment
+from tests.rigs.commands import environment
 from tests.rigs.fork_server import NEW_INTERPRETER
 
 OPEN_FILES = 600

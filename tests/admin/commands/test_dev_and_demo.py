@@ -13,10 +13,10 @@ import trio
 from quorate.admin.cli.exit_codes import EXIT_CODES
 from quorate.admin.demos.runs import demo_failure
 from quorate.admin.errors import TimedOut
-from tests.admin.command import Ran, environment, quorate
 from tests.admin.commands.documented_json import check_documented
 from tests.e2e.caught_up import until_caught_up
 from tests.e2e.conftest import needs
+from tests.rigs.commands import Ran, environment, quorate
 from tests.rigs.fork_server import NEW_INTERPRETER
 
 pytestmark = pytest.mark.e2e

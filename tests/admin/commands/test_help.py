@@ -9,7 +9,8 @@ from packaging.requirements import Requirement
 
 from quorate.admin import app
 from tests import ROOT
-from tests.admin.command import check_golden, environment
+from tests.admin.command import check_golden
+from tests.rigs.commands import environment
 
 _PINNED_TYPER = Requirement((ROOT / "tests/admin/golden/typer.pin").read_text().strip())
 

@@ -14,10 +14,11 @@ from quorate.admin.client.quorum_health import SHOWN_WORDS
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
-from tests.admin.command import dev_cluster, quorate
+from tests.admin.command import dev_cluster
 from tests.admin.console.logs import Log, busy_day, config
 from tests.e2e.kafka.kraft import kraft_cluster
 from tests.rigs.browser import served_command
+from tests.rigs.commands import quorate
 from tests.rigs.sizes import FULL
 
 SCRIPT = """"'><img src=x onerror=alert(1)><!--<script>alert(1)</script>"""
@@ -62,7 +63,7 @@ def live(request, tmp_path_factory):
     else:
         with (
             kraft_cluster(home, request.param, brokers=2) as kraft,
-            served_command(*words, kraft.brokers) as served,
+            served_command(*words, kraft.bootstrap) as served,
         ):
             yield served
 

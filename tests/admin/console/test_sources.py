@@ -4,8 +4,8 @@ import pytest
 
 from quorate.admin.console.sources import StoredSource, stored_sources
 from quorate.admin.errors import Refused
-from tests.admin.command import quorate
 from tests.admin.disks import BATCHES, Disk, topic
+from tests.rigs.commands import quorate
 
 
 async def test_a_log_is_shown_up_to_a_record_that_cannot_be_replayed(tmp_path):

@@ -38,9 +38,10 @@ from quorate.metadata.raft.log.identity import DirectoryLock
 from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.raft.log.layout import BOOTSTRAP
 from quorate.metadata.records import BeginTransactionRecord, NoOpRecord
-from tests.admin.command import check_golden, quorate
+from tests.admin.command import check_golden
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.disks import CLUSTER, Disk, topic
+from tests.rigs.commands import quorate
 
 _CLOSED_PORT = 9  # discard: nobody listens on it here
 

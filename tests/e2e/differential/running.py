@@ -45,7 +45,7 @@ async def _until_kafka_fails(quorate, kafka, waiting: deque[int], steps: int) ->
     unknown, has_failed = [], False
     async with (
         side_at(quorate.bootstrap_controllers, quorate.cluster_id) as ours,
-        side_at(kafka.controllers, kafka.cluster_id) as theirs,
+        side_at(kafka.bootstrap_controllers, kafka.cluster_id) as theirs,
     ):
         await ours.set_feature(METADATA_VERSION, theirs.image.features.metadata_version)
         while waiting and not has_failed:

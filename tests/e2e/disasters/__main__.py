@@ -15,8 +15,8 @@ from tests.e2e.disasters import planted
 from tests.e2e.disasters.disaster import run_disaster
 from tests.e2e.disasters.drawing import draw
 from tests.e2e.drawn_runs import run_seeds, seed_parser
-from tests.e2e.offline.site import release
 from tests.rigs.fork_server import forking
+from tests.rigs.jvms import release
 
 _COMMAND = "python -m tests.e2e.disasters"
 

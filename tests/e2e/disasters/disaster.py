@@ -6,31 +6,31 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.ports import HeldPorts
-from tests.e2e.disasters import jvms
 from tests.e2e.disasters.clients import Clients, Complaint
 from tests.e2e.disasters.drawing import THIRD_BROKER, Drawn, Event, OpenTransaction, Runbook, draw
 from tests.e2e.disasters.history import BACKUP, RECREATED, History
-from tests.e2e.disasters.servers import METADATA_LOG, Result, Servers, listens, wait_for_server
+from tests.e2e.disasters.servers import METADATA_LOG, Servers
 from tests.e2e.drawn_runs import Trial
 from tests.e2e.offline.site import java_clients
+from tests.rigs import jvms
+from tests.rigs.commands import Ran
 
 _REJECTED: Final = "Unable to register"
 """Kafka's brokers log this for each registration that fails."""
 _REJECTIONS: Final = 5
+_WITNESS: Final = pathlib.Path(__file__).with_name("Witness.java")
 
 
 async def run_disaster(launcher: Sequence[str], trial: Trial) -> None:
     drawn = draw(trial.seed)
-    with HeldPorts() as ports:
-        servers = Servers(drawn, trial.directory, ports, launcher)
-        bootstrap = ",".join(one.address for one in servers.brokers.values())
+    witness = jvms.program(_WITNESS, "4.4.0", ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"])
+    async with Servers(drawn, trial.directory, launcher) as servers:
+        await servers.format_cluster()
         try:
-            async with java_clients([*jvms.witness_command(), bootstrap], trial.directory) as process:
+            async with java_clients([*witness, servers.bootstrap], trial.directory) as process:
                 await Disaster(drawn, servers, Clients(process, trial.directory), trial).run()
         finally:
             trial.faults += servers.crashes()
-            await servers.kill_all()
 
 
 @attrs.define
@@ -57,11 +57,11 @@ class Disaster:
         self.trial.say("disaster")
         controller_dirs = await self._stop_everything()
         self._note_surviving_messages()
-        await jvms.share_classes(self.drawn.release, self.servers.brokers[1].directory)
+        await jvms.share_classes(self.drawn.release, self.servers.nodes[1].files.home)
         self.trial.say(self.drawn.runbook)
         match self.drawn.runbook:
             case Runbook.BROKERS_LOGS | Runbook.BROKERS_LOGS_COMPARED:
-                await self._recover([self.servers.metadata_dir(id) for id in self.servers.brokers])
+                await self._recover([broker.files.data for broker in self.servers.brokers])
             case Runbook.CONTROLLER_BEHIND:
                 await self._recover(controller_dirs[-1:])
             case Runbook.RESTORE | Runbook.RESTORE_TWICE:
@@ -80,8 +80,8 @@ class Disaster:
     async def _stop_everything(self) -> list[pathlib.Path]:
         """Returns where the controllers' directories were moved."""
         self.trial.faults += self.servers.crashes()
-        await self.servers.kill_all()
-        return [self.servers.move_aside(one.files.data) for one in self.servers.controllers]
+        await self.servers.crash_all()
+        return [self.servers.move_aside(one.files.data) for one in self.servers.voters]
 
     def _note_surviving_messages(self) -> None:
         servers, promises = self.servers, self.clients.promises
@@ -90,7 +90,7 @@ class Disaster:
             f"acknowledged messages were on no disk before the disaster: {sorted(missing)[:5]}"
         )
         if self.drawn.loses_broker and self._round == 1:
-            servers.move_aside(servers.brokers.pop(THIRD_BROKER).directory)
+            servers.move_aside(servers.nodes.pop(THIRD_BROKER).files.home)
             gone = promises.survive(servers.values_on_disks())
             self.trial.say(f"{len(gone)} messages were only on the lost broker")
 
@@ -98,12 +98,12 @@ class Disaster:
 
     @property
     def _config(self) -> pathlib.Path:
-        return self.servers.controllers[0].files.config
+        return self.servers.voters[0].files.config
 
     async def _recover(self, directories: Sequence[pathlib.Path]) -> None:
         options = [] if self.drawn.runbook is Runbook.BROKERS_LOGS else await self._inspect_brokers()
         await self.servers.quorate(
-            "storage recover", *directories, "--config", self._config, *options, "--yes"
+            "storage", "recover", *directories, "--config", self._config, *options, "--yes"
         )
         self._move_brokers_metadata_aside()
 
@@ -111,23 +111,24 @@ class Disaster:
         # The brokers' copies go first: a backup is for the case that none of them is usable.
         self._move_brokers_metadata_aside()
         options = await self._inspect_brokers()
-        await self.servers.quorate("storage restore", BACKUP, self._config, *options, "--yes")
+        await self.servers.quorate("storage", "restore", BACKUP, self._config, *options, "--yes")
 
     async def _restore_without_inventories(self) -> None:
         """A broker that is started must be held back, and must leave its replicas as they are."""
         servers = self.servers
         before = servers.partition_files()
-        await servers.quorate("storage restore", BACKUP, self._config, "--yes")
+        await servers.quorate("storage", "restore", BACKUP, self._config, "--yes")
         self._move_brokers_metadata_aside()
         await servers.start_quorum()
-        broker = await servers.launch_broker(max(servers.brokers))
+        broker = servers.brokers[-1]
+        await broker.start()
         earlier_lines = len(broker.lines())
 
         async def is_rejected() -> bool:
-            assert not await listens(broker), f"{broker.name} serves after a restore without inventories"
+            assert not await broker.listens(), f"{broker.name} serves after a restore without inventories"
             return sum(_REJECTED in line for line in broker.lines()[earlier_lines:]) >= _REJECTIONS
 
-        await wait_for_server(broker, "try to register", is_rejected)
+        await servers.until(is_rejected, f"{broker} tries to register")
         await self._expect_unfinished("while the brokers are held back")
         await self._stop_everything()
         changed = {str(path) for path, _ in before.items() ^ servers.partition_files().items()}
@@ -136,9 +137,9 @@ class Disaster:
     async def _inspect_brokers(self) -> list[str]:
         """Returns the options that tell `recover` or `restore` about the brokers' disks."""
         self._inventories = []
-        for id, broker in self.servers.brokers.items():
-            inventory = f"broker-{id}-after-disaster-{self._round}.json"
-            await self.servers.quorate("storage inspect", broker.config, "--out", inventory)
+        for broker in self.servers.brokers:
+            inventory = f"{broker}-after-disaster-{self._round}.json"
+            await self.servers.quorate("storage", "inspect", broker.files.config, "--out", inventory)
             self._inventories += ["--inventory", inventory]
         options = list(self._inventories)
         if self.drawn.loses_broker:
@@ -148,25 +149,24 @@ class Disaster:
         return options
 
     def _move_brokers_metadata_aside(self) -> None:
-        for id in self.servers.brokers:
-            copy = self.servers.metadata_dir(id) / METADATA_LOG
+        for broker in self.servers.brokers:
+            copy = broker.files.data / METADATA_LOG
             if copy.exists():
                 self.servers.move_aside(copy)
 
     async def _start_brokers(self) -> None:
         outage = self.drawn.outage
         stale = [outage.broker] if outage else []
-        others = [id for id in self.servers.brokers if id not in stale]
+        others = [broker.id for broker in self.servers.brokers if broker.id not in stale]
         for brokers in (stale, others) if outage and outage.starts_first else (others, stale):
-            await self.servers.start_brokers(brokers)
+            await self.servers.start_nodes(brokers)
 
-    async def _check(self, *, tries: int) -> Result:
-        options = (*self._inventories, "--bootstrap", self.servers.quorum)
-        return await self.servers.attempt("quorum check-recovery", *options, tries=tries)
+    async def _check(self, *, tries: int) -> Ran:
+        return await self.servers.attempt("quorum", "check-recovery", *self._inventories, tries=tries)
 
     async def _expect_unfinished(self, when: str) -> None:
         check = await self._check(tries=1)
-        if check.exit_code == 0:
+        if check.code == 0:
             self.trial.faults.append(f"the check passes {when}:\n{check.transcript}")
 
     # The verdict
@@ -175,12 +175,12 @@ class Disaster:
         """The clients go on even if the runbook's check fails, so that their verdict does not depend on it."""
         clients, faults = self.clients, self.trial.faults
         try:
-            await clients.await_brokers(self.servers.running)
+            await clients.await_brokers(self.servers.running_ids)
         except Complaint as complaint:
             faults.append(f"judge: {complaint}")
             return  # producers and consumers would only wait as long again
         check = await self._check(tries=4)
-        if check.exit_code != 0:
+        if check.code != 0:
             faults.append(f"the check fails after the last step:\n{check.transcript}")
         try:
             await clients.produce(jobs=4)

@@ -25,7 +25,6 @@ class History:
 
     async def until_backup(self) -> None:
         servers = self.servers
-        await servers.format_quorum()
         await servers.start_quorum()
         await self._start(*self.drawn.brokers)
         await self._create_topics()
@@ -33,9 +32,9 @@ class History:
             await self._write()
             await self.clients.consume()
         self.say("backup")
-        await servers.quorate("snapshot save", BACKUP, "--bootstrap", servers.quorum, tries=3)
+        (await servers.attempt("snapshot", "save", BACKUP, tries=3)).checked()
         if self.drawn.runbook is Runbook.CONTROLLER_BEHIND:
-            await servers.controllers[-1].stop()
+            await servers.voters[-1].stop()
 
     async def after_backup(self) -> None:
         await self._write(jobs=3)
@@ -68,8 +67,8 @@ class History:
             await clients.create("halved", [(THIRD_BROKER, 1), (THIRD_BROKER, 2)])
 
     async def _start(self, *brokers: int) -> None:
-        await self.servers.start_brokers(brokers)
-        await self.clients.await_brokers(self.servers.running)
+        await self.servers.start_nodes(brokers)
+        await self.clients.await_brokers(self.servers.running_ids)
 
     async def _write(self, *, jobs: int = 1) -> None:
         await self.clients.produce(jobs=jobs)
@@ -83,7 +82,7 @@ class History:
     async def _go_on_without(self, outage: Outage) -> None:
         self.say(f"broker {outage.broker} goes down")
         await self.servers.stop_broker(outage.broker, kill=outage.is_killed)
-        await self.clients.await_brokers(self.servers.running)
+        await self.clients.await_brokers(self.servers.running_ids)
         await self._write()
         await self._live_through(*outage.events)
         if not self.drawn.loses_broker:  # else the group could get ahead of the surviving replica
@@ -97,7 +96,7 @@ class History:
 
     async def _cause(self, event: Event) -> None:
         clients = self.clients
-        live = min(self.servers.running)
+        live = min(self.servers.running_ids)
         match event:
             case Event.RESTART:
                 await self.servers.stop_broker(2)
@@ -110,7 +109,7 @@ class History:
             case Event.OTHER_LOG_DIR:
                 await clients.ask("move", "single-0", 1)
             case Event.ADDED_BROKER:
-                self.servers.format_broker(THIRD_BROKER)
+                await self.servers.add_broker(THIRD_BROKER)
                 await self._start(THIRD_BROKER)
                 await clients.reassign("orders", 0, (THIRD_BROKER,))
             case Event.NEW_TOPIC:

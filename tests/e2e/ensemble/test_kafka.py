@@ -13,8 +13,8 @@ from quorate.admin.ports import LOOPBACK
 from tests.e2e.conftest import needs
 from tests.e2e.ensemble.servers import WITHIN_S, Server, ensemble
 from tests.e2e.java.artifacts import class_path
-from tests.e2e.kafka.cluster import FLAGS
 from tests.e2e.kafka.messages import Stream, everything, produce
+from tests.rigs.jvms import FLAGS
 from tests.rigs.ports import free_port
 from tests.rigs.waiting import wait_until
 

@@ -9,13 +9,30 @@ import tempfile
 import time
 from typing import Final
 
-from tests.e2e.java import kafka
 from tests.e2e.java.artifacts import VERSIONS
 from tests.e2e.java.chapters import CHAPTERS
-from tests.e2e.java.jvm import Jvm
-from tests.e2e.java.walk import golden_path, tell
+from tests.e2e.java.walk import Place, golden_path, tell
+from tests.e2e.kafka.kraft import Kraft, kraft_cluster
 
 _PAUSE_S: Final = 0.3
+_LAYOUT: Final = {
+    "controllers": 3,
+    "brokers": 3,
+    "level": 21,
+    "fetch_timeout_ms": 15_000,
+    "jvm_options": ("-Xmx2g",),
+    "broker_settings": {"offsets.topic.num.partitions": "1", "offsets.topic.replication.factor": "1"},
+}
+
+
+def _place_of(kafka: Kraft) -> Place:
+    """The tools log in, because an anonymous user gets no tokens."""
+    return Place(
+        brokers=kafka.bootstrap,
+        controllers=kafka.bootstrap_controllers,
+        addresses={node.files.address: f"{node.kind.role}-{id}" for id, node in kafka.nodes.items()},
+        command_config=kafka.client_config(),
+    )
 
 
 def main() -> None:
@@ -26,16 +43,16 @@ def main() -> None:
     for version in asked.versions:
         with (
             tempfile.TemporaryDirectory() as directory,
-            Jvm(version, ["-Xmx2g"]) as jvm,
+            kraft_cluster(pathlib.Path(directory), version, logins=True, **_LAYOUT) as kafka,
         ):
-            place = kafka.start(jvm, version, pathlib.Path(directory))
+            place = _place_of(kafka)
             for chapter in CHAPTERS:
                 for where in chapter.where if chapter.name in asked.only else ():
                     golden = golden_path(version, where, chapter)
                     golden.parent.mkdir(parents=True, exist_ok=True)
                     golden.write_text(
                         tell(
-                            jvm,
+                            kafka.jvm,
                             version,
                             chapter,
                             where,

@@ -9,8 +9,9 @@ import pytest
 import trio
 
 from tests.e2e.java.artifacts import class_path
-from tests.e2e.kafka.cluster import FLAGS, KafkaCluster, Partition, wait_for_cluster
+from tests.e2e.kafka.cluster import KafkaCluster, Partition
 from tests.e2e.kafka.messages import NotDelivered, Stream, consume, everything, produce, transact
+from tests.rigs.jvms import FLAGS
 
 Scene = Callable[[KafkaCluster], Awaitable[None]]
 P = ParamSpec("P")
@@ -28,7 +29,7 @@ async def create(cluster: KafkaCluster, topic: str, replicas: int | None = None,
     """With Kafka's own tool, through a broker."""
     words = [f"--config={key.replace('_', '.')}={value}" for key, value in configs.items()]
     factor = str(replicas or len(cluster.brokers))
-    await cluster.done(
+    await cluster.admin(
         "kafka-topics", "--create", "--topic", topic, f"--partitions={PARTITIONS}",
         f"--replication-factor={factor}", *words,
     )  # fmt: skip
@@ -44,20 +45,20 @@ def values(count: int, mark: str = "v") -> list[str]:
 
 async def topics_come_and_go(cluster: KafkaCluster) -> None:
     await create(cluster, "short-lived", retention_ms="1000000")
-    assert "short-lived" in (await cluster.done("kafka-topics", "--list")).split()
-    described = await cluster.done("kafka-topics", "--describe", "--topic", "short-lived")
+    assert "short-lived" in (await cluster.admin("kafka-topics", "--list")).split()
+    described = await cluster.admin("kafka-topics", "--describe", "--topic", "short-lived")
     assert "retention.ms=1000000" in described
     assert described.count("Leader: 2") == PARTITIONS
-    await cluster.done(
+    await cluster.admin(
         "kafka-topics", "--alter", "--topic", "short-lived", "--partitions", str(PARTITIONS + 2)
     )
     await cluster.settles("short-lived", lambda found: len(found) == PARTITIONS + 2, "more partitions")
-    await cluster.done("kafka-topics", "--delete", "--topic", "short-lived")
+    await cluster.admin("kafka-topics", "--delete", "--topic", "short-lived")
 
     async def gone() -> bool:
-        return "short-lived" not in (await cluster.done("kafka-topics", "--list")).split()
+        return "short-lived" not in (await cluster.admin("kafka-topics", "--list")).split()
 
-    await wait_for_cluster(gone, "the topic is gone", cluster)
+    await cluster.until(gone, "the topic is gone")
 
 
 async def messages_by_group(cluster: KafkaCluster) -> None:
@@ -101,12 +102,12 @@ async def messages_by_new_group(cluster: KafkaCluster) -> None:
 async def messages_by_share_group(cluster: KafkaCluster) -> None:
     """KIP-932, which share.version 1 brings; with Kafka's own console consumer."""
     await create(cluster, "shared")
-    await cluster.done(
+    await cluster.admin(
         "kafka-configs", "--alter", "--entity-type", "groups", "--entity-name", "sharing",
         "--add-config", "share.auto.offset.reset=earliest",
     )  # fmt: skip
     await in_thread(produce, cluster.bootstrap, "shared", values(200))
-    told = await cluster.done(
+    told = await cluster.admin(
         "kafka-console-share-consumer", "--topic", "shared", "--group", "sharing", "--max-messages", "200",
         "--timeout-ms", "60000",
     )  # fmt: skip
@@ -118,7 +119,7 @@ async def messages_by_streams_group(cluster: KafkaCluster) -> None:
     await create(cluster, "streamed")
     await create(cluster, "in-capitals")
     await in_thread(produce, cluster.bootstrap, "streamed", values(200))
-    classes = class_path(cluster.version, pathlib.Path(__file__).with_name("streams.xml"))
+    classes = class_path(cluster.layout.version, pathlib.Path(__file__).with_name("streams.xml"))
     command = ["java", *FLAGS, "-cp", classes, str(pathlib.Path(__file__).with_name("Streams.java"))]
     ran = await trio.run_process(
         [*command, cluster.bootstrap, "streamed", "in-capitals", "200"],
@@ -136,7 +137,7 @@ async def settings_take_effect(cluster: KafkaCluster) -> None:
     await create(cluster, "limited", max_message_bytes="2000")
     with pytest.raises(NotDelivered, match="MSG_SIZE_TOO_LARGE"):
         await in_thread(produce, cluster.bootstrap, "limited", ["x" * 5000])
-    await cluster.done(
+    await cluster.admin(
         "kafka-configs", "--alter", "--entity-type", "topics", "--entity-name", "limited",
         "--add-config", "max.message.bytes=200000",
     )  # fmt: skip
@@ -148,17 +149,17 @@ async def settings_take_effect(cluster: KafkaCluster) -> None:
             return False
         return True
 
-    await wait_for_cluster(takes_it, "the topic takes larger messages", cluster)
+    await cluster.until(takes_it, "the topic takes larger messages")
     first = str(cluster.brokers[0].files.id)
-    await cluster.done(
+    await cluster.admin(
         "kafka-configs", "--alter", "--entity-type", "brokers", "--entity-name", first,
         "--add-config", "log.cleaner.threads=2",
     )  # fmt: skip
-    described = await cluster.done(
+    described = await cluster.admin(
         "kafka-configs", "--describe", "--entity-type", "brokers", "--entity-name", first
     )
     assert "log.cleaner.threads=2" in described
-    await cluster.done(
+    await cluster.admin(
         "kafka-configs", "--alter", "--entity-type", "brokers", "--entity-name", first,
         "--delete-config", "log.cleaner.threads",
     )  # fmt: skip
@@ -167,7 +168,7 @@ async def settings_take_effect(cluster: KafkaCluster) -> None:
 
 async def quotas_hold(cluster: KafkaCluster) -> None:
     quota = ("--entity-type", "clients", "--entity-name", "greedy")
-    await cluster.done("kafka-configs", "--alter", *quota, "--add-config", "producer_byte_rate=2000")
+    await cluster.admin("kafka-configs", "--alter", *quota, "--add-config", "producer_byte_rate=2000")
     throttled: list[float] = []
 
     def told(event: object) -> None:
@@ -178,8 +179,8 @@ async def quotas_hold(cluster: KafkaCluster) -> None:
         await in_thread(produce, cluster.bootstrap, "limited", ["z" * 1500] * 20, settings)
         return any(throttled)
 
-    await wait_for_cluster(is_throttled, "the quota holds", cluster)
-    await cluster.done("kafka-configs", "--alter", *quota, "--delete-config", "producer_byte_rate")
+    await cluster.until(is_throttled, "the quota holds")
+    await cluster.admin("kafka-configs", "--alter", *quota, "--delete-config", "producer_byte_rate")
 
 
 async def partitions_move(cluster: KafkaCluster) -> None:
@@ -192,17 +193,24 @@ async def partitions_move(cluster: KafkaCluster) -> None:
             for number in range(PARTITIONS)
         ]
         plan = cluster.file("plan.json", {"version": 1, "partitions": target})
-        await cluster.done("kafka-reassign-partitions", "--execute", "--reassignment-json-file", plan)
+        await cluster.admin("kafka-reassign-partitions", "--execute", "--reassignment-json-file", plan)
         await cluster.settles(
             "moving",
             lambda found: all(len(p.replicas) == len(p.isr) == 2 for p in found),
             "two replicas each",
         )
-        verified = await cluster.done(
+        verified = await cluster.admin(
             "kafka-reassign-partitions", "--verify", "--reassignment-json-file", plan
         )
         assert verified.count("is completed") == PARTITIONS
-        await cluster.tool("kafka-leader-election", "--election-type", "preferred", "--all-topic-partitions")
+        await cluster.try_tool(
+            "kafka-leader-election",
+            "--bootstrap-server",
+            cluster.bootstrap,
+            "--election-type",
+            "preferred",
+            "--all-topic-partitions",
+        )
         await cluster.settles(
             "moving", lambda found: all(p.leader == p.replicas[0] for p in found), "led by the preferred"
         )
@@ -213,7 +221,7 @@ async def users_and_their_rights(cluster: KafkaCluster) -> None:
     """The brokers enforce a password and ACLs from the quorum's log."""
     await create(cluster, "guarded")
     user = ("--entity-type", "users", "--entity-name", "alice")
-    await cluster.done("kafka-configs", "--alter", *user, "--add-config", "SCRAM-SHA-512=[password=secret]")
+    await cluster.admin("kafka-configs", "--alter", *user, "--add-config", "SCRAM-SHA-512=[password=secret]")
     login = {
         "security.protocol": "SASL_PLAINTEXT",
         "sasl.mechanism": "SCRAM-SHA-512",
@@ -235,14 +243,14 @@ async def users_and_their_rights(cluster: KafkaCluster) -> None:
     async def is_known() -> bool:
         return "TOPIC_AUTHORIZATION_FAILED" in await why_not()
 
-    await wait_for_cluster(is_known, "alice is known, and may do nothing", cluster)
-    await cluster.done(
+    await cluster.until(is_known, "alice is known, and may do nothing")
+    await cluster.admin(
         "kafka-acls", "--add", "--allow-principal", "User:alice", "--operation", "Write", "--topic", "guarded"
     )
-    await wait_for_cluster(writes, "alice may write", cluster)
+    await cluster.until(writes, "alice may write")
     with pytest.raises(NotDelivered):
         await in_thread(produce, cluster.guarded, "guarded", ["x"], {**login, "sasl.password": "wrong"})
-    await cluster.done(
+    await cluster.admin(
         "kafka-acls", "--remove", "--force", "--allow-principal", "User:alice", "--operation", "Write",
         "--topic", "guarded",
     )  # fmt: skip
@@ -250,7 +258,7 @@ async def users_and_their_rights(cluster: KafkaCluster) -> None:
     async def refused() -> bool:
         return not await writes()
 
-    await wait_for_cluster(refused, "alice may write no more", cluster)
+    await cluster.until(refused, "alice may write no more")
     found = await in_thread(everything, cluster.bootstrap, "guarded", PARTITIONS)
     assert set(found) == {"by alice"}
 
@@ -262,7 +270,7 @@ async def a_broker_is_killed(cluster: KafkaCluster) -> None:
     """SIGKILL under load: the broker is fenced and others lead. After its restart all replicas are in sync."""
     await create(cluster, "through-a-kill", min_insync_replicas="2")
     with Stream(cluster.bootstrap, "through-a-kill", PARTITIONS) as stream:
-        victim = cluster.broker((await cluster.partitions("through-a-kill"))[0].leader)
+        victim = cluster.nodes[(await cluster.partitions("through-a-kill"))[0].leader]
         others = [one.files.id for one in cluster.brokers if one is not victim]
         await flowing(cluster, stream)
         victim.kill()
@@ -280,7 +288,7 @@ async def a_broker_is_stopped(cluster: KafkaCluster) -> None:
     """A controlled shutdown: leaderships move without a session timeout, and the broker exits promptly."""
     await create(cluster, "through-a-stop")
     with Stream(cluster.bootstrap, "through-a-stop", PARTITIONS) as stream:
-        leaving = cluster.broker((await cluster.partitions("through-a-stop"))[0].leader)
+        leaving = cluster.nodes[(await cluster.partitions("through-a-stop"))[0].leader]
         others = [one.files.id for one in cluster.brokers if one is not leaving]
         await flowing(cluster, stream)
         leaving.terminate()
@@ -299,12 +307,12 @@ async def the_active_controller_is_killed(cluster: KafkaCluster, times: int = 1)
     with Stream(cluster.bootstrap, f"through-{times}-failovers", PARTITIONS) as stream:
         for number in range(times):
             await flowing(cluster, stream)
-            leader = await cluster.active()
+            leader = await cluster.leader()
             leader.kill()
             await leader.wait()
-            await cluster.done("kafka-topics", "--create", "--topic", f"during-{times}-{number}")
+            await cluster.admin("kafka-topics", "--create", "--topic", f"during-{times}-{number}")
             await leader.start()
-            await cluster.quorum.ready(within_s=60)
+            await cluster.ready()
         await flowing(cluster, stream)
     await in_thread(stream.check)
     await cluster.serving()
@@ -313,11 +321,11 @@ async def the_active_controller_is_killed(cluster: KafkaCluster, times: int = 1)
 async def controllers_restart_in_turn(cluster: KafkaCluster) -> None:
     await create(cluster, "through-restarts")
     with Stream(cluster.bootstrap, "through-restarts", PARTITIONS) as stream:
-        for node in cluster.quorum.controllers:
+        for node in cluster.voters:
             await flowing(cluster, stream)
             await node.stop()
             await node.start()
-            await cluster.quorum.ready(within_s=60)
+            await cluster.ready()
             await cluster.serving()
         await flowing(cluster, stream)
     await in_thread(stream.check)
@@ -328,17 +336,17 @@ async def all_controllers_are_down(cluster: KafkaCluster, for_s: float) -> None:
     await create(cluster, "without-controllers")
     with Stream(cluster.bootstrap, "without-controllers", PARTITIONS) as stream:
         await flowing(cluster, stream)
-        for node in cluster.quorum.controllers:
+        for node in cluster.voters:
             node.kill()
             await node.wait()
         with trio.move_on_after(for_s):
             while True:
                 await flowing(cluster, stream)
-        for node in cluster.quorum.controllers:
+        for node in cluster.voters:
             await node.start()
-        await cluster.quorum.ready(within_s=60)
+        await cluster.ready()
         await cluster.serving()
-        await cluster.done("kafka-topics", "--create", "--topic", "after-the-silence")
+        await cluster.admin("kafka-topics", "--create", "--topic", "after-the-silence")
         await flowing(cluster, stream)
     await in_thread(stream.check)
 
@@ -355,4 +363,4 @@ async def flowing(cluster: KafkaCluster, stream: Stream, more: int = 50) -> None
         cluster.check_alive()
         return len(stream.acknowledged) >= wanted
 
-    await wait_for_cluster(look, f"{more} messages more", cluster)
+    await cluster.until(look, f"{more} messages more")

@@ -12,12 +12,11 @@ import trio
 
 from quorate.admin.directories.kraft_directory import PARTITION
 from quorate.admin.directories.offline_log import LogFiles
-from quorate.admin.ports import LOOPBACK, HeldPorts
+from quorate.admin.ports import HeldPorts
 from quorate.lab.sim.history import Ending, History, Kind
 from quorate.lab.sim.sessions import ending_of, request_of
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import METADATA_TOPIC
-from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import ClusterClient, open_client
 from quorate.metadata.protocol import brokers, raft, topics
 from tests.e2e.conftest import needs
@@ -89,8 +88,8 @@ async def test_a_broker_catches_up_on_150_000_partitions_in_one_epoch(tmp_path: 
     needs("mvn")
     rng, waits_s = random.Random(1), []
     async with kafka_cluster(tmp_path, Cell(version=NEWEST, level=30, brokers=1), start=False) as cluster:
-        files, (broker,) = cluster.quorum.files, cluster.brokers
-        servers = [Address(LOOPBACK, node.port) for node in files.controllers]
+        (broker,) = cluster.brokers
+        servers = [node.place.address for node in cluster.voters]
         async with (
             open_client(servers) as client,
             open_client(servers) as writer,
@@ -99,11 +98,11 @@ async def test_a_broker_catches_up_on_150_000_partitions_in_one_epoch(tmp_path: 
             with HeldPorts() as ports:
                 for id in STAND_INS:
                     await nursery.start(
-                        stand_in, client, registration(id, files.cluster_id, ports.reserve(rng), rng)
+                        stand_in, client, registration(id, cluster.cluster_id, ports.reserve(rng), rng)
                     )
             await create_partitions(writer)
             before = await quorum_of(client)
-            assert not (broker.files.directory / "data-0" / PARTITION).exists()
+            assert not (broker.files.data / PARTITION).exists()
 
             nursery.start_soon(write, writer, waits_s)
             started_s = trio.current_time()
@@ -123,5 +122,7 @@ async def test_a_broker_catches_up_on_150_000_partitions_in_one_epoch(tmp_path: 
         )
         assert before.high_watermark > TOPICS * PARTITIONS
         assert after.leader_epoch == before.leader_epoch
-        assert {one.offset for node in files.controllers for one in LogFiles.at(node.data).snapshots} <= {0}
+        assert {one.offset for node in cluster.voters for one in LogFiles.at(node.files.data).snapshots} <= {
+            0
+        }
         cluster.check_unharmed()

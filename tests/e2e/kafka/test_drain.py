@@ -11,10 +11,10 @@ from functools import partial
 import pytest
 import trio
 
-from tests.admin.command import environment
 from tests.e2e.conftest import needs
 from tests.e2e.kafka.cluster import FIRST_ID, NEWEST, OLDEST, Cell, KafkaCluster, kafka_cluster
 from tests.e2e.kafka.messages import everything, produce
+from tests.rigs.commands import environment
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 
@@ -73,7 +73,7 @@ async def interrupt_a_slow_drain(cluster: KafkaCluster) -> None:
 async def throttles(cluster: KafkaCluster) -> set[str]:
     """Returns the dynamic configs about throttles, as Kafka's own tool prints them."""
     printed = [
-        await cluster.done("kafka-configs", "--describe", "--entity-type", kind)
+        await cluster.admin("kafka-configs", "--describe", "--entity-type", kind)
         for kind in ("topics", "brokers")
     ]
     return {line.split()[0] for line in "\n".join(printed).splitlines() if "throttled" in line}
@@ -88,7 +88,7 @@ async def test_a_throttled_drain_is_interrupted_cancelled_and_resumed(
     needs("java")
     async with kafka_cluster(tmp_path, cell, broker_settings=_SMALL_FETCHES) as cluster:
         assignment = ("--replica-assignment", f"{_SOURCE},{_SOURCE}", "--config", _OTHERS_LIST)
-        await cluster.done("kafka-topics", "--create", "--topic", "t", *assignment)
+        await cluster.admin("kafka-topics", "--create", "--topic", "t", *assignment)
         await cluster.in_sync("t")
         rng = random.Random(1)
         values = [rng.randbytes(500).hex() for _ in range(1000)]
@@ -102,20 +102,20 @@ async def test_a_throttled_drain_is_interrupted_cancelled_and_resumed(
         await interrupt_a_slow_drain(cluster)
         assert "follower.replication.throttled.rate=100" in await throttles(cluster)
         # The throttle acts: an unthrottled topic of the same size starts later, and is copied first.
-        await cluster.done(
+        await cluster.admin(
             "kafka-topics", "--create", "--topic", "free", "--replica-assignment", str(_SOURCE)
         )
         await trio.to_thread.run_sync(produce, cluster.bootstrap, "free", values, {"batch.size": 10_000})
         plan = {"version": 1, "partitions": [{"topic": "free", "partition": 0, "replicas": [_RECEIVER]}]}
         execute = ("--execute", "--additional", "--reassignment-json-file", cluster.file("free.json", plan))
-        await cluster.done("kafka-reassign-partitions", *execute)
+        await cluster.admin("kafka-reassign-partitions", *execute)
         await cluster.settles("free", lambda found: found[0].replicas == (_RECEIVER,), "moved")
         assert [partition.isr for partition in await cluster.partitions("t")] == [(_SOURCE,)] * 2
 
         assert await run_drain(cluster, "--throttle", "50000000") == "drained"
         assert await throttles(cluster) == {_OTHERS_LIST}
         assert not (tmp_path / "drain.json").exists()
-        await cluster.broker(_SOURCE).stop(20.0)
+        await cluster.nodes[_SOURCE].stop(20.0)
         stored = await trio.to_thread.run_sync(partial(everything, cluster.bootstrap, "t", 2))
         assert sorted(stored) == sorted(values)
         cluster.check_unharmed()

@@ -11,6 +11,7 @@ from tests.e2e.conftest import full, needs
 from tests.e2e.kafka import scenes
 from tests.e2e.kafka.cluster import Cell, KafkaCluster, kafka_cluster
 from tests.e2e.kafka.messages import consume, produce
+from tests.rigs.nodes import Kind
 
 GROUPS: Final = 50
 AT_ONCE: Final = 10
@@ -19,7 +20,7 @@ OFFSETS: Final = "__consumer_offsets"
 
 async def by_all_groups(cluster: KafkaCluster, topic: str, wanted: list[str]) -> None:
     """Each of them finds the lightweight broker first, gets these messages and no other, and commits."""
-    light = cluster.quorum.brokers[0].files.address
+    light = cluster.of_kind(Kind.LIGHTWEIGHT)[0].files.address
     limit = trio.CapacityLimiter(AT_ONCE)
 
     async def one(group: str) -> None:
@@ -41,7 +42,7 @@ if full():  # it takes a minute
         settings = {"offsets.topic.num.partitions": "3"}
         cell = Cell(version="4.4.0", level=33, lightweight=1)
         async with kafka_cluster(tmp_path, cell, broker_settings=settings) as cluster:
-            asks = Producer({"bootstrap.servers": cluster.quorum.brokers[0].files.address})
+            asks = Producer({"bootstrap.servers": cluster.of_kind(Kind.LIGHTWEIGHT)[0].files.address})
             await scenes.in_thread(asks.list_topics, OFFSETS, 10)  # may create the topic
             assert await cluster.partitions(OFFSETS) == []
 

@@ -1,7 +1,5 @@
 """The `quorate` command on plain KRaft clusters, running and stopped. With `-s` it prints each command's outcome."""
 
-import contextlib
-import io
 import json
 import pathlib
 import re
@@ -13,11 +11,12 @@ from typing import Any, Final
 
 import attrs
 import pytest
+import trio
 
-from quorate.admin.entry import main
-from tests.admin.command import Ran, environment
 from tests.e2e.conftest import full, needs
 from tests.e2e.kafka.kraft import Kraft, kraft_cluster
+from tests.rigs.cluster import JOINING
+from tests.rigs.commands import Ran, call_main, environment
 from tests.rigs.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
@@ -95,16 +94,16 @@ LIVE: Final = (
     Row("topics delete --topic {name}", "Deleted topic {name}"),
 )
 ON_DISK: Final = (
-    Row("storage info {dir}/kafka-1", "Cluster +{cluster}"),
-    Row("storage info {dir}/kafka-1.properties", r"\ADirectory(?s:.*)Voters +1"),
-    Row("log dump {dir}/kafka-1 --type TOPIC_RECORD", "name=broker "),
-    Row("log tail -d {dir}/kafka-1/__cluster_metadata-0 --type TOPIC_RECORD", "name=controller "),
-    Row("log verify {dir}/kafka-1 {dir}/kafka-101", "agrees with the log"),
-    Row("log diff {dir}/kafka-1 {dir}/kafka-101", "Equal from offset"),
-    Row("log export {dir}/kafka-1", '"kind": ?"end"'),
-    Row("image ls /cluster/brokers -d {dir}/kafka-1", "101"),
-    Row("image cat /clientQuotas -d {dir}/kafka-101", "123456"),
-    Row("image tree /features -d {dir}/kafka-1", "{release}-IV"),
+    Row("storage info {dir}/kafka-1/data", "Cluster +{cluster}"),
+    Row("storage info {dir}/kafka-1/node.properties", r"\ADirectory(?s:.*)Voters +1"),
+    Row("log dump {dir}/kafka-1/data --type TOPIC_RECORD", "name=broker "),
+    Row("log tail -d {dir}/kafka-1/data/__cluster_metadata-0 --type TOPIC_RECORD", "name=controller "),
+    Row("log verify {dir}/kafka-1/data {dir}/broker-101/data", "agrees with the log"),
+    Row("log diff {dir}/kafka-1/data {dir}/broker-101/data", "Equal from offset"),
+    Row("log export {dir}/kafka-1/data", '"kind": ?"end"'),
+    Row("image ls /cluster/brokers -d {dir}/kafka-1/data", "101"),
+    Row("image cat /clientQuotas -d {dir}/broker-101/data", "123456"),
+    Row("image tree /features -d {dir}/kafka-1/data", "{release}-IV"),
     Row("snapshot verify {dir}/broker.backup", "Topics +1, with 2 partitions"),
 )
 
@@ -114,11 +113,7 @@ def repeat_command(words: list[str], expected: Callable[[Ran], object]) -> Ran:
     runs: list[Ran] = []
 
     def ends_as_expected() -> bool:
-        with (
-            contextlib.redirect_stdout(io.StringIO()) as out,
-            contextlib.redirect_stderr(io.StringIO()) as err,
-        ):
-            ran = Ran(main(words), out.getvalue(), err.getvalue())
+        ran = call_main(*words)
         runs.append(ran)
         if expected(ran):
             return True
@@ -140,7 +135,9 @@ class Walk:
 
     @property
     def options(self) -> list[str]:
-        servers = {"broker": self.kraft.brokers, "controller": self.kraft.controllers}.get(self.name)
+        servers = {"broker": self.kraft.bootstrap, "controller": self.kraft.bootstrap_controllers}.get(
+            self.name
+        )
         return (
             ["--bootstrap", servers, "--timeout", str(self.timeout_s), *self.kraft.login(self.user)]
             if servers
@@ -152,7 +149,7 @@ class Walk:
             refused = row.needs_broker and self.name == "controller"
             self._check(Row(row.line, NEEDS_BROKER, 1) if refused else row)
             outcome = "needs a broker" if refused else f"exit {row.code}" if row.code else "works"
-            sys.stdout.write(f"{self.kraft.version}  {self.name:10}  {outcome:14}  {row.line[:80]}\n")
+            sys.stdout.write(f"{self.kraft.layout.version}  {self.name:10}  {outcome:14}  {row.line[:80]}\n")
 
     def _check(self, row: Row) -> None:
         kraft = self.kraft
@@ -160,7 +157,7 @@ class Walk:
             "name": self.name,
             "dir": kraft.directory,
             "cluster": kraft.cluster_id,
-            "release": kraft.version[:3],
+            "release": kraft.layout.version[:3],
         }
         repeat_command(
             [*(word.format(**values) for word in row.line.split()), *self.options],
@@ -192,7 +189,7 @@ def _snapshots(kraft: Kraft, expected: Callable[[list[int]], bool]) -> list[int]
     def offsets(ran: Ran) -> list[int]:
         return [int(id.partition("@")[0]) for id in json.loads(ran.out).get("snapshots", ())]
 
-    words = ["storage", "info", str(kraft.data(1)), "--output", "json"]
+    words = ["storage", "info", str(kraft.nodes[1].files.data), "--output", "json"]
     return offsets(repeat_command(words, lambda ran: offsets(ran) and expected(offsets(ran))))
 
 
@@ -212,7 +209,7 @@ def _check_acls_for_the_log(admin: Walk) -> None:
 
 
 def _check_against_kafkas_dump(walk: Walk) -> None:
-    directory = walk.kraft.data(1)
+    directory = walk.kraft.nodes[1].files.data
     ours = [
         (one["offset"], one["type"]) for one in walk.documents(f"log dump {directory}") if not one["control"]
     ]
@@ -232,13 +229,15 @@ def test_every_command_works_on_a_running_and_a_stopped_kafka_cluster(
     needs("java")
     needs("mvn")
     static = voters == "static"
-    with kraft_cluster(tmp_path, version, brokers=2, static=static, logins=True, settings=SNAPSHOTS) as kraft:
+    with kraft_cluster(
+        tmp_path, version, brokers=2, is_static=static, logins=True, settings=SNAPSHOTS
+    ) as kraft:
         broker, running = Walk(kraft, "broker"), Walk(kraft, "running")
         _walk_live(broker)
         _walk_live(Walk(kraft, "controller"))
         broker.check(Row("quorum add-controller 101", "static voters" if static else "101 is a broker", 1))
         _check_acls_for_the_log(broker)
-        running.check(*ON_DISK, Row("storage info {dir}/kafka-1", r"Running +process \d+"))
+        running.check(*ON_DISK, Row("storage info {dir}/kafka-1/data", r"Running +process \d+"))
         _check_against_kafkas_dump(running)
         _check_history(broker)
     Walk(kraft, "stopped").check(*ON_DISK)
@@ -250,7 +249,7 @@ def _follow_through_a_failover(walk: Walk, leader: int) -> None:
         try:
             assert tail.stdout is not None
             seen = [json.loads(tail.stdout.readline())]
-            walk.kraft.kill(leader)
+            trio.run(walk.kraft.nodes[leader].crash)
             while seen[-1]["data"].get("leaderId", leader) == leader:
                 seen.append(json.loads(tail.stdout.readline()))
         finally:
@@ -271,18 +270,17 @@ if full():
             lost = walk.documents("quorum status")[0]["leader_id"]
             _follow_through_a_failover(walk, lost)
             walk.check(Row("quorum status", f"voter {lost} does not respond", 10))
-            shutil.rmtree(kraft.data(lost))
-            kraft.format(lost, "--no-initial-controllers")
-            kraft.start_apart(lost)
+            shutil.rmtree(kraft.nodes[lost].files.data)
+            trio.run(kraft.launch, kraft.nodes[lost], JOINING)
             walk.check(Row(f"quorum replace-controller {lost}", "Voters: 1, 2, 3"))
             remove = Row(f"quorum remove-controller {lost}", "Done: remove")
             broker.check(remove, Row(f"quorum add-controller {lost}", "Voters: 1, 2, 3"))
             walk.check(remove)
-            kraft.kill(lost)
+            trio.run(kraft.nodes[lost].crash)
             outcome = ("upgrade the cluster", 1) if version == "3.9.2" else ("no longer registered", 0)
             walk.check(Row(f"quorum unregister-controller --id {lost}", *outcome))
             left, last = {1, 2, 3} - {lost}
-            kraft.kill(last)
+            trio.run(kraft.nodes[last].crash)
             report = f"(?s)controller {last} does not respond.*{{cluster}} has no active.*{left} +unknown +reachable"
             attrs.evolve(walk, timeout_s=4).check(Row("quorum status", report, 10))
 
@@ -290,7 +288,7 @@ if full():
         needs("java")
         needs("mvn")
         settings = {**SNAPSHOTS, "metadata.max.retention.ms": "30000", "metadata.log.segment.ms": "1000"}
-        with kraft_cluster(tmp_path, "4.4.0", brokers=0, static=True, settings=settings) as kraft:
+        with kraft_cluster(tmp_path, "4.4.0", brokers=0, is_static=True, settings=settings) as kraft:
             first = _snapshots(kraft, bool)[0]
             _snapshots(kraft, lambda offsets: offsets[0] > first)  # Kafka applies the retention once a minute
             walk = Walk(kraft, "controller")
@@ -299,4 +297,4 @@ if full():
             walk.check(
                 Row(f"image ls --offset {first}", f"oldest available one is that of snapshot {start}@", 1)
             )
-        Walk(kraft, "stopped").check(Row("log verify {dir}/kafka-1", "agrees with the log"))
+        Walk(kraft, "stopped").check(Row("log verify {dir}/kafka-1/data", "agrees with the log"))

@@ -7,24 +7,20 @@ import shutil
 
 import pytest
 
-from quorate.admin.clusters.kafka_distribution import java
-from quorate.admin.clusters.kafka_process import KafkaProcess
 from quorate.admin.directories.kraft_directory import PARTITION
 from quorate.metadata.raft.log.layout import snapshot_id_of
 from tests.e2e.conftest import full, needs
-from tests.e2e.java.artifacts import class_path
 from tests.e2e.kafka import scenes
 from tests.e2e.kafka.cluster import (
     FIRST_ID,
-    FLAGS,
     NEWEST,
     OLDEST,
     Cell,
     KafkaCluster,
     kafka_cluster,
-    wait_for_cluster,
 )
 from tests.e2e.kafka.messages import Stream, consume, produce, transact
+from tests.rigs.nodes import Kind, Node
 
 pytestmark = pytest.mark.e2e
 
@@ -38,7 +34,7 @@ _SHORT_RETENTION = {
 async def many_records(cluster: KafkaCluster, mark: str) -> None:
     """Topics enough for several snapshots."""
     for number in range(6):
-        await cluster.done(
+        await cluster.admin(
             "kafka-topics",
             "--create",
             "--topic",
@@ -52,16 +48,16 @@ async def log_starts_behind(cluster: KafkaCluster, offset: int) -> None:
     """Waits until the active controller has replaced the log below an offset by a snapshot."""
 
     async def look() -> bool:
-        node = await cluster.active()
+        node = await cluster.leader()
         found = [one for name in os.listdir(node.files.data) if (one := snapshot_id_of(name)) is not None]
         return any(one.offset > offset for one in found) and min(one.offset for one in found) > offset
 
-    await wait_for_cluster(look, f"the log starts behind {offset}", cluster)
+    await cluster.until(look, f"the log starts behind {offset}")
 
 
-def metadata_end(broker: KafkaProcess) -> int:
+def metadata_end(broker: Node) -> int:
     """Where a stopped broker's copy of the log ends, at least: the base of its last batch that was indexed."""
-    path = broker.files.directory / "data-0" / PARTITION
+    path = broker.files.data / PARTITION
     return max(int(name[:20]) for name in os.listdir(path) if name.endswith(".log"))
 
 
@@ -76,14 +72,14 @@ async def brokers_load_snapshots(cluster: KafkaCluster) -> None:
     await away.start()
     await cluster.serving()
     await wiped.stop()
-    shutil.rmtree(wiped.files.directory / "data-0" / PARTITION)
+    shutil.rmtree(wiped.files.data / PARTITION)
     await wiped.start()
     await cluster.serving()
     for one in (away, wiped):
         said = one.files.log.read_text(errors="replace")
         assert "handleLoadSnapshot" in said or "Loading snapshot" in said or "handleSnapshot" in said
     await cluster.in_sync("while-away-0")
-    for node in cluster.quorum.controllers:  # the brokers' snapshots were converted from format 3
+    for node in cluster.voters:  # the brokers' snapshots were converted from format 3
         formats = re.findall(r"writes snapshots in format (\d)", node.files.log.read_text())
         assert formats[-1] == "3"
 
@@ -93,13 +89,13 @@ async def levels_rise(cluster: KafkaCluster) -> None:
     await scenes.create(cluster, "through-levels")
     with Stream(cluster.bootstrap, "through-levels", scenes.PARTITIONS) as stream:
         for name, level in (("4.0-IV3", 25), ("4.2-IV1", 29), ("4.3-IV0", 30)):
-            await cluster.done("kafka-features", "upgrade", "--metadata", name)
-            told = await cluster.done("kafka-features", "describe")
+            await cluster.admin("kafka-features", "upgrade", "--metadata", name)
+            told = await cluster.admin("kafka-features", "describe")
             assert f"FinalizedVersionLevel: {name}" in told, (level, told)
             await scenes.flowing(cluster, stream)
             await cluster.serving()
-        await cluster.done("kafka-features", "upgrade", "--feature", "group.version=1")
-        await cluster.done("kafka-features", "upgrade", "--feature", "transaction.version=2")
+        await cluster.admin("kafka-features", "upgrade", "--feature", "group.version=1")
+        await cluster.admin("kafka-features", "upgrade", "--feature", "transaction.version=2")
     await scenes.in_thread(stream.check)
     await scenes.messages_by_new_group(cluster)
     await scenes.transactions(cluster)
@@ -110,12 +106,11 @@ async def releases_roll(cluster: KafkaCluster) -> None:
     """Each broker in turn is stopped in order and started with a newer release, on its own data."""
     await scenes.create(cluster, "through-releases")
     with Stream(cluster.bootstrap, "through-releases", scenes.PARTITIONS) as stream:
-        for index, broker in enumerate(cluster.brokers):
+        for broker in cluster.brokers:
             await scenes.flowing(cluster, stream)
             await broker.stop()
-            newer = KafkaProcess(broker.files, java=java(), class_path=class_path(NEWEST), flags=FLAGS)
-            cluster.brokers[index] = newer
-            await newer.start()
+            broker.use_kafka(NEWEST)
+            await broker.start()
             await cluster.serving()
             await cluster.in_sync("through-releases")
     await scenes.in_thread(stream.check)
@@ -126,37 +121,43 @@ async def lightweight_brokers_get_no_replicas(cluster: KafkaCluster) -> None:
     await scenes.create(cluster, "placed")
     placed = {replica for p in await cluster.partitions("placed") for replica in p.replicas}
     assert placed <= {one.files.id for one in cluster.brokers}
-    light = cluster.quorum.brokers[0].files
-    ran = await cluster.tool(
-        "kafka-topics", "--create", "--topic", "by-hand", f"--replica-assignment={light.id}:{FIRST_ID}"
+    light = cluster.of_kind(Kind.LIGHTWEIGHT)[0].files
+    ran = await cluster.try_tool(
+        "kafka-topics",
+        "--bootstrap-server",
+        cluster.bootstrap,
+        "--create",
+        "--topic",
+        "by-hand",
+        f"--replica-assignment={light.id}:{FIRST_ID}",
     )
-    assert ran.exit != 0
+    assert ran.code != 0
     assert "stores no topic data" in ran.out + ran.err
-    listed = await cluster.jvm_at(light.address, "kafka-topics", "--list")
+    listed = await cluster.admin("kafka-topics", "--list", at=light.address)
     assert "placed" in listed.split()
 
 
 async def clients_find_a_lightweight_broker_first(cluster: KafkaCluster) -> None:
     """Clients bootstrap at a lightweight broker only. It redirects them, and offers versions that they accept."""
     await scenes.create(cluster, "found")
-    light = cluster.quorum.brokers[0].files.address
+    light = cluster.of_kind(Kind.LIGHTWEIGHT)[0].files.address
     sent = scenes.values(100, "by-way-of-another-")
     await scenes.in_thread(produce, light, "found", sent[:50])
     assert sorted(await scenes.in_thread(consume, light, "found", 50, group="found")) == sorted(sent[:50])
     await scenes.in_thread(transact, light, "found", sent[50:], transactional_id="found", commit=True)
     assert sorted(await scenes.in_thread(consume, light, "found", 50, group="found")) == sorted(sent[50:])
     await by_javas_clients(cluster, light)
-    listed = await cluster.jvm_at(light, "kafka-transactions", "list")
+    listed = await cluster.admin("kafka-transactions", "list", at=light)
     assert "found" in listed
 
 
 async def by_javas_clients(cluster: KafkaCluster, address: str) -> None:
     """Kafka's own producer, idempotent unless it is told otherwise, and its consumer in a group."""
     many = ("--topic", "found", "--num-records", "20", "--record-size", "10", "--throughput", "-1")
-    told = await cluster.jvm_at(address, "kafka-producer-perf-test", *many)
+    told = await cluster.admin("kafka-producer-perf-test", *many, at=address)
     assert "20 records sent" in told
     words = ("--topic", "found", "--group", "javas", "--num-records", "120", "--timeout", "60000")
-    read = await cluster.jvm_at(address, "kafka-consumer-perf-test", *words)
+    read = await cluster.admin("kafka-consumer-perf-test", *words, at=address)
     assert ", 120, " in read  # of the columns, how many messages
 
 

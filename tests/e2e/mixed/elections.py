@@ -1,8 +1,8 @@
 """Chooses the winner of an election: the leader dies when only one follower has its last write."""
 
 from tests.e2e.mixed.cluster import MixedCluster
-from tests.e2e.mixed.nodes import Node
 from tests.e2e.mixed.writes import Writes
+from tests.rigs.nodes import Node
 
 
 async def hand_over(cluster: MixedCluster, writes: Writes, successor: Node) -> None:

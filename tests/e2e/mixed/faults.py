@@ -18,12 +18,12 @@ from tests.e2e.mixed import manual, stand_ins
 from tests.e2e.mixed.cluster import Cell, MixedCluster, background, mixed_cluster, party
 from tests.e2e.mixed.elections import hand_over
 from tests.e2e.mixed.judge import Judge
-from tests.e2e.mixed.nodes import Kind, Node
 from tests.e2e.mixed.stand_ins import Checkpoint, StandIns
 from tests.e2e.mixed.writes import Writes
+from tests.rigs.nodes import Kind, Node
 
 _BROKER_IDS: Final = (201, 202, 203, 204)
-_CELL: Final = Cell(has_proxies=True, heap="1g", settings=stand_ins.SETTINGS)
+_CELL: Final = Cell(has_proxies=True, jvm_options=("-Xmx1g",), settings=stand_ins.SETTINGS)
 _ROUNDS_OF_A_TURN: Final = 3
 """After so many rounds the lead goes to one of Quorate's voters. A single one wins few elections by itself."""
 

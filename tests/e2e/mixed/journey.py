@@ -13,9 +13,9 @@ from tests.e2e.mixed import manual
 from tests.e2e.mixed.cluster import STANDBY_ID, Cell, MixedCluster, mixed_cluster
 from tests.e2e.mixed.elections import hand_over
 from tests.e2e.mixed.judge import Judge, image_of
-from tests.e2e.mixed.nodes import Kind, Node
 from tests.e2e.mixed.traffic import Traffic
 from tests.e2e.mixed.writes import Writes
+from tests.rigs.nodes import Kind, Node
 
 _FREQUENT_SNAPSHOTS: Final = {"metadata.log.max.record.bytes.between.snapshots": "8192"}
 """Every new directory then begins with a snapshot of the leader, whichever kind that is."""

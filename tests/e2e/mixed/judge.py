@@ -13,8 +13,8 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
 from tests.e2e.mixed.cluster import MixedCluster
-from tests.e2e.mixed.nodes import Kind, Node
 from tests.e2e.mixed.writes import Writes
+from tests.rigs.nodes import Kind, Node
 
 _FAULTS: Final = (
     "Encountered fatal fault",

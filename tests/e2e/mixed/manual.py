@@ -4,33 +4,33 @@ from typing import Final
 
 from quorate.metadata.ids import uuid_to_text
 from tests.e2e.mixed.cluster import STANDBY_ID, MixedCluster
-from tests.e2e.mixed.nodes import WITHIN_S, Kind, Node
+from tests.rigs.cluster import JOINING
+from tests.rigs.nodes import WITHIN_S, Kind, Node
 
-_JOINING: Final = "--no-initial-controllers"
 _TIMEOUT: Final = ("--timeout", f"{WITHIN_S:g}")
 
 
 def reach(cluster: MixedCluster) -> tuple[str, ...]:
     """Returns the options with which Quorate's commands reach the controllers."""
-    return "--bootstrap", cluster.bootstrap, *cluster.login_options, *_TIMEOUT
+    return "--bootstrap", cluster.bootstrap_controllers, *cluster.login_options, *_TIMEOUT
 
 
 async def attach_standby(cluster: MixedCluster) -> Node:
     standby = cluster.new_node(Kind.QUORATE, cluster.new_place(STANDBY_ID))
-    await cluster.launch(standby, _JOINING)
+    await cluster.launch(standby, JOINING)
     await cluster.quorate("quorum", "check-controller", str(standby.files.config), *_TIMEOUT)
     return standby
 
 
 async def make_dynamic(cluster: MixedCluster) -> None:
     """Upgrades a static quorum, and changes the files of Kafka's nodes without a restart."""
-    broker = cluster.of_kind(Kind.BROKER)[0].place.advertised
+    broker = cluster.brokers[0].place.advertised
     await cluster.tool(
         "kafka-features", "--bootstrap-server", broker, "upgrade", "--feature", "kraft.version=1"
     )
     cluster.is_static = False
     for node in cluster.nodes.values():
-        node.configure(cluster.settings(node))
+        cluster.configure(node)
 
 
 async def configured_from(cluster: MixedCluster, old: Node) -> Node:
@@ -47,7 +47,7 @@ async def replace(cluster: MixedCluster, old: Node, new: Node | None = None) -> 
     """Replaces one of Kafka's voters by a controller of Quorate, and returns that."""
     new = new or cluster.new_node(Kind.QUORATE, old.place)
     await old.stop()
-    await cluster.launch(new, _JOINING)
+    await cluster.launch(new, JOINING)
     await cluster.quorate("quorum", "replace-controller", str(new.id), *reach(cluster))
     await _check_votes(cluster, new)
     return new
@@ -57,7 +57,7 @@ async def roll_back(cluster: MixedCluster, old: Node) -> Node:
     """Replaces one of Quorate's voters by a controller of Kafka, with Kafka's tools alone, and returns that."""
     new = cluster.new_node(Kind.KAFKA, old.place)
     await old.stop()
-    await cluster.launch(new, _JOINING)
+    await cluster.launch(new, JOINING)
     await cluster.until(lambda: _has_caught_up(cluster, new), f"{new} is an observer without lag")
     other = next(voter for voter in cluster.voters if voter is not new)
     tool = ("kafka-metadata-quorum", "--bootstrap-controller", other.place.advertised)

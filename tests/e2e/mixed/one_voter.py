@@ -10,8 +10,8 @@ from tests.e2e.mixed import manual, planted
 from tests.e2e.mixed.cluster import Cell, MixedCluster, mixed_cluster
 from tests.e2e.mixed.elections import hand_over, leave_behind
 from tests.e2e.mixed.judge import Judge
-from tests.e2e.mixed.nodes import Kind, Node
 from tests.e2e.mixed.writes import Writes
+from tests.rigs.nodes import Kind, Node
 
 
 @attrs.frozen(kw_only=True)
@@ -40,7 +40,7 @@ class OneVoter:
     async def plant(self, bug: str) -> None:
         """Restarts our voter with a bug of planted.py."""
         await self.ours.stop()
-        self.ours.launcher = [*planted.launcher(bug), "controller", "start"]
+        self.ours.use_quorate(planted.launcher(bug))
         await self.ours.start()
         await self.writes.settle()
 

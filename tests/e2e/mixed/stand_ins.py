@@ -14,7 +14,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import brokers, topics
 from tests.e2e.mixed.cluster import MixedCluster
-from tests.e2e.mixed.nodes import WITHIN_S, Node
+from tests.rigs.nodes import WITHIN_S, Node
 
 SETTINGS: Final = {
     "broker.session.timeout.ms": "86400000",
@@ -52,7 +52,7 @@ class StandIns:
             port = self._cluster.new_place(id).port
             request = brokers.BrokerRegistrationRequest(
                 broker_id=id,
-                cluster_id=self._cluster.id,
+                cluster_id=self._cluster.cluster_id,
                 incarnation_id=uuid.uuid4(),
                 features=_FEATURES,
                 log_dirs=(uuid.uuid4(),),

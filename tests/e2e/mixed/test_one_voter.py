@@ -9,8 +9,8 @@ from tests.e2e.mixed import manual
 from tests.e2e.mixed.cluster import REGISTERED, STANDBY_ID, Cell, background
 from tests.e2e.mixed.elections import leave_behind
 from tests.e2e.mixed.judge import image_of
-from tests.e2e.mixed.nodes import Kind, Node
 from tests.e2e.mixed.one_voter import OneVoter, one_voter
+from tests.rigs.nodes import Kind, Node
 from tests.rigs.secured import NODE_PASSWORD
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
@@ -52,8 +52,8 @@ async def test_a_voter_of_kafka_moves_to_a_new_address_under_our_leader(tmp_path
         await quorum.hand_over(quorum.ours)
         moved = quorum.kafkas[0]
         await moved.stop()
-        moved.place = cluster.new_place(moved.id)
-        moved.configure(cluster.settings(moved))
+        moved.move_to(cluster.new_place(moved.id))
+        cluster.configure(moved)
 
         await moved.start()
 

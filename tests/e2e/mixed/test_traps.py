@@ -28,7 +28,7 @@ async def faults_after_death_while_fencing(quorum: OneVoter, brokers: StandIns, 
 
 
 async def test_no_fenced_broker_leads_when_kafka_succeeds_our_leader(tmp_path: pathlib.Path) -> None:
-    async with one_voter(tmp_path, Cell(heap="512m", settings=stand_ins.SETTINGS)) as quorum:
+    async with one_voter(tmp_path, Cell(jvm_options=("-Xmx512m",), settings=stand_ins.SETTINGS)) as quorum:
         brokers = StandIns(quorum.cluster, (201, 202))
         await brokers.register()
         await brokers.create_partitions(30_000)
@@ -50,7 +50,7 @@ async def hold_election_with_wrong_super_users(quorum: OneVoter) -> None:
         # Without a leader the command waits for half of its timeout, and the last option counts.
         options = (*manual.reach(quorum.cluster), "--timeout", "20")
         status = await quorum.cluster.try_quorate("quorum", "status", *options)
-        assert status.exit != 0
+        assert status.code != 0
         assert "it denies the requests of Kafka's voters" in status.output
 
 
@@ -105,5 +105,5 @@ async def test_log_diff_finds_no_divergence_at_our_leader_change(tmp_path: pathl
 
         quorum.cluster.quorate_launcher = planted.launcher("diff-in-own-form")
         ran = await quorum.cluster.try_quorate(*diff)
-        assert ran.exit == DIVERGED
+        assert ran.code == DIVERGED
         assert "LEADER_CHANGE_RECORD v1" in ran.output

@@ -12,7 +12,7 @@ from quorate.metadata.protocol import configs, credentials, quotas, topics
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic
 from tests.e2e.kafka import messages
 from tests.e2e.mixed.cluster import MixedCluster
-from tests.e2e.mixed.nodes import WITHIN_S, Kind
+from tests.rigs.nodes import WITHIN_S
 
 _TIMEOUT_MS: Final = 120_000
 _TOPIC_RESOURCE: Final = 2
@@ -23,7 +23,7 @@ class Traffic:
 
     def __init__(self, cluster: MixedCluster) -> None:
         self._cluster = cluster
-        self._first, self._second = cluster.of_kind(Kind.BROKER)
+        self._first, self._second = cluster.brokers
         self._bootstrap = f"{self._first.place.advertised},{self._second.place.advertised}"
         self._numbers = itertools.count()
         self._produced: dict[str, list[str]] = {}

@@ -15,7 +15,7 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.connection import CallFailed, ConnectFailed
 from quorate.metadata.protocol import acls
 from tests.e2e.mixed.cluster import MixedCluster, background
-from tests.e2e.mixed.nodes import Kind, Node
+from tests.rigs.nodes import Kind, Node
 
 _PRINCIPAL: Final = "User:writer"
 _ANY: Final = 1

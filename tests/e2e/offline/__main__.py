@@ -16,7 +16,7 @@ from tests.e2e.drawn_runs import Trial, run_seeds, seed_parser
 from tests.e2e.offline.drawing import draw
 from tests.e2e.offline.drawn_move import Move
 from tests.e2e.offline.drawn_site import compile_programs, drawn_site
-from tests.e2e.offline.site import release
+from tests.rigs.jvms import release
 
 _COMMAND = "python -m tests.e2e.offline"
 

@@ -8,14 +8,15 @@ from typing import Final
 import pytest
 import trio
 
-from quorate.admin.clusters.moving_kafka import ServerFiles, initial_controllers
+from quorate.admin.clusters.moving_kafka import initial_controllers
+from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.errors import Refused
 from tests.e2e.offline import judge, steps
 from tests.e2e.offline.drawing import Mishap, WayBack
 from tests.e2e.offline.drawn_site import DrawnSite
 from tests.e2e.offline.judge import View
-from tests.e2e.offline.site import release
 from tests.e2e.offline.steps import MANIFEST
+from tests.rigs.jvms import release
 
 _AFTER_RETENTION_S: Final = 120.0
 _OPEN_DELETION: Final = "deletes-all-topics"

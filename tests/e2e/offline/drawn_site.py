@@ -17,13 +17,15 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
 
-from quorate.admin.clusters.moving_kafka import MovingKafka, Release, ServerFiles, moving_kafka, output_of
+from quorate.admin.clusters.moving_kafka import MovingKafka, Release, moving_kafka, output_of
+from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.admin.text.config_text import properties_text
 from tests.e2e.offline import drawing, judge
 from tests.e2e.offline.drawing import FIRST_PASSWORD, PLAIN, SCRAM, USERS, Drawn, Security
 from tests.e2e.offline.judge import View
-from tests.e2e.offline.site import PASSWORD, QUIET, Site, java_clients, release, write_stores
+from tests.e2e.offline.site import PASSWORD, QUIET, Site, java_clients, write_stores
+from tests.rigs.jvms import release
 
 _SCRAM_MODULE: Final = "org.apache.kafka.common.security.scram.ScramLoginModule required"
 _PLAIN_MODULE: Final = "org.apache.kafka.common.security.plain.PlainLoginModule required"

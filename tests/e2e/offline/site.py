@@ -1,9 +1,7 @@
 """A cluster in ZooKeeper mode with data of every kind, what its clients see, and an operator's commands."""
 
 import contextlib
-import functools
 import hashlib
-import os
 import pathlib
 import random
 import subprocess
@@ -16,12 +14,13 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
 from kazoo.client import KazooClient
 
-from quorate.admin.clusters import certificates, kafka_distribution
+from quorate.admin.clusters import certificates
 from quorate.admin.clusters.cluster import QUORATE
-from quorate.admin.clusters.moving_kafka import MovingKafka, Release, ServerFiles, moving_kafka, output_of
+from quorate.admin.clusters.moving_kafka import MovingKafka, Release, moving_kafka, output_of
+from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.admin.text.config_text import properties_text
-from tests.e2e.java import artifacts
+from tests.rigs.jvms import release
 
 PASSWORD: Final = "a-password"
 TOKEN_SECRET: Final = "a-token-secret"
@@ -34,16 +33,6 @@ _PLAIN_USERS: Final = "listener.name.client.plain.sasl.jaas.config"
 _PLAIN: Final = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 QUIET: Final = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
 _WITHIN_S: Final = 600.0
-
-
-@functools.cache
-def release(version: str) -> Release:
-    if version not in (*artifacts.VERSIONS, artifacts.ON_ZOOKEEPER):
-        return Release(version, kafka_distribution.from_maven(version))
-    jars = artifacts.class_path(version).split(os.pathsep)
-    return Release(
-        version, os.pathsep.join(one for one in jars if "slf4j-log4j12" not in one)
-    )  # it logs nothing
 
 
 class Site:

@@ -3,9 +3,11 @@
 import json
 from typing import Any, Final
 
-from quorate.admin.clusters.moving_kafka import ServerFiles, initial_controllers
+from quorate.admin.clusters.moving_kafka import initial_controllers
+from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.offline_migration.formats import BACKUP_FILE, MANIFEST_FILE, read_manifest
-from tests.e2e.offline.site import Site, release
+from tests.e2e.offline.site import Site
+from tests.rigs.jvms import release
 
 MANIFEST: Final = f"move/{MANIFEST_FILE}"
 PATIENT: Final = (

@@ -11,7 +11,8 @@ from kazoo.exceptions import NoAuthError
 from quorate.admin.errors import Refused
 from tests.e2e.conftest import needs
 from tests.e2e.offline import steps
-from tests.e2e.offline.site import PASSWORD, Site, new_site, release
+from tests.e2e.offline.site import PASSWORD, Site, new_site
+from tests.rigs.jvms import release
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

@@ -21,7 +21,7 @@ from quorate.metadata.ids import NodeId
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.zookeeper.acls import OPEN
 from quorate.metadata.zookeeper.transactions import Created, Transaction
-from tests.admin.command import check_golden, quorate
+from tests.admin.command import check_golden
 from tests.admin.commands.documented_json import EXAMPLES
 from tests.admin.commands.zookeeper.server_process import server
 from tests.compatibility.record import members
@@ -29,6 +29,7 @@ from tests.e2e.releases import release  # noqa: F401
 from tests.ensemble.storage import artefacts
 from tests.ensemble.storage.artefacts import Picture, client, of_clients, served_by
 from tests.ensemble.storage.building import journal
+from tests.rigs.commands import quorate
 
 
 def check_serves(port: int, tree: Picture) -> None:

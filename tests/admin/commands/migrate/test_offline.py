@@ -35,7 +35,7 @@ from quorate.metadata.zookeeper.tree_dump import Dump, dump_lines
 from quorate.metadata.zookeeper.tree_loading import load_tree
 from quorate.metadata.zookeeper.znodes import Create, SetData
 from tests import ROOT
-from tests.admin.command import Ran, check_golden, dev_cluster
+from tests.admin.command import check_golden, dev_cluster
 from tests.admin.commands.documented_json import EXAMPLES, check_documented
 from tests.admin.offline_migration.hosts import FIRST, Host, batch
 from tests.admin.offline_migration.stopped import (
@@ -52,6 +52,7 @@ from tests.admin.offline_migration.stopped import (
 )
 from tests.compatibility.record import members
 from tests.metadata.zookeeper.kafka_znodes.trees import BROKER
+from tests.rigs.commands import Ran
 
 DROPPED = {CONFIG: config({"message.format.version": "0.10.2"})}
 

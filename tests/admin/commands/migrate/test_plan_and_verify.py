@@ -26,12 +26,13 @@ from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
 from quorate.metadata.zookeeper.tree_dump import Dump, dump_lines
-from tests.admin.command import Ran, check_golden, dev_cluster
+from tests.admin.command import check_golden, dev_cluster
 from tests.admin.commands.documented_json import EXAMPLES
 from tests.admin.disks import Disk
 from tests.compatibility.record import members
 from tests.metadata.zookeeper.kafka_znodes.applying import applied_writes, new_cluster
 from tests.metadata.zookeeper.kafka_znodes.trees import ARTEFACTS, SECRET, entropy, healthy_and, real
+from tests.rigs.commands import Ran
 
 
 @pytest.fixture

@@ -30,8 +30,7 @@ from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.metadata.zookeeper.kafka_znodes.nodes import MigrationZnode, encode_migration
 from quorate.metadata.zookeeper.tree import all_znodes
 from quorate.metadata.zookeeper.tree_dump import Dump, dump_lines
-from tests.admin import command
-from tests.admin.command import Ran, check_golden
+from tests.admin.command import check_golden
 from tests.admin.commands.documented_json import EXAMPLES
 from tests.compatibility.record import members
 from tests.metadata.zookeeper.faulty import FaultyServer
@@ -42,6 +41,8 @@ from tests.metadata.zookeeper.kafka_znodes.trees import (
     real,
     with_lightweight_brokers,
 )
+from tests.rigs import commands
+from tests.rigs.commands import Ran
 from tests.rigs.ports import PORTS
 from tests.rigs.waiting import wait_until
 
@@ -183,7 +184,7 @@ def quorate(capsys, monkeypatch, quorum):
 
 def _alone(*words):
     """Runs a command in a process of its own."""
-    return command.quorate("migrate", *words)
+    return commands.quorate("migrate", *words)
 
 
 def _run(capsys, *words):

@@ -7,7 +7,7 @@ import subprocess
 import sys
 import threading
 
-from tests.admin.command import environment
+from tests.rigs.commands import environment
 from tests.testing.kazoo_client import WITHIN_S
 
 QUORATE = [sys.executable, "-P", "-m", "quorate.admin"]

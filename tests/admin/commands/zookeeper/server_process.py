@@ -9,7 +9,7 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
-from tests.admin.command import environment, quorate
+from tests.rigs.commands import environment, quorate
 
 
 @contextlib.contextmanager

@@ -9,10 +9,11 @@ from kazoo.client import KazooClient
 
 from quorate.metadata.zookeeper.tree_dump import load_lines
 from tests import ROOT
-from tests.admin.command import Ran, check_golden, quorate
+from tests.admin.command import check_golden
 from tests.admin.commands.documented_json import EXAMPLES
 from tests.admin.commands.zookeeper.server_process import json_of, server
 from tests.compatibility.record import members
+from tests.rigs.commands import Ran, quorate
 
 pytestmark = pytest.mark.e2e
 

@@ -12,9 +12,9 @@ import pytest
 
 from quorate.admin.commands.zookeeper import guard
 from quorate.metadata import system
-from tests.admin.command import environment
 from tests.admin.commands.zookeeper.locking import has_no_writer, started
 from tests.platforms.environments import AS_MACOS
+from tests.rigs.commands import environment
 from tests.testing.kazoo_client import WITHIN_S
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]

@@ -18,10 +18,10 @@ from quorate.admin.directories.salvage import salvage
 from quorate.ensemble.snapshot import SnapshotEncoder
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.zookeeper.acls import digest_identity
-from tests.admin.command import quorate
 from tests.admin.commands.zookeeper.server_process import json_of, server
 from tests.ensemble.cluster import members
 from tests.ensemble.storage.artefacts import client
+from tests.rigs.commands import quorate
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

@@ -7,8 +7,8 @@ import threading
 import pytest
 
 from quorate.testing import ensemble
-from tests.admin.command import quorate
 from tests.admin.commands.zookeeper.locking import locking, until_queued, words
+from tests.rigs.commands import quorate
 from tests.testing.kazoo_client import WITHIN_S, client_of
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]

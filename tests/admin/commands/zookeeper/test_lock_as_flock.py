@@ -13,7 +13,6 @@ import signal
 
 import pytest
 
-from tests.admin.command import quorate
 from tests.admin.commands.zookeeper.locking import (
     DEFAULT_SIGNALS,
     QUORATE,
@@ -24,6 +23,7 @@ from tests.admin.commands.zookeeper.locking import (
     words,
 )
 from tests.platforms.environments import AS_MACOS
+from tests.rigs.commands import quorate
 from tests.testing.kazoo_client import WITHIN_S
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]

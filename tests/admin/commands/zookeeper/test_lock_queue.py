@@ -11,8 +11,8 @@ import types
 
 import pytest
 
-from tests.admin.command import quorate
 from tests.admin.commands.zookeeper.locking import DEFAULT_SIGNALS, locking, words
+from tests.rigs.commands import quorate
 from tests.testing.kazoo_client import WITHIN_S
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]

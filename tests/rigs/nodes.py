@@ -1,29 +1,23 @@
-"""The processes of a mixed cluster: Kafka's controllers and brokers, and Quorate's controllers."""
+"""The nodes of a test cluster: controllers and brokers, each either Kafka's or Quorate's."""
 
 import enum
-import hashlib
 import os
 import pathlib
-import subprocess
-import sys
-import tempfile
 from collections.abc import Mapping, Sequence
 from typing import Final
 
 import attrs
+import trio
 
-from quorate.admin.clusters.child_process import ChildProcess
-from quorate.admin.clusters.kafka_distribution import java
-from quorate.admin.clusters.kafka_process import java_command
+from quorate.admin.clusters.kafka_process import MAIN_CLASS
+from quorate.admin.clusters.server_process import ServerFiles, ServerProcess, start_command
 from quorate.admin.ports import LOOPBACK
 from quorate.admin.text.config_text import properties_text
 from quorate.metadata.network.addresses import Address
-from tests.e2e.disasters import jvms
-from tests.e2e.java import artifacts
-from tests.e2e.offline.site import release
+from tests.e2e.java.jvm import Jvm
+from tests.rigs import jvms
 from tests.rigs.waiting import until
 
-QUORATE: Final = (sys.executable, "-m", "quorate")
 WITHIN_S: Final = 300.0
 """A timeout that only a hang exceeds, also on a busy machine."""
 
@@ -35,8 +29,21 @@ _MONITORED: Final = pathlib.Path(__file__).with_name("Monitored.java")
 
 class Kind(enum.Enum):
     KAFKA = "kafka"
+    """Kafka's controller."""
     QUORATE = "quorate"
+    """Quorate's controller."""
     BROKER = "broker"
+    """Kafka's broker."""
+    LIGHTWEIGHT = "lightweight"
+    """Quorate's broker."""
+
+    @property
+    def role(self) -> str:
+        return "controller" if self in (Kind.KAFKA, Kind.QUORATE) else "broker"
+
+    @property
+    def is_kafkas(self) -> bool:
+        return self in (Kind.KAFKA, Kind.BROKER)
 
 
 @attrs.frozen(kw_only=True)
@@ -57,35 +64,16 @@ class Place:
         return f"{LOOPBACK}:{self.advertised_port}"
 
 
-@attrs.frozen(kw_only=True)
-class NodeFiles:
-    name: str
-    home: pathlib.Path
-
-    @property
-    def log(self) -> pathlib.Path:
-        return self.home / "output.log"
-
-    @property
-    def config(self) -> pathlib.Path:
-        return self.home / "node.properties"
-
-    @property
-    def data(self) -> pathlib.Path:
-        return self.home / "data"
-
-
-class Node(ChildProcess[NodeFiles]):
+class Node(ServerProcess):
     """One directory of one node, and the process that runs on it."""
 
     stop_within_s = 60.0
 
-    def __init__(self, kind: Kind, place: Place, home: pathlib.Path, launcher: Sequence[str]) -> None:
-        """`launcher` is the command up to the configuration file."""
-        super().__init__(NodeFiles(name=f"{kind.value}-{place.id}", home=home))
+    def __init__(self, kind: Kind, place: Place, home: pathlib.Path) -> None:
+        """The node can start after `use_kafka` or `use_quorate`."""
+        super().__init__(ServerFiles(id=place.id, port=place.port, config=home / "node.properties"), ())
         self.kind = kind
         self.place = place
-        self.launcher = launcher
         self.is_paused = False
 
     def __repr__(self) -> str:
@@ -104,8 +92,20 @@ class Node(ChildProcess[NodeFiles]):
         lines = (self.files.data / "meta.properties").read_text().splitlines()
         return next(line.partition("=")[2] for line in lines if line.startswith("directory.id="))
 
-    def configure(self, settings: Mapping[str, str]) -> None:
-        self.files.config.write_text(properties_text(settings))
+    def use_kafka(self, version: str, jvm_options: Sequence[str] = ()) -> None:
+        """From its next start, it runs this release of Kafka."""
+        listing = jvms.listing_flags(version, self.files.home)
+        flags = [*listing, "-Xms64m", _NO_LINE_FOR_EACH_PARTITION, *jvm_options]
+        self.command = [*jvms.program(_MONITORED, version, flags), str(self.files.config)]
+
+    def use_quorate(self, launcher: Sequence[str]) -> None:
+        """From its next start, it runs this `quorate` command."""
+        self.command = start_command(self.kind.role, self.files.config, launcher)
+
+    def move_to(self, place: Place) -> None:
+        """Changes its ports. `Cluster.configure` then writes them to its file."""
+        self.place = place
+        self.files = attrs.evolve(self.files, port=place.port)
 
     def override(self, settings: Mapping[str, str]) -> None:
         """Changes these keys in the file. They apply from the next start."""
@@ -139,23 +139,26 @@ class Node(ChildProcess[NodeFiles]):
         errors = [line for line in lines if " ERROR " in line or "[error" in line]
         return "\n".join(line[:400] for line in (*errors[-4:], *lines[-4:]))
 
-    def _command(self) -> list[str]:
-        return [*self.launcher, str(self.files.config)]
 
+class HostedNode(Node):
+    """A node of Kafka inside a JVM that it shares with others. It is cheap, and ends only with that JVM."""
 
-def kafka_launcher(version: str, home: pathlib.Path, heap: str) -> list[str]:
-    class_path = os.pathsep.join((release(version).class_path, str(_compiled_launcher())))
-    flags = [*jvms.broker_flags(version, home), "-Xms64m", f"-Xmx{heap}", _NO_LINE_FOR_EACH_PARTITION]
-    return [*java_command(java(), class_path, flags), "Monitored"]
+    def __init__(self, kind: Kind, place: Place, home: pathlib.Path, host: Jvm) -> None:
+        super().__init__(kind, place, home)
+        self._host = host
+        self._has_started = False
 
+    @property
+    def running(self) -> bool:
+        return self._has_started
 
-def _compiled_launcher() -> pathlib.Path:
-    """Returns the folder with the class of Monitored.java. The first call compiles it."""
-    classes = artifacts.cache() / f"monitored-{hashlib.sha256(_MONITORED.read_bytes()).hexdigest()[:12]}"
-    classes.mkdir(parents=True, exist_ok=True)
-    if not (classes / "Monitored.class").exists():
-        with tempfile.TemporaryDirectory(dir=classes.parent) as scratch:
-            command = ["javac", "-J-XX:TieredStopAtLevel=1", "-d", scratch, str(_MONITORED)]
-            subprocess.run(command, check=True, timeout=WITHIN_S)
-            os.replace(pathlib.Path(scratch, "Monitored.class"), classes / "Monitored.class")
-    return classes
+    async def start(self) -> None:
+        if not self._has_started:
+            self._has_started = True
+            await trio.to_thread.run_sync(self._host.start, MAIN_CLASS, str(self.files.config))
+
+    def last_output(self) -> str:
+        return self._host.said()
+
+    def _signal(self, number: int) -> None:
+        raise AssertionError(f"{self} shares its JVM, so it takes no signal. Use a cluster without a host.")
