@@ -25,12 +25,9 @@ from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
 from quorate.metadata.protocol.credentials import DescribeUserScramCredentialsRequest
 from quorate.metadata.protocol.offsets import (
-    DEBUGGING_REPLICA,
     EARLIEST,
     LATEST,
-    ListOffsetsPartition,
-    ListOffsetsRequest,
-    ListOffsetsTopic,
+    offsets_request,
 )
 from quorate.metadata.protocol.quotas import DescribeClientQuotasRequest
 from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
@@ -252,19 +249,6 @@ async def _acls(session: Session) -> frozenset[Acl] | None:
 
 def _pieces(items: Sequence[_T], size: int) -> Iterator[Sequence[_T]]:
     return (items[first : first + size] for first in range(0, len(items), size))
-
-
-def offsets_request(partitions: Sequence[Partition], which: int) -> ListOffsetsRequest:
-    """The high watermark lags until the followers are back, so it asks for the log's end."""
-    topics: defaultdict[str, list[ListOffsetsPartition]] = defaultdict(list)
-    for name, index in partitions:
-        topics[name].append(ListOffsetsPartition(partition_index=index, timestamp=which))
-    return ListOffsetsRequest(
-        replica_id=DEBUGGING_REPLICA,
-        topics=tuple(
-            ListOffsetsTopic(name=name, partitions=tuple(wanted)) for name, wanted in topics.items()
-        ),
-    )
 
 
 def _configs_request(kind: ResourceType, names: Sequence[str]) -> DescribeConfigsRequest:

@@ -7,7 +7,6 @@ from typing import Final
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.session import Session
 from quorate.admin.directories.live_image import committed_image
-from quorate.admin.offline_migration.observation import offsets_request
 from quorate.admin.recovery.completion import (
     Expected,
     Partition,
@@ -25,7 +24,7 @@ from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Failure
-from quorate.metadata.protocol.offsets import EARLIEST, LATEST
+from quorate.metadata.protocol.offsets import EARLIEST, LATEST, offsets_request
 
 _PARTITIONS_PER_REQUEST: Final = 5_000
 

@@ -1,5 +1,7 @@
-"""ListOffsets, which only Kafka's brokers serve. `quorate migrate offline verify` sends it."""
+"""ListOffsets, which only Kafka's brokers serve. The checks after an offline migration and a recovery send it."""
 
+from collections import defaultdict
+from collections.abc import Sequence
 from typing import ClassVar, Final
 
 import attrs
@@ -56,3 +58,16 @@ class ListOffsetsResponse:
 
     throttle_time_ms: int = 0
     topics: tuple[ListOffsetsTopicResponse, ...] = ()
+
+
+def offsets_request(partitions: Sequence[tuple[str, int]], which: int) -> ListOffsetsRequest:
+    """The high watermark lags until the followers are back, so it asks for the log's end."""
+    topics: defaultdict[str, list[ListOffsetsPartition]] = defaultdict(list)
+    for name, index in partitions:
+        topics[name].append(ListOffsetsPartition(partition_index=index, timestamp=which))
+    return ListOffsetsRequest(
+        replica_id=DEBUGGING_REPLICA,
+        topics=tuple(
+            ListOffsetsTopic(name=name, partitions=tuple(wanted)) for name, wanted in topics.items()
+        ),
+    )
