@@ -10,6 +10,10 @@ from quorate.controller.findings import Finding
 from quorate.controller.wording import MAX_LISTED, one_line
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.java_values import is_address
+from quorate.metadata.configs.releases import (
+    KAFKA_4,
+    KafkaRelease,
+)
 from quorate.metadata.configs.validation import is_invalid_alone
 from quorate.metadata.image.configs import TOPIC, ConfigsImage, Resource
 from quorate.metadata.image.settings import QuotasImage
@@ -21,7 +25,8 @@ _HARM: Final = "Kafka's brokers may fail to apply it, and other settings with it
 class InvalidValues:
     """`findings` are those of the last complete scan."""
 
-    def __init__(self) -> None:
+    def __init__(self, release: KafkaRelease = KAFKA_4) -> None:
+        self.release = release
         self.findings: list[Finding] = []
         self._configs = ConfigsImage.EMPTY
         self._invalid: set[Resource] = set()
@@ -42,7 +47,9 @@ class InvalidValues:
 
     def _in_configs(self, configs: ConfigsImage) -> Iterator[Finding | None]:
         invalid = set()
-        verdicts = Memo[tuple[int, str, str, str], bool](lambda case: is_invalid_alone(*case), small_entry)
+        verdicts = Memo[tuple[int, str, str, str], bool](
+            lambda case: is_invalid_alone(*case, self.release), small_entry
+        )
         for resource, values in configs.unordered():
             yield None
             if values is self._configs.of(*resource) and resource not in self._invalid:

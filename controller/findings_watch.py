@@ -66,7 +66,7 @@ class FindingsWatch:
 
     async def _scan_values(self) -> None:
         """The active controller validates what it writes, except a copy of ZooKeeper. So after a scan without findings,
-        only a new activation or a migration calls for the next one."""
+        only a new activation or migration, or another release of the brokers, calls for the next one."""
         sessions: object = None
         migration: object = None
         configs: object = None
@@ -78,10 +78,13 @@ class FindingsWatch:
             elif (
                 self._machine.active.sessions is not sessions
                 or image.migration is not migration
+                or image.cluster.kafka_release is not self._values.release
                 or (before and (image.configs is not configs or image.quotas is not quotas))
             ):
                 sessions, migration = self._machine.active.sessions, image.migration
                 configs, quotas = image.configs, image.quotas
+                if image.cluster.kafka_release is not self._values.release:
+                    self._values = InvalidValues(image.cluster.kafka_release)
                 scan = self._values.scan(image.configs, image.quotas)
             del image
             if scan is not None:

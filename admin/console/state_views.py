@@ -137,7 +137,9 @@ def _onsets(query: Query, name: str) -> Iterator[Document]:
 
 def _topic_configs(state: State, name: str) -> Iterator[Document]:
     own = dict(state.image.configs.of(TOPIC, name))
-    node = NodeConfigs(cluster_dynamic=dict(state.image.configs.of(BROKER, "")))
+    node = NodeConfigs(
+        cluster_dynamic=dict(state.image.configs.of(BROKER, "")), release=state.image.cluster.kafka_release
+    )
     for config in effective_topic_configs(own, node):
         overridden = (one for one in config.synonyms[1:] if one.source is not config.source)
         yield {

@@ -5,9 +5,10 @@ from typing import Final
 
 from quorate.admin.kafka_disks.effective import HOLD, LISTENER_KEYS, is_true
 from quorate.admin.offline_migration.formats import Target
-from quorate.metadata.configs.codes import ConfigType, ResourceType
-from quorate.metadata.configs.java_values import BLANKS
-from quorate.metadata.configs.keys import TOPIC_KEYS, key_for
+from quorate.metadata.configs.releases import (
+    KAFKA_3_9,
+    KAFKA_4,
+)
 from quorate.metadata.configs.validation import validate_broker_configs, validate_topic_configs
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.image.configs import TOPIC
@@ -22,8 +23,7 @@ _SUCCESSORS: Final = ("message.timestamp.before.max.ms", "message.timestamp.afte
 _FORMAT: Final = "message.format.version"
 _REMOVED_IN_4: Final = (_DIFFERENCE, "message.downconversion.enable")
 _OF_ZOOKEEPER: Final = ("zookeeper.", "password.encoder.")
-_MINIMUM_IN_3: Final = {"segment.bytes": 14, "log.segment.bytes": 14}
-"""Kafka 4.0 raised these."""
+_RELEASES: Final = {Target.KAFKA_3_9: KAFKA_3_9, Target.KAFKA_4_4: KAFKA_4}
 
 
 def is_for_the_file(name: str, key: str) -> bool:
@@ -90,44 +90,23 @@ def _is_dropped(kind: int, key: str, prefix: str, target: Target) -> bool:
     if key in [prefix + one for one in _REMOVED_IN_4]:
         return target is Target.KAFKA_4_4
     if kind == TOPIC:
-        return key not in TOPIC_KEYS
+        return key == _FORMAT or key not in _RELEASES[target].topic_keys
     return key == prefix + _FORMAT or key.startswith(_OF_ZOOKEEPER)
 
 
 def _rejections(kind: int, name: str, settings: Mapping[str, str], target: Target) -> Iterator[str]:
     """Those of single values, or else that of their combination."""
-    checked = {
-        key: _without_repeats(key, value) if kind != TOPIC and target is Target.KAFKA_3_9 else value
-        for key, value in settings.items()
-        if key not in _REMOVED_IN_4
-        and key != "remote.storage.enable"
-        and not _is_valid_in_3(key, value, target)
-    }
-    singles = [why for key, value in checked.items() if (why := _rejection(kind, name, {key: value}))]
-    yield from singles or filter(None, [_rejection(kind, name, checked)])
+    checked = {key: value for key, value in settings.items() if key != "remote.storage.enable"}
+    singles = [why for key, value in checked.items() if (why := _rejection(kind, name, {key: value}, target))]
+    yield from singles or filter(None, [_rejection(kind, name, checked, target)])
 
 
-def _without_repeats(name: str, value: str) -> str:
-    """Kafka 3.9 allows them in a broker's lists."""
-    key = key_for(ResourceType.BROKER, name)
-    if key is None or key.type is not ConfigType.LIST:
-        return value
-    return ",".join(dict.fromkeys(entry.strip(BLANKS) for entry in value.split(",")))
-
-
-def _is_valid_in_3(key: str, value: str, target: Target) -> bool:
-    if target is not Target.KAFKA_3_9 or key not in _MINIMUM_IN_3:
-        return False
-    digits = value.strip()
-    return digits.isdecimal() and len(digits) < 10 and int(digits) >= _MINIMUM_IN_3[key]
-
-
-def _rejection(kind: int, name: str, settings: Mapping[str, str]) -> str | None:
+def _rejection(kind: int, name: str, settings: Mapping[str, str], target: Target) -> str | None:
     try:
         if kind == TOPIC:
-            validate_topic_configs(settings)
+            validate_topic_configs(settings, release=_RELEASES[target])
         else:
-            validate_broker_configs(settings, per_broker=bool(name))
+            validate_broker_configs(settings, per_broker=bool(name), release=_RELEASES[target])
     except RequestRejected as error:
         return error.message
     return None

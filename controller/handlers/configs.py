@@ -276,7 +276,11 @@ class _Alteration:
         if (record.resource_type, record.name) == (ResourceType.CLIENT_METRICS, "match"):
             return self.unchecked_patterns.get(record.resource_name)
         return unchecked_part(
-            record.resource_type, record.name, record.value, static=self.context.config.static
+            record.resource_type,
+            record.name,
+            record.value,
+            static=self.context.config.static,
+            release=self.context.image.cluster.kafka_release,
         )
 
 
@@ -341,20 +345,44 @@ def _validate(
     context: Context, type_: int, name: str, current: Mapping[str, str], changes: Changes
 ) -> str | None:
     """Returns what only a broker can check of a subscription's patterns."""
+    judged = _judged_keys(current, changes)
     if type_ == ResourceType.BROKER:
-        set_now = {key: value for key, value in changes.items() if value is not None}
-        validate_broker_configs(set_now, per_broker=bool(name))
-        if _CORDONED in set_now:
-            _check_cordoned(context, set_now[_CORDONED], current.get(_CORDONED))
+        _validate_broker(context, name, changes, judged)
+        cordoned = changes.get(_CORDONED)
+        if cordoned is not None and _CORDONED in judged:
+            _check_cordoned(context, cordoned, current.get(_CORDONED))
         return None
     merged = {key: value for key, value in {**current, **changes}.items() if value is not None}
     if type_ == ResourceType.TOPIC:
-        _validate_topic(context, merged, current, changes)
+        _validate_topic(context, merged, current, judged)
     elif type_ == ResourceType.GROUP:
-        validate_group_configs(merged, static=context.config.static, changed=changes)
+        validate_group_configs(merged, static=context.config.static, changed=judged)
     else:
-        return validate_client_metrics_configs(merged, changed=changes)
+        return validate_client_metrics_configs(merged, changed=judged)
     return None
+
+
+def _judged_keys(current: Mapping[str, str], changes: Changes) -> Container[str]:
+    """Returns the keys that can make a request fail.
+
+    AlterConfigs must repeat each value that is to stay, and tools do so with both APIs. Such a value must not block the
+    others, even if it was stored under older rules. On its own it is judged, which tells an operator what is wrong.
+    """
+    if len(changes) == 1:
+        return changes
+    return {key for key, value in changes.items() if current.get(key) != value}
+
+
+def _validate_broker(context: Context, name: str, changes: Changes, judged: Container[str]) -> None:
+    """A repeated value that is valid still constrains the keys that depend on it."""
+    release = context.image.cluster.kafka_release
+    values = {key: value for key, value in changes.items() if value is not None}
+    for key in [key for key in values if key not in judged]:
+        try:
+            validate_broker_configs({key: values[key]}, per_broker=bool(name), release=release)
+        except RequestRejected:
+            del values[key]
+    validate_broker_configs(values, per_broker=bool(name), release=release)
 
 
 def _check_cordoned(context: Context, value: str, current: str | None) -> None:
@@ -387,6 +415,7 @@ def _validate_topic(
         existing=existing,
         defaults=_Inherited(context),
         remote_storage_system=context.config.remote_log_storage_system_enable,
+        release=context.image.cluster.kafka_release,
         changed=changed,
     )
 

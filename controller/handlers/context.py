@@ -182,6 +182,7 @@ def node_configs(image: MetadataImage, config: ControllerConfig) -> NodeConfigs:
         broker_dynamic=image.configs.of(ResourceType.BROKER, str(config.node_id)),
         cluster_dynamic=image.configs.of(ResourceType.BROKER, ""),
         static=config.static,
+        release=image.cluster.kafka_release,
     )
 
 

@@ -21,6 +21,7 @@ from quorate.controller.handlers import eligible_leaders
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.migration_guard import is_migrating
 from quorate.controller.handlers.result import ControllerResult, reject
+from quorate.metadata.configs.releases import KAFKA_4
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.protocol.features import (
     FeatureUpdateKey,
@@ -87,11 +88,14 @@ def update_features(
 def _rejected(
     context: Context, request: UpdateFeaturesRequest, failed: str, rejection: RequestRejected
 ) -> UpdateFeaturesResponse:
+    """Kafka 4 has the error at the top in every version, and Kafka 3.9 at each feature."""
     whole = (
         f"The update failed for all features since the following feature had an error: {rejection.message}"
     )
     if context.api_version > LAST_VERSION_WITH_RESULTS:
         return UpdateFeaturesResponse(error_code=rejection.code, error_message=whole)
+    if context.image.cluster.kafka_release is KAFKA_4:
+        return UpdateFeaturesResponse(error_code=rejection.code, error_message=rejection.message)
     names = dict.fromkeys(update.feature for update in request.feature_updates)
     return UpdateFeaturesResponse(
         results=tuple(

@@ -98,7 +98,8 @@ def _changes(context: Context, entry: AlteredEntry) -> list[AnyDataRecord]:
                 ErrorCode.invalid_request, f"The quota {op.key} is changed twice for {_named(entry.entity)}."
             )
         seen.add(op.key)
-        _check_value(op, allowed, entry.entity)
+        if not op.remove:
+            _check_value(op, allowed, entry.entity)
         if current.get(op.key) != (None if op.remove else op.value):
             records.append(
                 ClientQuotaRecord(
@@ -145,8 +146,6 @@ def _check_value(op: OpData, allowed: Mapping[str, bool], entity: tuple[EntityDa
             ErrorCode.invalid_request,
             f"Invalid configuration key {op.key} for {_named(entity)}: the valid keys are {', '.join(allowed)}.",
         )
-    if op.remove:
-        return
     if not math.isfinite(op.value) or op.value <= 0:
         reject(ErrorCode.invalid_request, f"Quota {op.key} must be greater than 0, and is {op.value}.")
     if whole and op.value != math.floor(op.value):

@@ -28,7 +28,7 @@ from quorate.controller.handlers.result import ControllerResult, Records, TooLar
 from quorate.controller.policies import ConfigsToAlter, TopicToCreate
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
 from quorate.metadata.configs.codes import ResourceType
-from quorate.metadata.configs.effective import effective_topic_configs
+from quorate.metadata.configs.effective import new_topic_configs
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import METADATA_TOPIC, ZERO_UUID, random_uuid
 from quorate.metadata.image.topics import TopicImage, TopicsImage
@@ -185,7 +185,7 @@ def _shown_configs(creation: _Creation, overrides: dict[str, str]) -> tuple[Crea
                 config_source=config.source,
                 is_sensitive=config.sensitive,
             )
-            for config in effective_topic_configs(overrides, creation.context.node_configs())
+            for config in new_topic_configs(overrides, creation.context.node_configs())
         ])  # fmt: skip
         creation.shown_configs[key] = shown
     return shown

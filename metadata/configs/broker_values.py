@@ -10,6 +10,10 @@ from typing import Final
 from quorate.metadata.configs.codes import ConfigType
 from quorate.metadata.configs.java_values import BLANKS, CLASS_NAME, is_address, whole_number
 from quorate.metadata.configs.keys import BROKER_KEYS, ConfigKey
+from quorate.metadata.configs.releases import (
+    KAFKA_3_9,
+    KafkaRelease,
+)
 from quorate.metadata.configs.validators import ConfigValue
 
 _LOWEST: Final = {
@@ -26,14 +30,15 @@ _LINE_END: Final = re.compile(r"[\n\r\x85\u2028\u2029]")
 _CLEANERS_IN_DEFAULT_BUFFER: Final = 128
 
 
-def error_for(name: str, text: str, value: ConfigValue) -> str | None:
+def error_for(name: str, text: str, value: ConfigValue, release: KafkaRelease) -> str | None:
     """Why every broker rejects a text that its key has parsed to `value`."""
     if isinstance(value, int) and value < _LOWEST.get(name, value):
         return f"Value must be at least {_LOWEST[name]}"
     if name == "log.retention.ms" and value == 0:
         return "Value must be at least 1, or -1 for no limit"
-    if name != "config.providers" and isinstance(value, tuple) and 0 < len(value) <= text.count(","):
-        return "Values must not be duplicated"
+    may_repeat = name == "config.providers" or (release is KAFKA_3_9 and name != "listeners")
+    if not may_repeat and isinstance(value, tuple) and 0 < len(value) <= text.count(","):
+        return "Values must not be duplicated" + ("" if name == "listeners" else " since Kafka 4")
     if name == "listeners" and isinstance(value, tuple):
         return _error_for_listeners(value)
     if name == "metric.reporters" and isinstance(value, tuple) and not all(map(CLASS_NAME.fullmatch, value)):
@@ -71,7 +76,7 @@ def unchecked_part(key: ConfigKey, value: ConfigValue) -> str | None:
     if name == "log.cleaner.threads" and isinstance(value, int) and value > _CLEANERS_IN_DEFAULT_BUFFER:
         return "that log.cleaner.dedupe.buffer.size has 1 MiB for each thread"
     bound = BROKER_KEYS.get(name.replace(".assignment.interval", ".max.assignment.interval"), key)
-    if bound is not key and isinstance(value, int) and value > int(bound.default or 0):
+    if bound.name != name and isinstance(value, int) and value > int(bound.default or 0):
         return f"that {bound.name} allows it"
     return None
 

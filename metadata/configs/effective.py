@@ -16,13 +16,15 @@ import attrs
 from quorate.metadata.configs.codes import ConfigSource, ConfigType, ResourceType, Scope
 from quorate.metadata.configs.java_values import BLANKS
 from quorate.metadata.configs.keys import (
-    BROKER_KEYS,
     CLIENT_METRICS_KEYS,
     GROUP_KEYS,
     TOPIC_KEYS,
     ConfigKey,
     Synonym,
-    key_for,
+)
+from quorate.metadata.configs.releases import (
+    KAFKA_4,
+    KafkaRelease,
 )
 
 _EMPTY: Mapping[str, str] = {}
@@ -62,6 +64,8 @@ class NodeConfigs:
     broker_dynamic: Mapping[str, str] = _EMPTY
     cluster_dynamic: Mapping[str, str] = _EMPTY
     static: Mapping[str, str] = _EMPTY
+    release: KafkaRelease = KAFKA_4
+    """The release whose keys and defaults apply."""
 
     def levels(self) -> tuple[tuple[ConfigSource, Mapping[str, str]], ...]:
         """Highest first."""
@@ -74,13 +78,13 @@ class NodeConfigs:
 
 def effective_topic_value(name: str, overrides: Mapping[str, str], node: NodeConfigs) -> str | None:
     """The effective, parsed value of a topic config; None: it has no value."""
-    key = TOPIC_KEYS.by_name[name]
+    key = node.release.topic_keys.by_name.get(name) or TOPIC_KEYS[name]
     return overrides[name] if name in overrides else _inherited(key, node)
 
 
 def topic_defaults(node: NodeConfigs) -> dict[str, str]:
     """The node's topic defaults that differ from Kafka's."""
-    inherited = ((key, _inherited(key, node)) for key in TOPIC_KEYS.by_name.values())
+    inherited = ((key, _inherited(key, node)) for key in node.release.topic_keys.by_name.values())
     return {key.name: text for key, text in inherited if text is not None and text != key.default}
 
 
@@ -88,7 +92,17 @@ def effective_topic_configs(
     overrides: Mapping[str, str], node: NodeConfigs, names: Collection[str] | None = None
 ) -> list[EffectiveConfig]:
     """All configs of a topic, or the named ones."""
-    return _of_table(TOPIC_KEYS.by_name, ConfigSource.TOPIC, overrides, node, names)
+    return _of_table(node.release.topic_keys.by_name, ConfigSource.TOPIC, overrides, node, names)
+
+
+def new_topic_configs(overrides: Mapping[str, str], node: NodeConfigs) -> list[EffectiveConfig]:
+    """All configs of a topic as CreateTopics returns them: a value that was set keeps its spelling."""
+    return [
+        config
+        if config.is_default
+        else attrs.evolve(config, value=effective_topic_value(config.name, overrides, node))
+        for config in effective_topic_configs(overrides, node)
+    ]
 
 
 def effective_group_configs(
@@ -117,20 +131,20 @@ def effective_broker_configs(
     `own_keys`: keys of this program that Kafka does not have.
     """
     set_names = {name for _, level in node.levels() for name in level}
-    known: dict[str, ConfigKey] = {**BROKER_KEYS.by_name, **(own_keys or {})}
+    known: dict[str, ConfigKey] = {**node.release.broker_keys.by_name, **(own_keys or {})}
     listed = {name for name, key in known.items() if not key.hidden} | set_names
     return [
-        _broker_config(name, known.get(name) or key_for(ResourceType.BROKER, name), node)
+        _broker_config(name, known.get(name) or node.release.key_for(ResourceType.BROKER, name), node)
         for name in sorted(listed)
         if not names or name in names
     ]
 
 
 def cluster_default_configs(
-    cluster_dynamic: Mapping[str, str], names: Collection[str] | None = None
+    cluster_dynamic: Mapping[str, str], names: Collection[str] | None = None, release: KafkaRelease = KAFKA_4
 ) -> list[EffectiveConfig]:
     """The dynamic defaults of the whole cluster: only those that are set (the resource BROKER, "")."""
-    node = NodeConfigs(cluster_dynamic=cluster_dynamic)
+    node = NodeConfigs(cluster_dynamic=cluster_dynamic, release=release)
     return [
         attrs.evolve(
             config,
@@ -208,7 +222,7 @@ def _sources(synonyms: Collection[Synonym], node: NodeConfigs) -> Iterator[tuple
             if synonym.name in level:
                 yield source, synonym, level[synonym.name]
     for synonym in synonyms:
-        key = BROKER_KEYS.by_name.get(synonym.name)
+        key = node.release.broker_keys.by_name.get(synonym.name)
         if key is not None and key.default is not None:
             yield ConfigSource.DEFAULT, synonym, key.default
 

@@ -101,6 +101,13 @@ class ConfigKey:
                 return value
         raise InvalidConfigValue(self.name, "[hidden]" if self.sensitive else text, reason)
 
+    def accepts(self, text: str | None) -> bool:
+        try:
+            self.parse(text)
+        except InvalidConfigValue:
+            return False
+        return True
+
     def canonical(self, text: str) -> str:
         """The text as DescribeConfigs shows it; a value that no longer parses is shown unchanged."""
         try:
@@ -119,16 +126,25 @@ class ConfigKey:
 
 
 class KeyTable(Mapping[str, ConfigKey]):
-    """All keys of one resource type, in alphabetical order; read on first use."""
+    """All keys of one resource type, in alphabetical order; read on first use.
 
-    def __init__(self, file_name: str) -> None:
-        self._file_name = file_name
+    Each further file amends the rows of the first one, and removes those that it sets to null.
+    """
+
+    def __init__(self, *file_names: str) -> None:
+        self._file_names = file_names
 
     @functools.cached_property
     def by_name(self) -> dict[str, ConfigKey]:
-        file = importlib.resources.files("quorate.metadata.configs").joinpath(self._file_name)
-        rows: dict[str, Any] = json.loads(file.read_bytes())["keys"]
-        return {name: _key(name, row) for name, row in rows.items()}
+        rows: dict[str, Any] = {}
+        for file_name in self._file_names:
+            file = importlib.resources.files("quorate.metadata.configs").joinpath(file_name)
+            for name, row in json.loads(file.read_bytes())["keys"].items():
+                if row is None:
+                    del rows[name]
+                else:
+                    rows[name] = rows.get(name, {}) | row
+        return {name: _key(name, rows[name]) for name in sorted(rows)}
 
     def __getitem__(self, name: str) -> ConfigKey:
         return self.by_name[name]
@@ -140,13 +156,15 @@ class KeyTable(Mapping[str, ConfigKey]):
         return len(self.by_name)
 
     def __repr__(self) -> str:
-        return f"KeyTable({self._file_name!r})"
+        return f"KeyTable({', '.join(map(repr, self._file_names))})"
 
 
 TOPIC_KEYS = KeyTable("topic.json")
 BROKER_KEYS = KeyTable("broker.json")
 GROUP_KEYS = KeyTable("group.json")
 CLIENT_METRICS_KEYS = KeyTable("client_metrics.json")
+TOPIC_KEYS_3_9 = KeyTable("topic.json", "topic_3_9.json")
+BROKER_KEYS_3_9 = KeyTable("broker.json", "broker_3_9.json")
 
 _TABLES: dict[int, KeyTable] = {
     ResourceType.TOPIC: TOPIC_KEYS,
@@ -154,6 +172,7 @@ _TABLES: dict[int, KeyTable] = {
     ResourceType.GROUP: GROUP_KEYS,
     ResourceType.CLIENT_METRICS: CLIENT_METRICS_KEYS,
 }
+_TABLES_3_9: dict[int, KeyTable] = {ResourceType.TOPIC: TOPIC_KEYS_3_9, ResourceType.BROKER: BROKER_KEYS_3_9}
 _LISTENER_PREFIX = re.compile(r"listener\.name\.[^.]*\.(.*)")
 _MECHANISM_KEYS = (
     "sasl.jaas.config",
@@ -165,7 +184,7 @@ _MECHANISM_KEYS = (
 
 
 def key_for(resource_type: int, name: str) -> ConfigKey | None:
-    """The definition of a key, also of one with a listener prefix (`listener.name.<listener>.…`)."""
+    """Kafka 4's definition of a key, also of one with a listener prefix (`listener.name.<listener>.…`)."""
     table = _TABLES.get(resource_type)
     if table is None:
         return None
@@ -193,6 +212,8 @@ def suggest_key(table: KeyTable, name: str) -> Synonym | None:
 def is_sensitive(resource_type: int, name: str) -> bool:
     """Whether a value must be hidden. Unknown keys count as sensitive."""
     key = key_for(resource_type, name)
+    if key is None and resource_type in _TABLES_3_9:
+        key = _TABLES_3_9[resource_type].by_name.get(name)
     return key is None or key.sensitive
 
 

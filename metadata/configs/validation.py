@@ -28,8 +28,12 @@ from quorate.metadata.configs.keys import (
     InvalidConfigValue,
     KeyTable,
     base_name,
-    key_for,
     suggest_key,
+)
+from quorate.metadata.configs.releases import (
+    KAFKA_4,
+    KafkaRelease,
+    note_on_other_release,
 )
 from quorate.metadata.configs.validators import ConfigValue
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -45,6 +49,7 @@ _UNLIMITED = -1
 _DEAD_LETTERS = "errors.deadletterqueue.topic.name"
 _TAGS = "streams.rack.aware.assignment.tags"
 _REMOTE = "remote.storage.enable"
+_TABLES_OF_ALL_RELEASES = {ResourceType.GROUP: GROUP_KEYS, ResourceType.CLIENT_METRICS: CLIENT_METRICS_KEYS}
 
 
 def validate_topic_configs(
@@ -53,6 +58,7 @@ def validate_topic_configs(
     existing: Mapping[str, str] = _EMPTY,
     defaults: Mapping[str, str] = _EMPTY,
     remote_storage_system: bool = False,
+    release: KafkaRelease = KAFKA_4,
     changed: Container[str] | None = None,
 ) -> None:
     """Checks all configs a topic would have: those it keeps and those that are set.
@@ -65,7 +71,7 @@ def validate_topic_configs(
         RequestRejected: INVALID_CONFIG.
     """
     changes = _ChangeFilter(changed)
-    values = _parsed(configs, TOPIC_KEYS, "topic", changes)
+    values = _parsed(configs, ResourceType.TOPIC, changes, release)
     if "min.compaction.lag.ms" in values or "max.compaction.lag.ms" in values:
         _check_compaction_lag(_TopicValues(values, defaults), changes)
     if values.get(_REMOTE):
@@ -74,7 +80,9 @@ def validate_topic_configs(
         _check_still_local(existing)
 
 
-def validate_broker_configs(configs: Mapping[str, str], *, per_broker: bool) -> None:
+def validate_broker_configs(
+    configs: Mapping[str, str], *, per_broker: bool, release: KafkaRelease = KAFKA_4
+) -> None:
     """Checks broker configs that a request sets, for one broker or (per_broker=False) for all of them.
 
     Keys that Kafka does not know are accepted: plugins have keys of their own.
@@ -86,7 +94,7 @@ def validate_broker_configs(configs: Mapping[str, str], *, per_broker: bool) -> 
     names = sorted(configs)
     restricted: dict[_Restriction, list[str]] = {}
     for name in names:
-        restriction = _restriction(name)
+        restriction = _restriction(name, release)
         if restriction is not None:
             restricted.setdefault(restriction, []).append(name)
     if restricted:
@@ -96,14 +104,14 @@ def validate_broker_configs(configs: Mapping[str, str], *, per_broker: bool) -> 
     for name in names:
         text = configs[name]
         _check_length(name, text)
-        key = BROKER_KEYS.by_name.get(base_name(name))
+        key = release.broker_keys.by_name.get(base_name(name))
         if key is None:
             continue
         if _has_placeholder(text):
             reason = broker_values.error_around_placeholders(key, text)
         else:
-            values[name] = _value(key, text, ErrorCode.invalid_request)
-            reason = broker_values.error_for(name, text, values[name])
+            values[name] = _value(key, text, ResourceType.BROKER, release)
+            reason = broker_values.error_for(name, text, values[name], release)
         if reason:
             raise RequestRejected(ErrorCode.invalid_request, str(InvalidConfigValue(name, text, reason)))
     if restricted and not per_broker:
@@ -134,7 +142,7 @@ def validate_group_configs(
         RequestRejected: INVALID_CONFIG.
     """
     changes = _ChangeFilter(changed)
-    values = _parsed(configs, GROUP_KEYS, "group", changes)
+    values = _parsed(configs, ResourceType.GROUP, changes)
     for name, value in values.items():
         for word, bound_key in _group_bounds(name):
             bound = _number(BROKER_KEYS.by_name[bound_key], static)
@@ -196,7 +204,7 @@ def validate_client_metrics_configs(
             changes.reject_if_changed(
                 f"Unknown client metrics configuration: {name}", name, code=ErrorCode.invalid_request
             )
-    values = _parsed(configs, CLIENT_METRICS_KEYS, "client metrics", changes)
+    values = _parsed(configs, ResourceType.CLIENT_METRICS, changes)
     interval_ms = values.get("interval.ms")
     if isinstance(interval_ms, int) and not 100 <= interval_ms <= 3_600_000:
         changes.reject_if_changed(
@@ -207,23 +215,28 @@ def validate_client_metrics_configs(
     return _check_match(values.get("match")) if changes.any_changed("match") else None
 
 
-def unchecked_part(resource_type: int, name: str, text: str, *, static: Mapping[str, str]) -> str | None:
+def unchecked_part(
+    resource_type: int, name: str, text: str, *, static: Mapping[str, str], release: KafkaRelease = KAFKA_4
+) -> str | None:
     """What only a broker can check of an accepted value of a broker or group, for a warning."""
-    key = key_for(resource_type, name)
+    key = release.key_for(resource_type, name)
     if key is None:
         return None
     if resource_type == ResourceType.BROKER:
         if _has_placeholder(text):
             return None if key.sensitive else "what its config provider returns"
-        return broker_values.unchecked_part(key, key.parse(text))
+        # A request may repeat a stored value that is invalid.
+        return broker_values.unchecked_part(key, key.parse(text)) if key.accepts(text) else None
     if name == "streams.assignor.name" and ("." in text or key.parse(text) not in _assignors(static)):
         return "that a class in group.streams.assignors has this name"
     return None
 
 
-def is_invalid_alone(resource_type: int, resource_name: str, name: str, text: str) -> bool:
+def is_invalid_alone(
+    resource_type: int, resource_name: str, name: str, text: str, release: KafkaRelease = KAFKA_4
+) -> bool:
     """Judges a stored value, whatever the other keys are. Keys of other releases and of plugins are valid."""
-    key = key_for(resource_type, name)
+    key = release.key_for(resource_type, name)
     if key is None:
         return False
     try:
@@ -232,7 +245,7 @@ def is_invalid_alone(resource_type: int, resource_name: str, name: str, text: st
         elif resource_type != ResourceType.BROKER:
             key.parse(text)
         elif key.scope is not Scope.READ_ONLY:
-            validate_broker_configs({name: text}, per_broker=bool(resource_name))
+            validate_broker_configs({name: text}, per_broker=bool(resource_name), release=release)
     except (InvalidConfigValue, RequestRejected):
         return True
     return False
@@ -283,13 +296,16 @@ class _ChangeFilter:
 
 
 def _parsed(
-    configs: Mapping[str, str | None], table: KeyTable, kind: str, changes: _ChangeFilter
+    configs: Mapping[str, str | None],
+    kind: ResourceType,
+    changes: _ChangeFilter,
+    release: KafkaRelease = KAFKA_4,
 ) -> dict[str, ConfigValue]:
     """Invalid values of unchanged keys are omitted."""
     values = {}
-    for name, text in configs.items():
+    for name in configs:
         try:
-            values[name] = _parsed_value(name, text, table, kind, configs)
+            values[name] = _parsed_value(name, configs, kind, release)
         except RequestRejected:
             if changes.any_changed(name):
                 raise
@@ -297,23 +313,32 @@ def _parsed(
 
 
 def _parsed_value(
-    name: str, text: str | None, table: KeyTable, kind: str, configs: Mapping[str, str | None]
+    name: str, configs: Mapping[str, str | None], kind: ResourceType, release: KafkaRelease
 ) -> ConfigValue:
-    key = table.by_name.get(name)
+    table = release.topic_keys if kind is ResourceType.TOPIC else _TABLES_OF_ALL_RELEASES[kind]
+    key, text = table.by_name.get(name), configs[name]
     if key is None:
-        _invalid(f"Unknown {kind} config name: {name}{_suggestion(name, table)}")
+        advice = note_on_other_release(release, kind, name, text) or _suggestion(name, table)
+        _invalid(f"Unknown {_in_words(kind)} config name: {name}{advice}")
     if text is None:
         nulls = ",".join(name for name, text in configs.items() if text is None)
-        _invalid(f"Null value not supported for {kind} configs: {nulls}")
+        _invalid(f"Null value not supported for {_in_words(kind)} configs: {nulls}")
     _check_length(name, text)
-    return _value(key, text, ErrorCode.invalid_config)
+    return _value(key, text, kind, release)
 
 
-def _value(key: ConfigKey, text: str, code: ErrorCode) -> ConfigValue:
+def _in_words(kind: ResourceType) -> str:
+    return kind.name.lower().replace("_", " ")
+
+
+def _value(key: ConfigKey, text: str, kind: ResourceType, release: KafkaRelease) -> ConfigValue:
     try:
         return key.parse(text)
     except InvalidConfigValue as error:
-        raise RequestRejected(code, str(error)) from None
+        code = ErrorCode.invalid_request if kind is ResourceType.BROKER else ErrorCode.invalid_config
+        raise RequestRejected(
+            code, f"{error}{note_on_other_release(release, kind, key.name, text)}"
+        ) from None
 
 
 def _check_length(name: str, text: str) -> None:
@@ -477,8 +502,8 @@ class _Restriction(Enum):
     PER_BROKER = "Cannot update these configs at default cluster level, broker id must be specified"
 
 
-def _restriction(name: str) -> _Restriction | None:
-    key, base = BROKER_KEYS.by_name.get(name), base_name(name)
+def _restriction(name: str, release: KafkaRelease) -> _Restriction | None:
+    key, base = release.broker_keys.by_name.get(name), base_name(name)
     if key is not None and key.scope is Scope.READ_ONLY:
         return _Restriction.READ_ONLY
     if name in _SECURITY_KEYS:

@@ -162,6 +162,21 @@ class ShareOffsetReset:
         return "The value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'"
 
 
+@attrs.frozen
+class ReleaseName:
+    """A release of Kafka. Only its first two numbers count, or three if the first is 0."""
+
+    choices: tuple[str, ...]
+    allowed: str = attrs.field(default="a release of Kafka, such as 2.8 or 3.0-IV1", init=False)
+
+    def error_for(self, value: ConfigValue) -> str | None:
+        text = str(value)
+        counted = 3 if text.startswith("0.") else 2
+        numbers = text.rstrip(".").split(".")
+        name = ".".join(numbers[:counted]) if len(numbers) > counted else text
+        return None if name in self.choices else f"Version {text} is not a valid version"
+
+
 def validator_from(data: Mapping[str, Any] | None) -> Validator | None:
     """The validator that a key's JSON names, or None: any value of its type."""
     match data:
@@ -173,6 +188,8 @@ def validator_from(data: Mapping[str, Any] | None) -> Validator | None:
             return OneOf(tuple(words), ignoring_case=True)
         case {"list": words}:
             return ListOf(choices=tuple(words), non_empty="non_empty" in data, non_null="non_null" in data)
+        case {"release": names}:
+            return ReleaseName(tuple(names))
         case {"non_empty": True}:
             return NonEmpty()
         case {"non_null": True}:

@@ -1,5 +1,6 @@
 """The image and the delta of broker and controller registrations."""
 
+import functools
 import uuid
 from collections.abc import Mapping
 from typing import ClassVar, Final
@@ -7,6 +8,12 @@ from typing import ClassVar, Final
 import attrs
 from immutables import Map
 
+from quorate.metadata.configs.releases import (
+    HIGHEST_LEVEL_OF_3_9,
+    KAFKA_3_9,
+    KAFKA_4,
+    KafkaRelease,
+)
 from quorate.metadata.ids import LOST_DIRECTORY, MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY, NodeId
 from quorate.metadata.image.patch import patched
 from quorate.metadata.image.replay import ReplayError
@@ -23,7 +30,7 @@ from quorate.metadata.records import (
     UnregisterControllerRecord,
     VersionRange,
 )
-from quorate.metadata.records.features import LIGHTWEIGHT, SNAPSHOT_FORMAT, UNREGISTERED
+from quorate.metadata.records.features import LIGHTWEIGHT, METADATA_VERSION, SNAPSHOT_FORMAT, UNREGISTERED
 
 _NO_FEATURES: Final[Map[str, VersionRange]] = Map()
 
@@ -54,6 +61,12 @@ class BrokerRegistration:
     def is_lightweight(self) -> bool:
         """Tells whether the broker stores no topic data."""
         return LIGHTWEIGHT in self.features
+
+    @property
+    def is_before_kafka_4(self) -> bool:
+        """Tells whether the broker has said that it supports no metadata.version of Kafka 4."""
+        levels = self.features.get(METADATA_VERSION)
+        return levels is not None and levels.max_supported_version <= HIGHEST_LEVEL_OF_3_9
 
     @property
     def is_fully_cordoned(self) -> bool:
@@ -109,6 +122,12 @@ class ClusterImage:
     @property
     def registered_controllers(self) -> dict[NodeId, ControllerRegistration]:
         return {node.id: node for node in self.controllers.values() if UNREGISTERED not in node.features}
+
+    @functools.cached_property
+    def kafka_release(self) -> KafkaRelease:
+        """The release whose configs apply: 3.9 while Kafka's brokers are registered, and all of them are that old."""
+        kafkas = [broker for broker in self.brokers.values() if not broker.is_lightweight]
+        return KAFKA_3_9 if kafkas and all(broker.is_before_kafka_4 for broker in kafkas) else KAFKA_4
 
     @property
     def has_data(self) -> bool:

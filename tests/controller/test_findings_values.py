@@ -237,3 +237,21 @@ async def test_the_watch_keeps_no_former_topics_alive(
         del delta
 
         assert former() is None
+
+
+async def test_a_value_of_3_9_is_named_once_a_broker_of_kafka_4_is_registered(
+    nursery: trio.Nursery, autojump_clock: trio.testing.MockClock
+) -> None:
+    node, cluster = HostedController(), ClusterState()
+    node.lead()
+    cluster.add_broker(1, features={"metadata.version": (1, 21)})
+    cluster.replay([config_record(BROKER, "", "log.segment.bytes", "1000")])
+    watch = FindingsWatch(node.config, node.machine)
+    with mock.patch.object(type(node.machine), "caught_up_image", property(lambda _: cluster.image)):
+        nursery.start_soon(watch.run)
+        await trio.sleep(60)
+        assert "log.segment.bytes" not in str(watch.findings())
+
+        cluster.add_broker(2, features={"metadata.version": (7, 25)})
+        await trio.sleep(60)
+        assert "log.segment.bytes" in str(watch.findings())

@@ -29,7 +29,7 @@ _CONFIGS: Final[Mapping[str, Mapping[str, ConfigKey]]] = {
 def facts() -> dict[str, str]:
     """All that can be compared."""
     errors = {f"error {code.value}": code.name.upper() for code in ErrorCode}
-    return {**errors, **dict(_apis()), **dict(_configs()), **dict(_levels()), **dict(_features())}
+    return {**errors, **dict(_apis()), **dict(config_facts(_CONFIGS)), **dict(_levels()), **dict(_features())}
 
 
 def _apis() -> Iterator[tuple[str, str]]:
@@ -39,8 +39,8 @@ def _apis() -> Iterator[tuple[str, str]]:
                 yield f"api {listener} {api.key} {api.name}", f"{api.first}-{api.last}"
 
 
-def _configs() -> Iterator[tuple[str, str]]:
-    for resource, keys in _CONFIGS.items():
+def config_facts(tables: Mapping[str, Mapping[str, ConfigKey]]) -> Iterator[tuple[str, str]]:
+    for resource, keys in tables.items():
         for key in keys.values():
             default = " without default" if key.default is None else f" = {key.default}"
             value = " required" if key.required else default

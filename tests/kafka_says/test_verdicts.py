@@ -5,9 +5,14 @@ from collections import Counter
 
 import pytest
 
+from quorate.metadata.configs.releases import (
+    KAFKA_3_9,
+)
 from tests.controller.cluster_state import ClusterState
 from tests.e2e.conftest import needs
-from tests.kafka_says.values import Case, cases
+from tests.kafka_says.compare import kafka_says
+from tests.kafka_says.ours import config_facts
+from tests.kafka_says.values import Case, cases, cases_of_3_9
 from tests.kafka_says.verdicts import Verdict, of_kafka, of_quorate
 
 _ONLY_A_BROKER_KNOWS = re.compile(
@@ -62,3 +67,37 @@ def test_verdicts_on_generated_values_differ_from_kafkas_only_as_listed() -> Non
     assert not wrong, "\n".join(wrong[:60])
     by_kind = Counter(zip((case.kind for case in drawn), outcomes, strict=True))
     assert all(by_kind[kind, both] > 20 for kind, _ in by_kind for both in ("both accept", "both reject"))
+
+
+@pytest.mark.slow
+def test_a_cluster_of_3_9_gets_the_verdicts_of_3_9() -> None:
+    needs("java")
+    needs("mvn")
+    drawn, cluster = cases_of_3_9(), ClusterState()
+    cluster.add_broker(1, features={"metadata.version": (1, 21)})
+    kafkas = of_kafka(drawn, "3.9.2", "Verdicts39.java")
+    judged = [(case, of_quorate(case, cluster), said) for case, said in zip(drawn, kafkas, strict=True)]
+    counts = Counter(outcome(*verdicts) for verdicts in judged)
+    print(f"{len(drawn)} values: {dict(counts)}")  # noqa: T201
+
+    wrong = [ascii(verdicts)[:400] for verdicts in judged if outcome(*verdicts) == "wrong"]
+    assert not wrong, "\n".join(wrong[:60])
+    assert min(counts["both accept"], counts["both reject"]) > 500
+
+
+@pytest.mark.full
+def test_the_tables_of_3_9_have_its_keys_types_and_defaults() -> None:
+    needs("java")
+    needs("mvn")
+    inherited = {synonym.name for key in KAFKA_3_9.topic_keys.values() for synonym in key.synonyms}
+    tables = {
+        "topic": KAFKA_3_9.topic_keys,
+        "broker": {name: KAFKA_3_9.broker_keys[name] for name in inherited},
+    }
+    ours = dict(config_facts(tables))
+
+    said = kafka_says("3.9.2")
+
+    assert ours == {
+        fact: text for fact, text in said.items() if fact in ours or fact.startswith("config topic ")
+    }

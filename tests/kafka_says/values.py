@@ -7,6 +7,10 @@ from typing import Final, NamedTuple
 
 from quorate.metadata.configs.codes import ConfigType, Scope
 from quorate.metadata.configs.keys import BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, TOPIC_KEYS, ConfigKey
+from quorate.metadata.configs.releases import (
+    KAFKA_3_9,
+    KAFKA_4,
+)
 from tests.rigs.sizes import size
 
 
@@ -44,6 +48,7 @@ _TEXTS: Final = {
     "match": _words(
         r"client_id=a client_id=a= client_id=a=b client_id=app-{id} client_id=a{1,2} client_id=a\ "
     ),
+    "format.version": _words("2.8.1 2.8. 2.8.. 2.8.x 2.8..1 0.10 0.10.2.1 3 3.0-IV2 3.0-IV1.1 3.9 4.0 4.1"),
     "assignor.name": ["sticky"],
     "topic.name": ["__a", "a b", "..", "a" * 250],
     "ip.overrides": _words("127.0.0.1:5 a:1,b:2 a:1, a:x a:-1 ::1:5 [::1]:5 :5 a!:5 a:2147483648 a:1,,b:1"),
@@ -67,6 +72,18 @@ def cases() -> list[Case]:
     """The same ones in every run of a size."""
     draw = random.Random(0)
     return [*dict.fromkeys([*_configs(draw), *_combinations(draw), *_quotas(draw), *_patterns(draw)])]
+
+
+def cases_of_3_9() -> list[Case]:
+    """Values for the topic keys of both releases, and for the brokers' keys from which they inherit."""
+    draw = random.Random(0)
+    found = list(_combinations(draw))
+    for release in (KAFKA_3_9, KAFKA_4):
+        for key in release.topic_keys.values():
+            for text in _texts(key, draw, size(2, full=100)):
+                found.append(Case("TOPIC", "a", ((key.name, text),)))
+                found += [Case("BROKER", "", ((synonym.name, text),)) for synonym in key.synonyms]
+    return [*dict.fromkeys(found)]
 
 
 def _configs(draw: random.Random) -> Iterator[Case]:

@@ -24,10 +24,12 @@ class Verdict(NamedTuple):
     warning: str | None = None
 
 
-def of_kafka(cases: Sequence[Case]) -> list[str | None]:
+def of_kafka(
+    cases: Sequence[Case], release: str = RELEASES[0], program: str = "Verdicts.java"
+) -> list[str | None]:
     """The error for each case. With an empty hosts file, the JVM looks up no names."""
-    command = ["java", *QUICK_START, f"-Djdk.net.hosts.file={os.devnull}", "-cp", class_path(RELEASES[0])]
-    command.append(str(pathlib.Path(__file__).with_name("Verdicts.java")))
+    command = ["java", *QUICK_START, f"-Djdk.net.hosts.file={os.devnull}", "-cp", class_path(release)]
+    command.append(str(pathlib.Path(__file__).with_name(program)))
     rows = ((case.kind, case.name, *(word for pair in case.values for word in pair)) for case in cases)
     lines = b"\n".join(b" ".join(base64.b64encode(word.encode()) for word in row) for row in rows)
     done = subprocess.run(command, input=lines, capture_output=True, check=False)
@@ -43,20 +45,24 @@ def of_quorate(case: Case, cluster: ClusterState) -> Verdict:
             return Verdict(warning=check_pattern(case.name))
         except ValueError as error:
             return Verdict(str(error))
-    values = dict(case.values)
+    values, release = dict(case.values), cluster.image.cluster.kafka_release
     try:
         match case.kind:
             case "TOPIC":
-                validation.validate_topic_configs(values, remote_storage_system=True)
+                validation.validate_topic_configs(values, remote_storage_system=True, release=release)
             case "BROKER":
-                validation.validate_broker_configs(values, per_broker=bool(case.name))
+                validation.validate_broker_configs(values, per_broker=bool(case.name), release=release)
             case "GROUP":
                 validation.validate_group_configs(values)
             case _:
                 return Verdict(warning=validation.validate_client_metrics_configs(values))
     except RequestRejected as rejection:
         return Verdict(rejection.message)
-    return Verdict(warning=validation.unchecked_part(ResourceType[case.kind], *case.values[0], static={}))
+    return Verdict(
+        warning=validation.unchecked_part(
+            ResourceType[case.kind], *case.values[0], static={}, release=release
+        )
+    )
 
 
 def _of_quota(case: Case, cluster: ClusterState) -> Verdict:

@@ -25,6 +25,9 @@ from quorate.metadata.configs.keys import (
     ConfigKey,
     base_name,
 )
+from quorate.metadata.configs.releases import (
+    KAFKA_3_9,
+)
 from quorate.metadata.configs.validators import OneOf
 from quorate.metadata.ids import Endpoint, NodeId, parse_cluster_id
 from quorate.metadata.network import addresses
@@ -305,7 +308,8 @@ class NodeConfig:
             reader.read(declared)
         for key in sorted(inherited_keys() - reader.values.keys()):
             if reader.given(key):
-                reader.read(settings.Setting(key=key))
+                # The brokers' release is not known yet, and 3.9 has the wider limits.
+                reader.read(settings.Setting(key=key, own=KAFKA_3_9.broker_keys.get(key)))
         node_checks.check_inherited(reader)
         cls.check_place(reader, host_name)
         node_checks.check_authorizer(reader)

@@ -13,6 +13,10 @@ from quorate.metadata.configs.keys import (
     TOPIC_KEYS,
     is_sensitive,
 )
+from quorate.metadata.configs.releases import (
+    KAFKA_3_9,
+    KAFKA_4,
+)
 from quorate.metadata.configs.validation import validate_topic_configs
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.ids import Endpoint
@@ -100,8 +104,9 @@ def check_inherited(reader: Reader) -> None:
     static = {key: text.value for key, text in reader.raw.texts.items() if key in reader.values}
     defaults = topic_defaults(NodeConfigs(static=static))
     for name, text in defaults.items():
+        most_lenient = KAFKA_3_9 if name in KAFKA_3_9.topic_keys else KAFKA_4
         try:
-            validate_topic_configs({name: text}, defaults=defaults)
+            validate_topic_configs({name: text}, defaults=defaults, release=most_lenient)
         except RequestRejected as rejection:
             given = next(synonym.name for synonym in TOPIC_KEYS[name].synonyms if synonym.name in static)
             reader.problem(given, f"Topics inherit it, and it is not valid for a topic: {rejection.message}.")

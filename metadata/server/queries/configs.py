@@ -75,6 +75,7 @@ class DescribingNode:
             broker_dynamic=_dynamic_configs(image, ResourceType.BROKER, str(self.node_id)),
             cluster_dynamic=_dynamic_configs(image, ResourceType.BROKER, _CLUSTER_DEFAULT),
             static=self.static,
+            release=image.cluster.kafka_release,
         )
 
 
@@ -191,7 +192,9 @@ class _Describer:
 
     def _of_broker(self, name: str, keys: Collection[str] | None) -> list[EffectiveConfig]:
         if name == _CLUSTER_DEFAULT:
-            return cluster_default_configs(self._node_configs.cluster_dynamic, keys)
+            return cluster_default_configs(
+                self._node_configs.cluster_dynamic, keys, self._node_configs.release
+            )
         self._check_is_this_node(name)
         configs = effective_broker_configs(self._node_configs, keys, self._node.own_keys)
         seen = self._node.observed() if keys else {}

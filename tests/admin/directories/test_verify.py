@@ -82,8 +82,8 @@ WRONG = [
         "config 'retention.ms' of topic 'a1' is '100000' in the log and '1' in the snapshot",
     ),
     (
-        added(config(2, "a1", "message.downconversion.enable", "secret")),
-        "config 'message.downconversion.enable' of topic 'a1' differs",
+        added(config(2, "a1", "message.downconversion.enable", "true")),
+        "config 'message.downconversion.enable' of topic 'a1' is 'false' in the log and 'true' in the snapshot",
     ),
     (added(config(2, "b1", "flush.ms")), "config 'flush.ms' of topic 'b1' is only in the snapshot"),
     (

@@ -310,8 +310,17 @@ def test_update_features_rejects_a_duplicate_feature(cluster: ClusterState) -> N
     assert (result.records, result.response.error_code) == ((), ErrorCode.invalid_request)
 
 
-def test_old_api_versions_report_an_error_for_each_feature(cluster: ClusterState) -> None:
-    asked = request(updating(METADATA_VERSION, 22), updating("nonsense", 1))
+def test_old_api_versions_report_the_error_at_the_top(cluster: ClusterState) -> None:
+    response = update_features(cluster.context(api_version=1), request(updating("nonsense", 1))).response
+
+    assert (response.error_code, response.results) == (ErrorCode.invalid_update_version, ())
+    assert "for feature nonsense" in (response.error_message or "")
+
+
+def test_old_api_versions_report_an_error_for_each_feature_in_a_cluster_of_3_9() -> None:
+    cluster = ClusterState()
+    cluster.add_broker(1, features={METADATA_VERSION: (1, 21)})
+    asked = request(updating(METADATA_VERSION, 21), updating("nonsense", 1))
     result = update_features(cluster.context(api_version=1), asked)
 
     assert (result.records, result.response.error_code) == ((), ErrorCode.none)

@@ -86,7 +86,6 @@ def test_alter_client_quotas_with_validate_only_writes_nothing(cluster: ClusterS
         entry(entity(ip="10.0.0.1"), producer_byte_rate=1.0),
         entry(entity(user="a"), connection_creation_rate=1.0),
         entry(entity(user="a"), bytes_per_day=1.0),
-        entry(entity(user="a"), bytes_per_day=None),
         *[
             entry(entity(user="a"), producer_byte_rate=value)
             for value in (0.0, -1.0, 1.5, math.nan, math.inf, 1e300)
@@ -102,6 +101,15 @@ def test_alter_client_quotas_rejects_invalid_entities_keys_and_values(
     before = cluster.next_offset
 
     assert alter(cluster, wrong) == [ErrorCode.invalid_request]
+    assert cluster.next_offset == before
+
+
+def test_removing_a_key_that_the_entity_cannot_have_changes_nothing(cluster: ClusterState) -> None:
+    before = cluster.next_offset
+
+    assert alter(cluster, entry(entity(user="a"), bytes_per_day=None, connection_creation_rate=None)) == [
+        ErrorCode.none
+    ]
     assert cluster.next_offset == before
 
 
