@@ -111,7 +111,7 @@ class LifecycleManager:
 
     def _sees_another_broker_stop(self, publication: Publication) -> bool:
         return any(
-            broker is not None and broker.in_controlled_shutdown and broker_id != self._identity.broker_id
+            broker is not None and broker.is_stopping and broker_id != self._identity.broker_id
             for broker_id, broker in publication.changed_brokers.items()
         )
 

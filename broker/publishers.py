@@ -90,6 +90,6 @@ def _describe_change(
         return f"registered with epoch {after.epoch}"
     if before.fenced != after.fenced:
         return "is fenced" if after.fenced else "is unfenced"
-    if after.in_controlled_shutdown and not before.in_controlled_shutdown:
+    if after.is_stopping and not before.is_stopping:
         return "is about to stop"
     return "changed its registration"

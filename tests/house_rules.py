@@ -283,6 +283,19 @@ def _names_in(contract: dict[str, Any]) -> Iterator[str]:
             yield prefix + name
 
 
+# --- owners
+
+
+@rule
+def only_the_image_interprets_the_flag_of_a_controlled_shutdown(repository: Repository) -> Iterator[str]:
+    """The flag outlasts the shutdown. Other modules may only copy it to a field of the same name."""
+    for module in repository.source:
+        if not module.path.is_relative_to("metadata/image"):
+            for line in module.text.splitlines():
+                if ".in_controlled_shutdown" in line and "in_controlled_shutdown=" not in line:
+                    yield f"{module.path} reads in_controlled_shutdown: ask the registration's `state`"
+
+
 # --- packaging
 
 

@@ -97,6 +97,11 @@ VIOLATIONS: Final = [
         ["tests/rig.py:1: build has 61 lines"],
     ),
     Violation(
+        rules.only_the_image_interprets_the_flag_of_a_controlled_shutdown,
+        {"controller/placing.py": SHELL + "usable = not broker.in_controlled_shutdown"},
+        ["controller/placing.py reads in_controlled_shutdown: ask the registration's `state`"],
+    ),
+    Violation(
         rules.files_have_at_most_660_lines,
         {"benchmarks/load.py": "\n" * 661},
         ["benchmarks/load.py has 661 lines"],

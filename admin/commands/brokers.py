@@ -15,9 +15,9 @@ from quorate.admin.cli.make_command import OptionGroup, confirm
 from quorate.admin.cli.options import YesOption, command_group
 from quorate.admin.cli.output import announce
 from quorate.admin.client import running_brokers
+from quorate.admin.client.partitions import read_partitions
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.drain.plan import Move
-from quorate.admin.drain.requests import read_partitions
 from quorate.admin.drain.run import Brokers, Drain
 from quorate.admin.drain.state import DrainState, StateFile, open_state, read_state
 from quorate.admin.errors import Refused, WrongUsage
@@ -55,11 +55,13 @@ IdsOption = Annotated[
 async def list_brokers(session: CommandSession) -> None:
     """Lists the registered brokers, including fenced ones."""
     brokers = await _registered(session)
-    rows = [(one.broker_id, f"{one.host}:{one.port}", one.rack, _state(one)) for one in brokers]
+    rows = [
+        (one.broker_id, f"{one.host}:{one.port}", one.rack, _state(one), one.kind or None) for one in brokers
+    ]
     fenced = sum(one.is_fenced for one in brokers)
     session.printer.show(
         {"brokers": [_document(one) for one in brokers]},
-        Table(("BROKER", "ADDRESS", "RACK", "STATE"), rows),
+        Table(("BROKER", "ADDRESS", "RACK", "STATE", "KIND"), rows),
         f"{plural(len(brokers), 'broker')}, {fenced} fenced" if brokers else "No registered brokers.",
     )
 
@@ -384,6 +386,7 @@ def _document(broker: DescribeClusterBroker) -> dict[str, Any]:
         "port": broker.port,
         "rack": broker.rack,
         "fenced": broker.is_fenced,
+        "kind": broker.kind or None,
     }
 
 

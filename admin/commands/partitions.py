@@ -16,7 +16,8 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.client import running_brokers
+from quorate.admin.client import elections, running_brokers
+from quorate.admin.client.partitions import by_topic
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.errors import Refused, Unhealthy, WrongUsage
 from quorate.admin.text import parsing
@@ -39,12 +40,10 @@ from quorate.metadata.protocol.cluster import (
 )
 from quorate.metadata.protocol.topics import (
     AlterPartitionReassignmentsRequest,
-    ElectLeadersRequest,
     ListPartitionReassignmentsRequest,
     OngoingPartitionReassignment,
     ReassignablePartition,
     ReassignableTopic,
-    TopicPartitions,
 )
 
 app = command_group("Reassign partitions and elect leaders.")
@@ -70,7 +69,7 @@ class ElectionType(enum.StrEnum):
 
 _MAX_NAMES: Final = 20
 """Partitions named in one warning."""
-_NUMBERS: Final = {ElectionType.PREFERRED: 0, ElectionType.UNCLEAN: 1}
+_NUMBERS: Final = {ElectionType.PREFERRED: elections.PREFERRED, ElectionType.UNCLEAN: elections.UNCLEAN}
 
 
 @reassign.command("generate")
@@ -299,26 +298,13 @@ async def elect_leaders(
             "No partitions given.",
             remedy="add --all-topic-partitions, --topic with --partition, or --path-to-json-file",
         )
-    places: list[Place] | None = None
+    number = _NUMBERS[election_type]
     if topic is not None and partition is not None:
-        places = [(topic, partition)]
+        results = await elections.elect(session, number, [(topic, partition)])
     elif path_to_json_file is not None:
-        places = read_places(path_to_json_file)
-    response = await session.write(
-        ElectLeadersRequest(
-            election_type=_NUMBERS[election_type],
-            topic_partitions=None
-            if places is None
-            else tuple(TopicPartitions(topic=t, partitions=tuple(p)) for t, p in _by_topic(places).items()),
-            timeout_ms=session.timeout_ms,
-        )
-    )
-    check_response("No leader was elected.", response.error_code, None)
-    results = {
-        (one.topic, each.partition_id): (each.error_code, each.error_message)
-        for one in response.replica_election_results
-        for each in one.partition_result
-    }
+        results = await elections.elect(session, number, read_places(path_to_json_file))
+    else:
+        results = await elections.elect_all(session, number)
     not_needed = {one for one, (code, _) in results.items() if code is ErrorCode.election_not_needed}
     outcomes = {one: (ErrorCode.none, None) if one in not_needed else results[one] for one in results}
     errors = _failed(outcomes)
@@ -353,7 +339,7 @@ async def _alter(
                         for one in each
                     ),
                 )
-                for topic, each in _by_topic(wanted).items()
+                for topic, each in by_topic(wanted).items()
             ),
         )
     )
@@ -430,13 +416,6 @@ def dropped_replica_warnings(
 def _shortened(names: list[str]) -> str:
     left = len(names) - _MAX_NAMES
     return ", ".join(names[:_MAX_NAMES]) + (f" and {left:,} more" if left > 0 else "")
-
-
-def _by_topic(places: Iterable[Place]) -> dict[str, list[int]]:
-    found: dict[str, list[int]] = defaultdict(list)
-    for topic, partition in places:
-        found[topic].append(partition)
-    return found
 
 
 def _failed(outcomes: _Outcomes) -> list[ItemError]:

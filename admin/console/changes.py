@@ -92,8 +92,8 @@ def _broker_change(old: BrokerRegistration, new: BrokerRegistration) -> tuple[st
         return "registered again", ""
     if new.fenced and not old.fenced:
         return "fenced", "warn"
-    if not new.fenced and (old.fenced or old.in_controlled_shutdown != new.in_controlled_shutdown):
-        return ("shutting down", "warn") if new.in_controlled_shutdown else ("unfenced", "good")
+    if not new.fenced and old.state is not new.state:
+        return ("shutting down", "warn") if new.is_stopping else ("unfenced", "good")
     return ("lost a directory", "bad") if len(new.log_dirs) < len(old.log_dirs) else ("changed", "")
 
 

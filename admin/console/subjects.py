@@ -95,11 +95,7 @@ def _broker(state: State, id: int) -> Fields:
     if broker is None:
         return {}
     return {
-        "state": "fenced"
-        if broker.fenced
-        else "shutting down"
-        if broker.in_controlled_shutdown
-        else "active",
+        "state": "fenced" if broker.fenced else "shutting down" if broker.is_stopping else "active",
         "epoch": str(broker.epoch),
         "rack": broker.rack or "",
         "listeners": _listeners(broker.listeners),

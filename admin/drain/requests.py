@@ -4,7 +4,7 @@ One of Kafka's brokers answers Metadata from its own image, which may lag behind
 list of reassignments, so that list is never stale.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from itertools import groupby
 from operator import itemgetter
 
@@ -12,11 +12,6 @@ from quorate.admin.client.results import ItemError, check_response
 from quorate.admin.client.session import Session
 from quorate.admin.text.partition_files import Place
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol.cluster import (
-    MetadataRequest,
-    MetadataRequestTopic,
-    MetadataResponsePartition,
-)
 from quorate.metadata.protocol.topics import (
     AlterPartitionReassignmentsRequest,
     ListPartitionReassignmentsRequest,
@@ -24,22 +19,6 @@ from quorate.metadata.protocol.topics import (
     ReassignablePartition,
     ReassignableTopic,
 )
-
-
-async def read_partitions(
-    session: Session, topics: Iterable[str] | None = None
-) -> dict[Place, MetadataResponsePartition]:
-    """Returns the partitions of these topics, or of all. A topic that does not exist is left out."""
-    names = None if topics is None else tuple(MetadataRequestTopic(name=name) for name in sorted(set(topics)))
-    response = await session.write(MetadataRequest(topics=names, allow_auto_topic_creation=False))
-    for topic in response.topics:
-        if topic.error_code is not ErrorCode.unknown_topic_or_partition:
-            check_response(f"Could not describe topic {topic.name}.", topic.error_code, None)
-    return {
-        (topic.name, partition.partition_index): partition
-        for topic in response.topics
-        for partition in topic.partitions
-    }
 
 
 async def read_reassignments(session: Session) -> dict[Place, OngoingPartitionReassignment]:

@@ -14,10 +14,11 @@ from typing import Final, TypeAlias
 import attrs
 import trio
 
+from quorate.admin.client.partitions import read_partitions
 from quorate.admin.client.results import ItemError, check_items
 from quorate.admin.client.session import Session
 from quorate.admin.drain.plan import Move, partition_names, plan_moves, rack_warnings, refill_warnings
-from quorate.admin.drain.requests import read_partitions, read_reassignments, reassign
+from quorate.admin.drain.requests import read_reassignments, reassign
 from quorate.admin.drain.state import DrainState, StateFile
 from quorate.admin.drain.throttle import Throttle
 from quorate.admin.errors import Refused

@@ -262,9 +262,11 @@ class ActiveController:
         the broker of a state that the next leader does not have.
         """
         broker_id = request.broker_id
-        leadership.sessions.touch(
+        has_session = leadership.sessions.touch(
             broker_id, request.broker_epoch, request.current_metadata_offset, now_ms, pending.connected
         )
+        if has_session:
+            leadership.sessions.note_failed_directories(broker_id, request.offline_log_dirs)
         registered = leadership.uncommitted.image.cluster.broker(broker_id)
         if registered is not self._committed.image.cluster.broker(broker_id):
             return None

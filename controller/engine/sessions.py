@@ -14,10 +14,12 @@ import itertools
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
+from uuid import UUID
 
 import attrs
 
-from quorate.metadata.image.cluster import BrokerRegistration
+from quorate.metadata.ids import LOST_DIRECTORY
+from quorate.metadata.image.cluster import BrokerRegistration, RegistrationState
 
 NOTHING_READ = -1
 _HEARTBEATS_OF_LIVE_PROCESS: Final = 2
@@ -41,6 +43,10 @@ class _HandedOver:
 class _Session:
     broker_epoch: int
     last_contact_ms: int
+    registered_directories: tuple[UUID, ...]
+    """The broker's online directories when the session began."""
+    failed_directories: frozenset[UUID] | None = None
+    """The directories that the session's first heartbeat has reported as failed, or None before it."""
     metadata_offset: int = NOTHING_READ
     """The highest published offset that the broker has reported."""
     handed_over: _HandedOver | None = None
@@ -99,17 +105,17 @@ class BrokerSessions:
             self._departures.pop(broker_id, None)
             return
         if session is None:
-            session = self._sessions[broker_id] = _Session(broker.epoch, now_ms)
+            session = self._sessions[broker_id] = _Session(broker.epoch, now_ms, broker.log_dirs)
         if broker.fenced:
             if self._unfenced.pop(broker_id, None) is not None:
                 is_late = now_ms >= session.last_contact_ms + self._timeout_ms
-                session.has_expired = is_late and not broker.in_controlled_shutdown
+                session.has_expired = is_late and broker.state is RegistrationState.FENCED
         elif broker_id not in self._unfenced:
             session.was_unfenced, session.has_expired = True, False
             session.last_contact_ms = now_ms
             session.extended_ms = 0
             self._unfenced[broker_id] = session
-        if not broker.fenced and not broker.in_controlled_shutdown:
+        if broker.is_active:
             self._active.add(broker_id)
             session.handed_over = None
 
@@ -137,6 +143,19 @@ class BrokerSessions:
         if broker_id in self._unfenced:
             self._unfenced.move_to_end(broker_id)
         return True
+
+    def note_failed_directories(self, broker_id: int, failed: Iterable[UUID]) -> None:
+        """Takes the failed directories of a heartbeat that `touch` has accepted."""
+        session = self._sessions[broker_id]
+        if session.failed_directories is None:
+            session.failed_directories = frozenset(failed)
+
+    def has_started_without(self, broker_id: int, directory: UUID) -> bool:
+        """Tells whether the registered process is known to have never had this directory."""
+        session = self._sessions.get(broker_id)
+        if session is None or session.failed_directories is None or directory == LOST_DIRECTORY:
+            return False
+        return directory not in session.registered_directories and directory not in session.failed_directories
 
     def renew(self, broker_id: int, broker_epoch: int, now_ms: int) -> None:
         """Restarts the session of a broker whose heartbeat has waited here: it sends no other one meanwhile."""
@@ -189,6 +208,11 @@ class BrokerSessions:
             return False
         duplicates = {True} if same_address else {True, False}
         return not any(self.has_duplicate(broker_id, same_address=duplicate) for duplicate in duplicates)
+
+    def silent_for_longer(self, broker_id: int) -> int | None:
+        """Returns an active broker whose session would expire before that of this active broker, or None."""
+        oldest = next((one for one in self._unfenced if one in self._active), None)
+        return None if oldest == broker_id else oldest
 
     def note_duplicate(self, broker_id: int, *, same_address: bool) -> None:
         """The registration of another process with this broker's id was rejected."""

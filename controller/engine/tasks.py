@@ -194,7 +194,7 @@ class Tasks:
                 then=_Job(name, others, change, settles=broker_id),
             )
         else:
-            jobs = self._stopping if broker.in_controlled_shutdown else self._elections
+            jobs = self._stopping if broker.is_stopping else self._elections
             jobs[broker_id] = _Job(name, chain(led, others), change, settles=broker_id)
 
     def add_unclean_broker(self, broker_id: int) -> None:

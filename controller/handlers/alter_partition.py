@@ -162,7 +162,7 @@ def _check_members(alteration: _Alteration, wanted: AlterPartitionRequestPartiti
         if key in alteration.admitted:
             continue
         broker = alteration.context.broker(member.broker_id)
-        if broker is None or broker.fenced or broker.in_controlled_shutdown:
+        if broker is None or not broker.is_active:
             reject(ErrorCode.ineligible_replica, f"Broker {member.broker_id} is not active.")
         if member.broker_epoch not in (_EPOCH_UNKNOWN, broker.epoch):
             # The leader knows a previous incarnation of this broker, whose log may have had more records.

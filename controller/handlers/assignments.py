@@ -12,7 +12,9 @@ from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.isr import default_directory
 from quorate.controller.handlers.placement import Candidate, Placer
 from quorate.controller.handlers.result import reject
+from quorate.controller.wording import listed
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.layout import FULL_VERSION, PARTITION, FlatPartition
 from quorate.metadata.image.runs import Run, in_version
 from quorate.metadata.records import RECOVERED, PartitionRecord
@@ -58,9 +60,11 @@ def require_active(context: Context, replicas: Sequence[int], partition_id: int)
         RequestRejected: INVALID_REPLICA_ASSIGNMENT.
     """
     if not any(context.is_active(broker_id) for broker_id in replicas):
+        brokers = filter(None, map(context.broker, replicas))
+        states = listed([f"broker {broker.id} is {broker.state.value}" for broker in brokers])
         _reject(
             f"All brokers specified in the manual partition assignment for partition {partition_id} are fenced or "
-            "in controlled shutdown."
+            f"in controlled shutdown: {states}. Start one of them, or name an active broker too."
         )
 
 
@@ -120,22 +124,40 @@ class NewPartitions:
     def _placer(self) -> Placer:
         cluster = self._context.image.cluster
         only_with_data = cluster.has_data
-        return Placer(
-            Candidate(id=broker.id, rack=broker.rack, fenced=broker.fenced)
-            for broker in cluster.brokers.values()
-            if not broker.in_controlled_shutdown
-            and not broker.is_fully_cordoned
-            and not (only_with_data and broker.is_lightweight)
-        )
+        candidates = []
+        left_out: dict[str, list[int]] = {}
+        for broker in cluster.brokers.values():
+            reason = _why_no_candidate(broker, only_with_data=only_with_data)
+            if reason is None:
+                candidates.append(Candidate(id=broker.id, rack=broker.rack, fenced=broker.fenced))
+            else:
+                left_out.setdefault(reason, []).append(broker.id)
+        sentences = [
+            f"Broker(s) {listed(sorted(ids))} are left out, because {reason}."
+            for reason, ids in left_out.items()
+        ]
+        return Placer(candidates, sorted(sentences))
+
+
+def _why_no_candidate(broker: BrokerRegistration, *, only_with_data: bool) -> str | None:
+    if only_with_data and broker.is_lightweight:
+        return "lightweight brokers get no replicas while a broker that stores messages is registered"
+    if broker.is_fully_cordoned:
+        return "all their log directories are in cordoned.log.dirs"
+    if broker.is_stopping:
+        return "they are shutting down; they count again once they have stopped"
+    return None
 
 
 def _require_data(context: Context, replicas: Sequence[int]) -> None:
     for broker_id in replicas:
         broker = context.broker(broker_id)
         if broker is not None and broker.is_lightweight and context.image.cluster.has_data:
+            brokers = context.image.cluster.brokers.values()
+            with_data = sorted(one.id for one in brokers if not one.is_lightweight)
             _reject(
                 f"The manual partition assignment includes broker {broker_id}, which stores no topic data, while "
-                "brokers that do are registered. Assign the partition to brokers that store data."
+                f"brokers that do are registered: {listed(with_data)}. Assign the partition to brokers that store data."
             )
 
 

@@ -8,6 +8,7 @@ import functools
 import random
 from collections.abc import Callable, Collection, Sequence
 from typing import Final, Protocol
+from uuid import UUID
 
 import attrs
 
@@ -47,6 +48,14 @@ class SessionView(Protocol):
 
     def has_duplicate(self, broker_id: int, *, same_address: bool) -> bool:
         """Whether another process tried to register this broker's id while the first one is certainly alive."""
+        ...
+
+    def silent_for_longer(self, broker_id: int) -> int | None:
+        """Returns an active broker whose session would expire before that of this active broker, or None."""
+        ...
+
+    def has_started_without(self, broker_id: int, directory: UUID) -> bool:
+        """Tells whether the registered process is known to have never had this directory."""
         ...
 
     def are_partitions_done(self, broker_id: int) -> bool:
@@ -112,8 +121,18 @@ class Context:
 
     def is_active(self, broker_id: int) -> bool:
         """Whether a broker is registered, unfenced and not in controlled shutdown: it may lead and be in an ISR."""
+        return self.image.cluster.is_active(broker_id)
+
+    def has_failed(self, broker_id: int, directory: UUID) -> bool:
+        """Tells whether the broker's replicas in this directory have stopped to serve.
+
+        A directory that was missing when the broker started has not failed. Its replicas were judged at the
+        registration, and are in another directory now. They can catch up before the broker reports that directory.
+        """
         broker = self.broker(broker_id)
-        return broker is not None and not broker.fenced and not broker.in_controlled_shutdown
+        if broker is None or broker.has_online_directory(directory):
+            return False
+        return not self.sessions.has_started_without(broker_id, directory)
 
     def kafkas_voters(self) -> list[NodeId]:
         """Returns the voters that are known to be Apache Kafka's, with those that are being added."""

@@ -9,6 +9,7 @@ from typing import Any, Final
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.acls import deletion_cost
 from quorate.controller.handlers.context import MIN_ISR, PARTITIONS_PER_SLICE
+from quorate.controller.handlers.elections import traits_in_need
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import key_for
 from quorate.metadata.image.image import MetadataImage
@@ -70,7 +71,8 @@ def _of_image(request: Any, image: MetadataImage, config: ControllerConfig) -> i
             neighbours = sum([len(rows) for rows in held if type(rows) is range])  # freed together
             return neighbours // _FREED_PER_UNIT + (sum(map(len, held)) - neighbours) // _VISITS_PER_UNIT
         case topics.ElectLeadersRequest() if request.topic_partitions is None:
-            return image.topics.partition_count
+            table = image.topics.table
+            return len(table.pages) + sum(map(table.count, traits_in_need(request.election_type)))
         case acls.DeleteAclsRequest():
             return deletion_cost(image.acls, request)
         case tokens.RenewDelegationTokenRequest() | tokens.ExpireDelegationTokenRequest():

@@ -41,6 +41,7 @@ import attrs
 from quorate.controller.handlers.context import MIN_ISR, UNCLEAN_ELECTION, Context
 from quorate.controller.handlers.partition_change import (
     NEVER,
+    STILL_SERVING,
     UNCHANGED_TARGET,
     Election,
     PartitionView,
@@ -79,7 +80,7 @@ And it may tell brokers apart only by their positions and roles: it may look for
 broker, but not for any other id. tests/controller/handlers/test_decisions.py holds every rule to that.
 """
 
-_STILL_SERVING: Final = 2**40
+_LEAVING_NOW: Final = STILL_SERVING - 1
 """The controller numbers the brokers in the order in which they leave service. This is above all such numbers."""
 
 
@@ -105,7 +106,7 @@ class Electorate:
         broker = self.context.broker(replica)
         if broker is None or replica == self.leaving:
             return False
-        if replica != self.joining and (broker.fenced or broker.in_controlled_shutdown):
+        if replica != self.joining and not broker.is_active:
             return False
         return broker.has_online_directory(directory)
 
@@ -116,11 +117,10 @@ class Electorate:
 
     def served_until_in(self, replica: int, directory: UUID) -> int:
         """Returns the number of `served_until` for a replica in this log directory."""
-        broker = self.context.broker(replica)
-        if broker is not None and not broker.has_online_directory(directory):
+        if self.context.has_failed(replica, directory):
             return NEVER
         if self.context.is_active(replica):
-            return _STILL_SERVING
+            return _LEAVING_NOW if replica == self.leaving else STILL_SERVING
         return self.context.sessions.departure(replica)
 
 
@@ -131,7 +131,7 @@ class _Role(NamedTuple):
     """All that a decision may know about one replica, beside its position."""
 
     may_lead: bool
-    """The other fields imply this one today. It is here so that the key does not rely on how `admits_in` decides."""
+    """Without it, a replica in sync would be elected before its broker has reported its new directory."""
     is_joining: bool
     """Without it, another replica that is out of sync would rejoin the ISR in the position of the unfenced broker."""
     is_leaving: bool

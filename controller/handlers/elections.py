@@ -26,9 +26,6 @@ from quorate.metadata.protocol.topics import (
 )
 from quorate.metadata.records import NO_LEADER
 
-MAX_PARTITIONS_ELECTED_AT_ONCE: Final = 100_000
-"""ElectLeaders without a list means every partition; above this number it would block the controller for seconds."""
-
 PREFERRED: Final = 0
 UNCLEAN: Final = 1
 
@@ -39,7 +36,7 @@ def elect_leaders(context: Context, request: ElectLeadersRequest) -> ControllerR
     """Elects leaders. A request for all partitions gets results only for those that needed an election.
 
     Raises:
-        RequestRejected: INVALID_REQUEST for an unknown type of election; POLICY_VIOLATION for too many partitions.
+        RequestRejected: INVALID_REQUEST for an unknown type of election; POLICY_VIOLATION for too many changes.
     """
     if request.election_type not in (PREFERRED, UNCLEAN):
         reject(
@@ -48,30 +45,31 @@ def elect_leaders(context: Context, request: ElectLeadersRequest) -> ControllerR
         )
     election = Election.PREFERRED if request.election_type == PREFERRED else Election.UNCLEAN
     decisions = _Requested(context, election)
-    requested = _every_partition(context) if request.topic_partitions is None else _named(request)
-    results = []
-    for topic, partitions in requested:
-        outcomes = decisions.elect(topic, partitions)
-        if request.topic_partitions is None:
-            outcomes = [
-                outcome for outcome in outcomes if outcome.error_code is not ErrorCode.election_not_needed
-            ]
-        if outcomes or request.topic_partitions is not None:
-            results.append(ReplicaElectionResult(topic=topic, partition_result=tuple(outcomes)))
+    is_for_all = request.topic_partitions is None
+    requested = _in_need(context.image, request.election_type) if is_for_all else _named(request)
+    results = [
+        ReplicaElectionResult(topic=topic, partition_result=tuple(decisions.elect(topic, partitions)))
+        for topic, partitions in requested
+    ]
     response = ElectLeadersResponse(replica_election_results=tuple(results))
     return ControllerResult(Records(in_runs(decisions.changes)), response, atomic=False)
 
 
-def _every_partition(context: Context) -> Iterator[tuple[str, Iterable[int]]]:
-    topics = context.image.topics
-    if topics.partition_count > MAX_PARTITIONS_ELECTED_AT_ONCE:
-        reject(
-            ErrorCode.policy_violation,
-            f"The cluster has {topics.partition_count} partitions, and an election for all partitions is limited to "
-            f"{MAX_PARTITIONS_ELECTED_AT_ONCE}. List the partitions in the request, a few thousand at a time.",
-        )
-    for topic in topics:
-        yield topic.name, topic.indexes()
+def traits_in_need(election_type: int) -> tuple[Trait, ...]:
+    """Returns the traits of the partitions that need an election of this type. No partition has two of them."""
+    return (Trait.LEADERLESS, Trait.NOT_PREFERRED) if election_type == PREFERRED else (Trait.LEADERLESS,)
+
+
+def _in_need(image: MetadataImage, election_type: int) -> Iterator[tuple[str, Iterable[int]]]:
+    """Yields the partitions that need an election, by topic. It visits no other partition."""
+    indexes: dict[str, list[int]] = {}
+    for trait in traits_in_need(election_type):
+        for page in image.topics.table.pages:
+            for slot in page.slots_with(trait):
+                topic = image.topics.by_key[page.topic_ids[slot]]
+                indexes.setdefault(topic.name, []).append(page.indexes[slot])
+    for name in sorted(indexes):
+        yield name, sorted(indexes[name])
 
 
 def _named(request: ElectLeadersRequest) -> Iterator[tuple[str, Iterable[int]]]:

@@ -7,7 +7,6 @@ What a heartbeat restricts takes effect no later than the unfencing: cordons are
 fenced until its failed directories have left its registration.
 """
 
-import enum
 from collections.abc import Callable
 from typing import assert_never
 from uuid import UUID
@@ -18,18 +17,9 @@ from quorate.controller.handlers import isr, recovery
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.image.cluster import BrokerRegistration
+from quorate.metadata.image.cluster import BrokerRegistration, RegistrationState
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest, BrokerHeartbeatResponse
 from quorate.metadata.records.features import CORDONED_DIRECTORIES_SINCE
-
-
-class ControlState(enum.Enum):
-    """The controller's state of a broker. In the image SHUTDOWN_NOW is fenced and in controlled shutdown."""
-
-    FENCED = "fenced"
-    UNFENCED = "unfenced"
-    CONTROLLED_SHUTDOWN = "in controlled shutdown"
-    SHUTDOWN_NOW = "may stop"
 
 
 @attrs.frozen(kw_only=True)
@@ -46,39 +36,28 @@ class Heartbeat:
     """It leads no partitions, and the active brokers have the records that moved them."""
 
 
-def control_state(broker: BrokerRegistration) -> ControlState:
-    """The broker's state in the image."""
-    if broker.fenced:
-        return ControlState.SHUTDOWN_NOW if broker.in_controlled_shutdown else ControlState.FENCED
-    return ControlState.CONTROLLED_SHUTDOWN if broker.in_controlled_shutdown else ControlState.UNFENCED
-
-
-def next_state(now: ControlState, heartbeat: Heartbeat) -> ControlState:
+def next_state(now: RegistrationState, heartbeat: Heartbeat) -> RegistrationState:
     """The state machine. A controlled shutdown cannot be cancelled: a delayed heartbeat would unfence a process that is
     ending and make it a leader (as it does in Kafka)."""
     match now:
-        case ControlState.SHUTDOWN_NOW:
-            return ControlState.SHUTDOWN_NOW
-        case ControlState.FENCED:
+        case RegistrationState.STOPPED:
+            return RegistrationState.STOPPED
+        case RegistrationState.FENCED:
             if heartbeat.want_shut_down:
-                return ControlState.SHUTDOWN_NOW
+                return RegistrationState.STOPPED
             return (
-                ControlState.UNFENCED
+                RegistrationState.ACTIVE
                 if heartbeat.caught_up and not heartbeat.want_fence
-                else ControlState.FENCED
+                else RegistrationState.FENCED
             )
-        case ControlState.UNFENCED:
+        case RegistrationState.ACTIVE:
             if heartbeat.want_fence:
-                return ControlState.SHUTDOWN_NOW if heartbeat.want_shut_down else ControlState.FENCED
+                return RegistrationState.STOPPED if heartbeat.want_shut_down else RegistrationState.FENCED
             if not heartbeat.want_shut_down:
-                return ControlState.UNFENCED
-            return (
-                ControlState.CONTROLLED_SHUTDOWN if heartbeat.leads_something() else ControlState.SHUTDOWN_NOW
-            )
-        case ControlState.CONTROLLED_SHUTDOWN:
-            return (
-                ControlState.SHUTDOWN_NOW if heartbeat.may_shut_down() else ControlState.CONTROLLED_SHUTDOWN
-            )
+                return RegistrationState.ACTIVE
+            return RegistrationState.STOPPING if heartbeat.leads_something() else RegistrationState.STOPPED
+        case RegistrationState.STOPPING:
+            return RegistrationState.STOPPED if heartbeat.may_shut_down() else RegistrationState.STOPPING
         case _:
             assert_never(now)
 
@@ -88,8 +67,8 @@ class Assessment:
     """The consequences of a heartbeat."""
 
     broker: BrokerRegistration
-    now: ControlState
-    next: ControlState
+    now: RegistrationState
+    next: RegistrationState
     writes: bool
     """It needs records, so it waits in the queue."""
     response: BrokerHeartbeatResponse
@@ -107,7 +86,7 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
             ErrorCode.stale_broker_epoch,
             f"Broker {request.broker_id} is not registered with epoch {request.broker_epoch}. Register again.",
         )
-    now = control_state(broker)
+    now = broker.state
     caught_up = request.current_metadata_offset >= recovery.registration_offset(context, broker)
     partitions_done = context.sessions.are_partitions_done(broker.id)
     following = next_state(
@@ -123,10 +102,10 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
             may_shut_down=lambda: context.sessions.may_shut_down(broker.id, context.now_ms),
         ),
     )
-    stops = following is ControlState.SHUTDOWN_NOW
+    stops = following is RegistrationState.STOPPED
     response = BrokerHeartbeatResponse(
         is_caught_up=caught_up,
-        is_fenced=stops or following is ControlState.FENCED,
+        is_fenced=stops or following is RegistrationState.FENCED,
         should_shut_down=stops,
     )
     writes = _writes(broker, now, following, request) or (
@@ -141,14 +120,14 @@ def _lost_every_directory(broker: BrokerRegistration, request: BrokerHeartbeatRe
 
 def _writes(
     broker: BrokerRegistration,
-    now: ControlState,
-    following: ControlState,
+    now: RegistrationState,
+    following: RegistrationState,
     request: BrokerHeartbeatRequest,
 ) -> bool:
     if isr.newly_offline(broker, request.offline_log_dirs):
         return True
     # A fenced broker that shuts down needs no record.
-    return now is not following and (not broker.fenced or following is ControlState.UNFENCED)
+    return now is not following and (not broker.fenced or following is RegistrationState.ACTIVE)
 
 
 def _newly_cordoned(
@@ -175,13 +154,13 @@ def broker_heartbeat(
     if not found.writes:
         return ControllerResult((), found.response)
     match found.next:
-        case ControlState.FENCED | ControlState.SHUTDOWN_NOW:
+        case RegistrationState.FENCED | RegistrationState.STOPPED:
             change = isr.fence(context, found.broker)
-        case ControlState.UNFENCED if found.broker.fenced:
+        case RegistrationState.ACTIVE if found.broker.fenced:
             change = isr.unfence(context, found.broker)
-        case ControlState.CONTROLLED_SHUTDOWN if not found.broker.in_controlled_shutdown:
+        case RegistrationState.STOPPING if found.broker.is_active:
             change = isr.begin_controlled_shutdown(context, found.broker)
-        case ControlState.UNFENCED | ControlState.CONTROLLED_SHUTDOWN:
+        case RegistrationState.ACTIVE | RegistrationState.STOPPING:
             change = isr.NO_CHANGE
         case _:
             assert_never(found.next)

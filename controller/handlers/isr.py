@@ -4,6 +4,7 @@
   the ISR becomes the leader of its partitions; without one they are leaderless.
 - Unfenced: it may become the leader of leaderless partitions if it is in their ISR, or eligible (KIP-966).
 - Restarted after an unclean shutdown, with eligible leader replicas enabled: it is in no ISR and not eligible.
+- Restarted without a disk: the same holds for the replicas that may have been on that disk (`missing_disks`).
 
 A lightweight broker stores no topic data and registers with the feature `quorate.lightweight`. Its replicas have no
 data to fetch and no leader that reports them as in sync, so they rejoin their ISRs when the broker is unfenced. A
@@ -30,6 +31,7 @@ import attrs
 from quorate.controller.handlers import recovery
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Decisions, Electorate
+from quorate.controller.handlers.missing_disks import Restart
 from quorate.controller.handlers.partition_change import (
     UNCHANGED_TARGET,
     PartitionView,
@@ -165,6 +167,29 @@ def remove_unclean_incarnation(context: Context, broker_id: int) -> BrokerChange
     return BrokerChange(_data_lost(context, broker_id, rows))
 
 
+def remove_missing_replicas(context: Context, restart: Restart) -> BrokerChange:
+    """Removes a broker from its ISRs, and takes the eligibility from the replicas that its restart has cost.
+
+    The registration erases which disk is missing, so all slices are steps of the operation that writes it.
+    """
+    rule = partial(_after_restart, restart)
+    rows, has_more = _first_in_sync_or_eligible(context, restart.broker_id)
+    if not has_more:
+        return BrokerChange(rule(context, restart.broker_id, rows))
+    slices = find_in_sync_or_eligible(lambda: context.image, restart.broker_id, context.partitions_per_slice)
+    return _in_steps(rule, restart.broker_id, slices, (), context)
+
+
+def _after_restart(restart: Restart, context: Context, broker_id: int, rows: Slice) -> Records:
+    kept = _where(context, rows, restart.keeps)
+    missing = sorted(set(rows).difference(kept))
+    change_kept = _taken_from if restart.is_clean else _data_lost
+    return Records(
+        change_kept(context, broker_id, kept),
+        _data_lost(context, broker_id, missing, restart.last_known_after_loss),
+    )
+
+
 def newly_offline(broker: BrokerRegistration, offline: Iterable[UUID]) -> frozenset[UUID]:
     """Returns the registered directories that a broker reports as offline, or none if all of them are.
 
@@ -249,7 +274,7 @@ def _leave(context: Context, broker_id: int, last: Sequence[AnyDataRecord] = ())
     return BrokerChange(Records(_taken_from(context, broker_id, first.led), last), broker_id)
 
 
-# --- all slices in one operation, for a mixed quorum --------------------------------------------------------
+# --- all slices in one operation ----------------------------------------------------------------------------
 
 
 def _in_steps(
@@ -323,7 +348,7 @@ def brokers_with_pending_changes(image: MetadataImage) -> list[int]:
     Leaderless partitions have their own task. A broker in controlled shutdown may stop only after this check.
     """
     brokers = image.cluster.brokers.values()
-    stopping = [broker.id for broker in brokers if broker.in_controlled_shutdown and not broker.fenced]
+    stopping = [broker.id for broker in brokers if broker.is_stopping]
     with_replicas = image.topics.brokers_with_replicas()
     pending = [broker_id for broker_id in with_replicas if _has_outdated_isrs(image, broker_id)]
     return sorted({*stopping, *pending})
@@ -336,7 +361,7 @@ def _has_outdated_isrs(image: MetadataImage, broker_id: int) -> bool:
     """
     broker = image.cluster.broker(broker_id)
     table = image.topics.table
-    if broker is None or broker.fenced or broker.in_controlled_shutdown:
+    if broker is None or not broker.is_active:
         return table.count_in_sync(broker_id) > 0
     return broker.is_lightweight and table.count(Trait.OUT_OF_SYNC, broker_id) > 0
 
@@ -358,14 +383,13 @@ def remove_unclean_replicas(context: Context, broker_id: int, candidates: Slice)
 
 
 def remove_offline_replicas(broker_id: int, candidates: Slice, context: Context) -> ControllerResult[None]:
-    """Removes the broker's replicas in unregistered directories from the ISRs of these partitions."""
-    broker = context.broker(broker_id)
+    """Removes the broker's replicas in failed directories from the ISRs of these partitions."""
 
     def is_offline(partition: PartitionRegistration) -> bool:
-        if broker is None or not _is_in_sync_or_eligible(partition, broker_id):
+        if not _is_in_sync_or_eligible(partition, broker_id):
             return False
         directory = partition.directory(broker_id)
-        return not broker.has_online_directory(UNASSIGNED_DIRECTORY if directory is None else directory)
+        return directory is not None and context.has_failed(broker_id, directory)
 
     affected = _where(context, candidates, is_offline)
     return ControllerResult(_data_lost(context, broker_id, affected), None, atomic=False)
@@ -408,7 +432,12 @@ def _given_to(context: Context, broker: BrokerRegistration, rows: Slice) -> Reco
     return Decisions(Electorate(context, joining=broker.id), target).for_all(rows)
 
 
-def _data_lost(context: Context, broker_id: int, rows: Slice) -> Records:
+def _data_lost(
+    context: Context,
+    broker_id: int,
+    rows: Slice,
+    last_known: Callable[[PartitionView], tuple[int, ...]] = lambda partition: partition.last_known_elr,
+) -> Records:
     """Returns the changes after which the broker is neither in sync nor eligible.
 
     It has stopped uncleanly, or an empty disk may replace its own.
@@ -417,7 +446,7 @@ def _data_lost(context: Context, broker_id: int, rows: Slice) -> Records:
     def target(partition: PartitionView) -> Target | None:
         if not _is_in_sync_or_eligible(partition, broker_id):
             return None
-        return Target(isr=without(partition.isr, broker_id))
+        return Target(isr=without(partition.isr, broker_id), last_known=last_known(partition))
 
     electorate = Electorate(context, leaving=broker_id)
     return Decisions(electorate, target, stopped_uncleanly=(broker_id,)).for_all(rows)

@@ -24,11 +24,7 @@ An imported partition without a leader keeps its members until one of them may l
 
 Every record raises the partition epoch; one with a leader raises the leader epoch too, even if the leader stays.
 
-Kafka's controller differs. A replica stays eligible when a reassignment removes it, when its directory fails, or when a
-restarted broker no longer has that directory, though an empty disk may have replaced it. When the feature is disabled,
-the eligible replicas of a leaderless partition are lost, which leaves an unclean election. The last known leader may be
-one that never led or was removed. To cancel a reassignment with an empty ISR it elects uncleanly though a replica is
-eligible.
+docs/differences.md lists where Kafka's controller decides otherwise.
 """
 
 import enum
@@ -47,6 +43,8 @@ _T = TypeVar("_T")
 
 NEVER: Final = -1
 """It stands for the time until which a replica has served, if the replica's directory has failed."""
+STILL_SERVING: Final = 2**40
+"""It stands for that time if the replica's broker is active, and its directory has not failed."""
 
 
 class Election(enum.Enum):
@@ -73,6 +71,8 @@ class PartitionView(Protocol):
     def isr(self) -> tuple[int, ...]: ...
     @property
     def eligible_leader_replicas(self) -> tuple[int, ...]: ...
+    @property
+    def last_known_elr(self) -> tuple[int, ...]: ...
     def directory(self, broker_id: int) -> UUID | None: ...
 
 
@@ -86,6 +86,7 @@ class Target:
     adding: tuple[int, ...] | None = None
     leader_recovery_state: int | None = None
     directories: tuple[UUID, ...] | None = None
+    last_known: tuple[int, ...] | None = None
 
 
 UNCHANGED_TARGET = Target()
@@ -127,7 +128,7 @@ def change_partition(
     eligible leader replicas are disabled. `stopped_uncleanly`: replicas that may have lost the end of their logs.
     `served_until`: orders the replicas by the time at which they left; `NEVER` for a failed directory.
     """
-    isr = _still_in_sync(partition, target, may_lead)
+    isr = _still_in_sync(partition, target, may_lead, served_until)
     if not isr and partition.isr and min_isr is None:
         isr = (_last_member(partition, target, served_until, stopped_uncleanly),)
     goal = _completed(_goal(partition, target, isr))
@@ -135,8 +136,9 @@ def change_partition(
     eligible = tuple([replica for replica in candidates if served_until(replica) != NEVER])
     if eligible:
         goal = attrs.evolve(goal, eligible=eligible)
-    last_leader = partition.last_known_elr if min_isr is not None else ()
-    elected = _elect(partition.leader, goal, may_lead, election, last_leader)
+    last_known = partition.last_known_elr if target.last_known is None else target.last_known
+    last_resort = last_known[0] if last_known and min_isr is not None else NO_LEADER
+    elected = _elect(partition.leader, goal, may_lead, election, last_resort)
     leader: int | None = None if elected.leader == partition.leader else elected.leader
     isr, eligible = _after_election(goal, elected, min_isr)
     recovery = RECOVERING if elected.unclean else target.leader_recovery_state
@@ -160,7 +162,7 @@ def change_partition(
         leader_recovery_state=UNCHANGED if recovery is None else recovery,
         directories=UNCHANGED if directories is None else _if_changed(directories, partition.directories),
         eligible_leader_replicas=_if_changed(eligible, partition.eligible_leader_replicas),
-        last_known_elr=_last_known(partition, leader, keeps=min_isr is not None),
+        last_known_elr=_last_known(partition, last_known, leader, keeps=min_isr is not None),
     )
     return record if changes_anything(record) else None
 
@@ -207,12 +209,24 @@ def awaits_any_member(partition: PartitionView) -> bool:
 
 
 def _still_in_sync(
-    partition: PartitionRegistration, target: Target, may_lead: Callable[[int], bool]
+    partition: PartitionRegistration,
+    target: Target,
+    may_lead: Callable[[int], bool],
+    served_until: Callable[[int], int],
 ) -> tuple[int, ...]:
     """Returns the target's ISR without the present members that have left."""
+    is_waiting = awaits_any_member(partition)
+
+    def stays(replica: int) -> bool:
+        if replica not in partition.isr or may_lead(replica):
+            return True
+        return (
+            not is_waiting and served_until(replica) == STILL_SERVING
+        )  # its new directory is not reported yet
+
     wanted = partition.isr if target.isr is None else target.isr
-    isr = tuple([replica for replica in wanted if replica not in partition.isr or may_lead(replica)])
-    return partition.isr if not isr and target.isr is None and awaits_any_member(partition) else isr
+    isr = tuple(filter(stays, wanted))
+    return partition.isr if not isr and target.isr is None and is_waiting else isr
 
 
 def _last_member(
@@ -271,14 +285,14 @@ def _eligible(
 
 
 def _last_known(
-    partition: PartitionRegistration, leader: int | None, *, keeps: bool
+    partition: PartitionRegistration, wanted: tuple[int, ...], leader: int | None, *, keeps: bool
 ) -> tuple[int, ...] | Unchanged:
     """Returns the new list of last known replicas. A leaderless partition has its last leader there."""
     if leader == NO_LEADER and keeps and not partition.last_known_elr and partition.leader != NO_LEADER:
         return (partition.leader,)
     if leader not in (None, NO_LEADER) and partition.last_known_elr:
         return ()
-    return UNCHANGED
+    return _if_changed(wanted, partition.last_known_elr)
 
 
 def _elect(
@@ -286,7 +300,7 @@ def _elect(
     goal: _Assignment,
     may_lead: Callable[[int], bool],
     election: Election,
-    last_leader: tuple[int, ...],
+    last_resort: int,
 ) -> _Elected:
     complete = goal.isr or goal.eligible
 
@@ -300,13 +314,8 @@ def _elect(
     for replica in goal.replicas:
         if valid(replica):
             return _Elected(replica)
-    if (
-        not complete
-        and len(last_leader) == 1
-        and last_leader[0] in goal.replicas
-        and may_lead(last_leader[0])
-    ):
-        return _Elected(last_leader[0], unclean=True)
+    if not complete and last_resort in goal.replicas and may_lead(last_resort):
+        return _Elected(last_resort, unclean=True)
     if election is Election.UNCLEAN:
         for replica in goal.replicas:
             if may_lead(replica):

@@ -2,25 +2,26 @@
 
 As in Kafka, disks, load and the replicas of existing topics have no influence. The rules:
 
-1. Fenced brokers count toward the replication factor, but never lead and come last within their rack; brokers
-   in controlled shutdown are no candidates. At least one candidate must be unfenced.
+1. Fenced and stopped brokers count toward the replication factor, but never lead and come last within their rack.
+   A broker that is still stopping is no candidate. At least one candidate must be unfenced.
 2. A partition's replicas are on different brokers, in as many racks as possible. Brokers without a rack form one rack.
 3. Leaders rotate over the racks, and every unfenced broker leads once before any leads twice. Kafka advances racks and
    the brokers within them in step; if the two counts share a divisor (3 racks of 3), it repeats the same few leaders
    until the next shuffle.
-4. When every unfenced broker has led once, all orders are shuffled again, so that a broker's followers vary. The
-   numbers of followers stay even. Small topics of one request may share such a round, because the shuffle of a
-   hundred brokers costs more than their creation.
+4. When every unfenced broker has led once, all orders are shuffled again, so that the leaders of a failed broker or
+   rack spread over all others. The numbers of followers stay even. Small topics of one request may share such a
+   round, because the shuffle of a hundred brokers costs more than their creation.
 """
 
 import random
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from itertools import chain
 from typing import TypeVar
 
 import attrs
 
+from quorate.controller.wording import listed
 from quorate.metadata.errors import ErrorCode, RequestRejected
 
 _T = TypeVar("_T")
@@ -38,7 +39,9 @@ class Candidate:
 class Placer:
     """Places partitions on these candidates."""
 
-    def __init__(self, candidates: Iterable[Candidate]) -> None:
+    def __init__(self, candidates: Iterable[Candidate], left_out: Sequence[str] = ()) -> None:
+        """`left_out` has the sentences with which an error explains why other brokers are no candidates."""
+        self._left_out = left_out
         self._brokers = sorted(candidates, key=lambda broker: broker.id)
         by_rack: dict[str, list[int]] = {}
         for broker in self._brokers:
@@ -57,7 +60,7 @@ class Placer:
         Raises:
             RequestRejected: INVALID_REPLICATION_FACTOR; too few brokers, or all of them fenced.
         """
-        _require_enough(self._brokers, replication_factor)
+        _require_enough(self._brokers, replication_factor, self._left_out)
         sizes = [*map(len, self._racks)]
         if min(sizes) == max(sizes) and replication_factor <= sum(sizes):
             return _on_rings(self._racks, partition_count, replication_factor, rng)
@@ -103,21 +106,24 @@ def _starts(leaders: int, size: int, racks: int, factor: int) -> tuple[int, ...]
     return tuple(starts)
 
 
-def _require_enough(brokers: list[Candidate], replication_factor: int) -> None:
-    why = None
+def _require_enough(brokers: list[Candidate], replication_factor: int, left_out: Sequence[str]) -> None:
+    if replication_factor <= len(brokers) and not all(broker.fenced for broker in brokers):
+        return
+    ids = listed([broker.id for broker in brokers]) if brokers else "none"
     if replication_factor > len(brokers):
         why = (
             f"The target replication factor of {replication_factor} cannot be reached because only "
-            f"{len(brokers)} broker(s) are registered and not shutting down."
+            f"{len(brokers)} broker(s) can take new replicas: {ids}."
         )
-    elif all(broker.fenced for broker in brokers):
-        why = "All brokers are currently fenced."
-    if why is not None:
-        raise RequestRejected(
-            ErrorCode.invalid_replication_factor,
-            f"Unable to replicate the partition {replication_factor} time(s): {why} "
-            "Start more brokers or ask for fewer replicas.",
+        remedy = "Add brokers that can take replicas, or ask for fewer replicas."
+    else:
+        why = f"All brokers that can take new replicas are stopped or fenced: {ids}."
+        remedy = (
+            "Start a stopped broker or, if it is gone for good, remove it with "
+            f"`quorate brokers unregister --id {ids if len(brokers) == 1 else 'ID'}`."
         )
+    sentences = [f"Unable to replicate the partition {replication_factor} time(s):", why, *left_out, remedy]
+    raise RequestRejected(ErrorCode.invalid_replication_factor, " ".join(sentences))
 
 
 class _Rack:
@@ -161,7 +167,8 @@ class _Stripes:
         turn = next(self._turns, None)
         if turn is None:
             self._racks = [_Rack(brokers, self._uses, self._rng) for brokers in self._by_rack.values()]
-            self._turns = _leader_turns(self._racks, first=self._rng.randrange(len(self._racks)))
+            self._rng.shuffle(self._racks)
+            self._turns = _leader_turns(self._racks)
             turn = next(self._turns)
         leader_rack, leader = turn
         replicas = [leader]
@@ -176,10 +183,9 @@ class _Stripes:
         return tuple(replicas)
 
 
-def _leader_turns(racks: list[_Rack], first: int) -> Iterator[tuple[int, int]]:
+def _leader_turns(racks: list[_Rack]) -> Iterator[tuple[int, int]]:
     """(rack, broker) of each leader: one per rack in each round, until each unfenced broker was the leader once."""
     for round_number in range(max(len(rack.leaders) for rack in racks)):
-        for step in range(len(racks)):
-            index = (first + step) % len(racks)
-            if round_number < len(racks[index].leaders):
-                yield index, racks[index].leaders[round_number]
+        for index, rack in enumerate(racks):
+            if round_number < len(rack.leaders):
+                yield index, rack.leaders[round_number]

@@ -167,10 +167,15 @@ def holds_kafka_brokers(image: MetadataImage) -> bool:
     return image.recovery_state is not None and image.recovery_state.holds_kafka_brokers
 
 
+def awaits_first_leader(image: MetadataImage, partition: PartitionRegistration) -> bool:
+    """Tells whether a partition has had no leader since a recovery."""
+    state = image.recovery_state
+    return state is not None and partition.leader == NO_LEADER and partition.leader_epoch == state.first_epoch
+
+
 def depends_on_inspected_disk(image: MetadataImage, partition: PartitionRegistration, broker_id: int) -> bool:
     """Tells whether a partition has had no leader since the recovery, and its other replicas are behind this one."""
-    state = image.recovery_state
-    if state is None or partition.leader != NO_LEADER or partition.leader_epoch != state.first_epoch:
+    if not awaits_first_leader(image, partition):
         return False
     complete = partition.isr or partition.eligible_leader_replicas
     return complete == (broker_id,) and len(partition.replicas) > 1

@@ -5,7 +5,8 @@ A repeated registration by the same process keeps epoch and flags.
 
 Another process with the same id is rejected while the first one is alive, and replaces it afterwards. A killed
 and restarted broker need not wait for the end of its session: it has the same directories, and the connection of its
-previous process is closed. The directories alone prove nothing, since they may be copies.
+previous process is closed. The directories alone prove nothing, since they may be copies. It does wait for
+the brokers that fell silent before it (`_check_order_of_silence`).
 
 Controllers and brokers share one id space (`shared_ids`). A new broker with a controller's id is rejected. A
 registered broker with data is accepted with a warning: its id is in its directories and in every partition, so the
@@ -27,11 +28,12 @@ import attrs
 from quorate.controller.handlers import isr, recovery
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.migration_guard import is_claiming, is_migrating
+from quorate.controller.handlers.missing_disks import Restart
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.controller.wording import listed
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import FIRST_FREE_UUID, ZERO_UUID, NodeId, uuid_to_text
-from quorate.metadata.image.cluster import BrokerRegistration
+from quorate.metadata.image.cluster import BrokerRegistration, RegistrationState
 from quorate.metadata.image.patterns import Trait
 from quorate.metadata.protocol.brokers import (
     BrokerRegistrationRequest,
@@ -90,6 +92,7 @@ def register_broker(
     if recovery.holds_kafka_brokers(context.image) and not _is_lightweight(request):
         reject(ErrorCode.broker_id_not_registered, recovery.HELD)
     _check_incarnation(context, request, known)
+    _check_order_of_silence(context, request, known)
     warning = _check_controllers(context, request, known)
     _check_mode(context, request)
     _check_voters(context, request)
@@ -148,10 +151,18 @@ def _former_process_removed(
     """None: the broker stopped uncleanly, and one slice does not find all its partitions."""
     if request.broker_id in context.image.awaited_brokers:
         return isr.NO_CHANGE  # its ISRs come from its disks as they were after its stop, clean or not
-    topics = context.image.topics
-    may_be_eligible = context.keeps_eligible_leaders or topics.table.count(Trait.ELIGIBLE, request.broker_id)
-    if may_be_eligible and not _kept_its_data(request, known):
-        return isr.remove_unclean_incarnation(context, request.broker_id)
+    is_eligible = context.image.topics.table.count(Trait.ELIGIBLE, request.broker_id) > 0
+    may_be_eligible = context.keeps_eligible_leaders or is_eligible
+    if may_be_eligible and not _is_lightweight(request):
+        directories = frozenset(request.log_dirs)
+        is_clean = known is not None and request.previous_broker_epoch == known.epoch
+        # An unregistration has erased the former directories.
+        may_miss_disk = is_eligible if known is None else not directories.issuperset(known.log_dirs)
+        if may_miss_disk:
+            restart = Restart(broker_id=request.broker_id, directories=directories, is_clean=is_clean)
+            return isr.remove_missing_replicas(context, restart)
+        if not is_clean:
+            return isr.remove_unclean_incarnation(context, request.broker_id)
     if known is not None and (not known.fenced or _stopped_uncleanly(context, request, known)):
         return isr.remove_previous_incarnation(context, known)
     return isr.NO_CHANGE
@@ -201,7 +212,9 @@ def _check_cluster(context: Context, request: BrokerRegistrationRequest) -> None
 def _check_incarnation(
     context: Context, request: BrokerRegistrationRequest, known: BrokerRegistration | None
 ) -> None:
-    if known is None or known.incarnation_id == request.incarnation_id or known.in_controlled_shutdown:
+    if known is None or known.incarnation_id == request.incarnation_id:
+        return
+    if known.state in (RegistrationState.STOPPING, RegistrationState.STOPPED):
         return  # a broker may restart before the session of its previous process ends (KAFKA-19130)
     if not context.sessions.is_alive(known.id, known.epoch, context.now_ms):
         return
@@ -226,6 +239,28 @@ def _check_incarnation(
         f"Broker {known.id} at {first_address(request.listeners)} is rejected: broker {known.id} at "
         f"{first_address(known.listeners)} is alive. {more}",
     )
+
+
+def _check_order_of_silence(
+    context: Context, request: BrokerRegistrationRequest, known: BrokerRegistration | None
+) -> None:
+    """Lets a new process replace an active one only when no other session would expire first.
+
+    Safety rule: brokers leave their ISRs in the order in which they fell silent. Otherwise a leader that restarts
+    quickly would leave its dead follower as the last member, which is elected even if it returns with an empty disk.
+    While the other brokers are alive, this costs one interval of their heartbeats at most.
+    """
+    if known is None or known.incarnation_id == request.incarnation_id:
+        return
+    if not known.is_active or known.is_lightweight:
+        return  # it has left its ISRs already, or it rejoins them by itself
+    other = context.sessions.silent_for_longer(known.id)
+    if other is not None:
+        reject(
+            ErrorCode.duplicate_broker_registration,
+            f"Broker {known.id} has to wait, because broker {other} has been silent for longer and must not inherit "
+            f"its partitions. It can register when broker {other} has sent a heartbeat or is fenced.",
+        )
 
 
 def has_address_of(request: BrokerRegistrationRequest, known: BrokerRegistration) -> bool:
@@ -343,17 +378,6 @@ def _check_features(context: Context, request: BrokerRegistrationRequest) -> Non
 
 def _is_lightweight(request: BrokerRegistrationRequest) -> bool:
     return any(feature.name == LIGHTWEIGHT for feature in request.features)
-
-
-def _kept_its_data(request: BrokerRegistrationRequest, known: BrokerRegistration | None) -> bool:
-    """Whether the previous process shut down cleanly and all its directories are still there; True without data."""
-    if _is_lightweight(request):
-        return True
-    return (
-        known is not None
-        and request.previous_broker_epoch == known.epoch
-        and set(known.log_dirs) <= set(request.log_dirs)
-    )
 
 
 def _stopped_uncleanly(

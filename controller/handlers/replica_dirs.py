@@ -2,8 +2,8 @@
 
 A broker with several directories chooses one for each new replica and reports it here, also when it moves a replica to
 another disk. If the directory is not one of the broker's online ones, the replica has failed: it is removed from the
-ISR and loses its leadership. A replica that comes from such a directory is new and empty, so it is neither in sync nor
-eligible.
+ISR and loses its leadership. A replica that comes from a failed directory is new and empty, so it is neither in sync
+nor eligible. One that comes from a disk which was missing at the broker's start keeps what it has earned since then.
 """
 
 from uuid import UUID
@@ -11,7 +11,7 @@ from uuid import UUID
 from quorate.controller.handlers import recovery
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Decisions, Electorate
-from quorate.controller.handlers.partition_change import Target, without
+from quorate.controller.handlers.partition_change import Target, awaits_any_member, without
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.cluster import BrokerRegistration
@@ -102,8 +102,7 @@ class _Assignment:
             # The second one would not see the record of the first.
             return ErrorCode.invalid_request
         self._seen.add((topic.id, index))
-        old_directory = partition.directories[partition.replicas.index(self._broker.id)]
-        is_replaced = not self._broker.has_online_directory(old_directory)
+        is_replaced = self._is_replaced(partition)
         keeps_data = not is_replaced and self._broker.has_online_directory(directory)
         if is_replaced and recovery.depends_on_inspected_disk(
             self._context.image, partition, self._broker.id
@@ -119,6 +118,14 @@ class _Assignment:
         if change is not None:
             self.changes.append(change)
         return ErrorCode.none
+
+    def _is_replaced(self, partition: PartitionRegistration) -> bool:
+        """Tells whether the partition's lists still speak of a replica that is gone with its directory."""
+        old_directory = partition.directories[partition.replicas.index(self._broker.id)]
+        if awaits_any_member(partition) or recovery.awaits_first_leader(self._context.image, partition):
+            # These lists are older than the broker's registration, which has left them alone.
+            return not self._broker.has_online_directory(old_directory)
+        return self._context.has_failed(self._broker.id, old_directory)
 
 
 def _directories_with(partition: PartitionRegistration, broker_id: int, directory: UUID) -> tuple[UUID, ...]:

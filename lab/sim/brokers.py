@@ -125,7 +125,7 @@ class SimBroker(BrokerMachine):
             registration = lifecycle.SeenRegistration(seen.incarnation_id, seen.epoch, seen.fenced)
         self._step_lifecycle(lifecycle.Published(Offset(publication.image.offset), registration))
         if publication.cause is Cause.LOG and any(
-            broker is not None and broker.in_controlled_shutdown and broker_id != self._node.id
+            broker is not None and broker.is_stopping and broker_id != self._node.id
             for broker_id, broker in publication.changes.changed_brokers.items()
         ):
             self._step_lifecycle(lifecycle.OtherBrokerStopping())

@@ -1,5 +1,6 @@
 """The image and the delta of broker and controller registrations."""
 
+import enum
 import functools
 import uuid
 from collections.abc import Mapping
@@ -35,6 +36,19 @@ from quorate.metadata.records.features import LIGHTWEIGHT, METADATA_VERSION, SNA
 _NO_FEATURES: Final[Map[str, VersionRange]] = Map()
 
 
+class RegistrationState(enum.Enum):
+    """The state of a registered broker. Only `BrokerRegistration.state` derives it from the two stored flags."""
+
+    ACTIVE = "active"
+    """The broker may lead, and be in an ISR."""
+    STOPPING = "stopping"
+    """The broker is in a controlled shutdown. Clients still see it, but it gets no leadership and no new replica."""
+    STOPPED = "stopped"
+    """The controlled shutdown has ended. The broker counts as fenced, and only a new process can be unfenced."""
+    FENCED = "fenced"
+    """The broker is starting or silent, or it has stopped while it had no leadership to hand over."""
+
+
 @attrs.frozen(kw_only=True)
 class BrokerRegistration:
     """The registration of one broker."""
@@ -48,6 +62,7 @@ class BrokerRegistration:
     rack: str | None = None
     fenced: bool = True
     in_controlled_shutdown: bool = False
+    """This flag outlasts the shutdown until the broker registers again, so decisions ask `state` instead."""
     is_migrating_zk_broker: bool = False
     log_dirs: tuple[uuid.UUID, ...] = ()
     cordoned_log_dirs: tuple[uuid.UUID, ...] | None = None
@@ -56,6 +71,20 @@ class BrokerRegistration:
     def listener(self, name: str) -> BrokerEndpoint | None:
         """Returns the broker's listener with that name, or None."""
         return next((listener for listener in self.listeners if listener.name == name), None)
+
+    @property
+    def state(self) -> RegistrationState:
+        if self.in_controlled_shutdown:
+            return RegistrationState.STOPPED if self.fenced else RegistrationState.STOPPING
+        return RegistrationState.FENCED if self.fenced else RegistrationState.ACTIVE
+
+    @property
+    def is_active(self) -> bool:
+        return self.state is RegistrationState.ACTIVE
+
+    @property
+    def is_stopping(self) -> bool:
+        return self.state is RegistrationState.STOPPING
 
     @property
     def is_lightweight(self) -> bool:
@@ -137,7 +166,7 @@ class ClusterImage:
     def is_active(self, broker_id: int) -> bool:
         """Tells whether a broker is registered, not fenced and not about to stop. Then it may lead and join an ISR."""
         broker = self.brokers.get(NodeId(broker_id))
-        return broker is not None and not broker.fenced and not broker.in_controlled_shutdown
+        return broker is not None and broker.is_active
 
 
 ClusterImage.EMPTY = ClusterImage(Map(), Map())

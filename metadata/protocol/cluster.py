@@ -158,6 +158,8 @@ class DescribeClusterBroker:
     port: int
     rack: str | None = None
     is_fenced: bool = False
+    kind: str = own_tag(10_000, "string", default="")
+    """It is `lightweight` or `kafka`. Kafka's nodes, and releases before 0.5.0, leave it empty."""
 
 
 @attrs.frozen(kw_only=True)

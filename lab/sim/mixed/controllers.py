@@ -81,7 +81,7 @@ class _KafkasEngine(ActiveController):
             self._limits.partitions_per_slice,
         )
         for broker in brokers:
-            if broker.in_controlled_shutdown and not broker.fenced:
+            if broker.is_stopping:
                 leadership.tasks.add_remaining_partitions(broker.id, uncommitted.image)
         return effects
 

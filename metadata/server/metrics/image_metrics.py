@@ -53,4 +53,4 @@ def image_samples(image: MetadataImage) -> Iterator[Sample]:
 def _state(broker: BrokerRegistration) -> str:
     if broker.fenced:
         return "fenced"
-    return "controlled_shutdown" if broker.in_controlled_shutdown else "active"
+    return "controlled_shutdown" if broker.is_stopping else "active"

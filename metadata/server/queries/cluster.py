@@ -88,7 +88,12 @@ def _described(
         controller_id=controller_id,
         brokers=tuple(
             DescribeClusterBroker(
-                broker_id=node.id, host=node.host, port=node.port, rack=node.rack, is_fenced=node.fenced
+                broker_id=node.id,
+                host=node.host,
+                port=node.port,
+                rack=node.rack,
+                is_fenced=node.fenced,
+                kind=node.kind,
             )
             for node in nodes
         ),

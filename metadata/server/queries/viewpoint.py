@@ -50,6 +50,8 @@ class VisibleNode:
     port: int
     rack: str | None = None
     fenced: bool = False
+    kind: str = ""
+    """The kind of a broker, as DescribeCluster names it."""
 
 
 def visible_endpoint(broker: BrokerRegistration, viewpoint: Viewpoint) -> BrokerEndpoint | None:
@@ -76,6 +78,7 @@ def visible_brokers(
                     port=endpoint.port,
                     rack=broker.rack,
                     fenced=broker.fenced,
+                    kind="lightweight" if broker.is_lightweight else "kafka",
                 )
             )
     return tuple(seen)

@@ -191,7 +191,7 @@ def test_brokers_are_listed_and_an_unknown_id_is_not_registered(ask, cluster):
 
     addresses = {f"{one['host']}:{one['port']}" for one in listed["brokers"]}
     assert addresses == {node["address"] for node in cluster["brokers"]}
-    assert all(not one["fenced"] for one in listed["brokers"])
+    assert {(one["fenced"], one["kind"]) for one in listed["brokers"]} == {(False, "lightweight")}
     assert code == 1
     assert described["brokers"][0]["id"] == 102
     assert described["brokers"][0]["holds"] >= described["brokers"][0]["leads"] >= 0

@@ -90,3 +90,38 @@ def test_a_broker_that_cannot_be_asked_for_its_configs_is_only_a_warning(run, tm
 
     for ran in (status, moved):
         assert (ran.code, "warning: broker 102 could not be asked" in ran.err) == (0, True)
+
+
+@pytest.mark.e2e
+@pytest.mark.slow
+def test_elect_leaders_splits_more_elections_than_one_request_may_have(run, tmp_path):
+    spec = ClusterSpec(
+        controllers=1, brokers=2, controller_settings={"quorate.max.records.per.operation": "10"}
+    )
+    plan = tmp_path / "plan.json"
+    with started(tmp_path / "cluster", spec) as cluster:
+        where = ("--bootstrap", cluster["bootstrap_controllers"], "--timeout", "60")
+        for topic in "abc":
+            run(
+                "topics",
+                "create",
+                "--topic",
+                topic,
+                "--replica-assignment",
+                ",".join(["101:102"] * 9),
+                *where,
+            )
+            moves = [{"topic": topic, "partition": index, "replicas": [102, 101]} for index in range(8)]
+            plan.write_text(json.dumps({"version": 1, "partitions": moves}))
+            run("partitions", "reassign", "execute", "--reassignment-json-file", str(plan), *where)
+        elect = (
+            "partitions",
+            "elect-leaders",
+            "--election-type",
+            "preferred",
+            "--all-topic-partitions",
+            *where,
+        )
+
+        assert run(*elect).out == "Elected 24 leaders; 0 needed no election.\n"
+        assert run(*elect).out == "Elected 0 leaders; 0 needed no election.\n"

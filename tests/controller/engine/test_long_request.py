@@ -167,9 +167,11 @@ def test_failover_gets_as_much_time_as_the_last_long_request(node: SteppedContro
 
 
 def test_long_election_waits_until_a_fenced_broker_leads_nothing(node: SteppedController) -> None:
-    ask_long(node, create("t", partitions=LONG + 1))
+    ask_long(node, create("t", partitions=2 * LONG))
     node.use_slices_of(100)
     node.call(node.heartbeat(1, want_fence=True))
+    for _ in range(LONG // 100):  # until the election has enough work to be long
+        node.turn()
     node.submit(ElectLeadersRequest(election_type=0, topic_partitions=None))
 
     assert any(node.turn().run for _ in range(20))
@@ -221,10 +223,12 @@ def test_cost_of_a_small_request_includes_the_metadata_it_visits(node: SteppedCo
 
     growing = CreatePartitionsTopic(name="t", count=3 * LONG, assignments=None)
     assert is_long(CreatePartitionsRequest(topics=(growing,), timeout_ms=1))
-    assert is_long(ElectLeadersRequest(topic_partitions=None))
+    assert not is_long(ElectLeadersRequest(topic_partitions=None))
     assert is_long(set_config("t", "retention.ms", "1"), size_bytes=10_000)
     assert not is_long(set_config("t", "retention.ms", "1"))
     assert not is_long(node.heartbeat(1), size_bytes=100_000)
+    node.call(node.heartbeat(1, want_fence=True))
+    assert is_long(ElectLeadersRequest(topic_partitions=None))
 
 
 def test_queue_rejects_requests_above_its_memory_limit(node: SteppedController) -> None:

@@ -39,6 +39,8 @@ def still_serves(image: MetadataImage) -> bool:
 
 def restart(node: SteppedController) -> None:
     node.call(node.heartbeat(1), connected=lambda: False)
+    for other in 2, 3:
+        node.call(node.heartbeat(other))
     node.submit(attrs.evolve(registration(1, life=1), log_dirs=(directory(1), directory(1, 1))))
 
 

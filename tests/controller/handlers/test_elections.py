@@ -133,13 +133,20 @@ def test_elect_leaders_rejects_an_unknown_election_type(cluster: ClusterState) -
     )
 
 
-def test_election_of_all_partitions_is_rejected_above_the_partition_limit(
+def test_election_of_all_partitions_visits_only_those_that_need_it(
     cluster: ClusterState, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(elections, "MAX_PARTITIONS_ELECTED_AT_ONCE", 2)
-    cluster.add_topic("t", (1,), (1,), (1,))
+    cluster.config = config(max_records_per_operation=1)
+    cluster.add_topic("large", *[(1, 2)] * 1_000)
+    cluster.add_topic("t", (2, 1), (1, 2), leader=2)
+    visited = []
+    decide = elections._Requested.decide
+    monkeypatch.setattr(
+        elections._Requested, "decide", lambda self, row: visited.append(row) or decide(self, row)
+    )
 
-    assert rejection_code(cluster, elect_leaders, ElectLeadersRequest()) is ErrorCode.policy_violation
+    assert elect(cluster, PREFERRED, None) == {"t-1": ErrorCode.none}
+    assert visited == [cluster.topic("t").row(1)]
 
 
 def test_elect_leaders_over_the_record_limit_is_rejected() -> None:

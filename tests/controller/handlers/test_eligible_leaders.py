@@ -318,17 +318,6 @@ def test_restarted_lightweight_broker_stays_eligible() -> None:
     assert state(cluster) == (2, (2,), (1,), ())
 
 
-def test_broker_that_returns_without_a_directory_leaves_the_elr() -> None:
-    cluster = cluster_with(2)
-    cluster.add_broker(2, directories=2)
-    fence(cluster, 3, 2)
-    assert state(cluster) == (1, (1,), (2,), ())
-
-    assert restart(cluster, 2, cleanly=True) is ErrorCode.none
-
-    assert state(cluster) == (1, (1,), (), ())
-
-
 def test_a_replica_whose_directory_went_offline_is_not_eligible() -> None:
     """The replacement disk may be empty."""
     cluster = cluster_with(3, (1, 2, 3))

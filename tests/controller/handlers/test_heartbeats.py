@@ -9,15 +9,14 @@ import pytest
 
 from quorate.controller.handlers.assignments import NewPartitions
 from quorate.controller.handlers.heartbeats import (
-    ControlState,
     Heartbeat,
     assess,
     broker_heartbeat,
-    control_state,
     next_state,
 )
 from quorate.controller.handlers.reassignments import alter_partition_reassignments
 from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.image.cluster import RegistrationState
 from quorate.metadata.protocol import topics
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.records import (
@@ -30,7 +29,7 @@ from quorate.metadata.records.features import METADATA_VERSION
 from tests.controller.cluster_state import ClusterState, directory, rejection_code
 from tests.controller.stepped_controller import SteppedController, codes, create
 
-FENCED, UNFENCED, SHUTTING_DOWN, STOP = ControlState
+UNFENCED, SHUTTING_DOWN, STOP, FENCED = RegistrationState
 
 # KIP-631, as Kafka's controller has it but for the last line: (now, condition) -> next. `*` is any value.
 #             now            fence  shut   caught leads  leave   next
@@ -50,7 +49,7 @@ TABLE = {
 }  # fmt: skip
 
 
-def rows_for(situation: tuple[Any, ...]) -> list[ControlState]:
+def rows_for(situation: tuple[Any, ...]) -> list[RegistrationState]:
     return [
         state
         for key, state in TABLE.items()
@@ -58,10 +57,10 @@ def rows_for(situation: tuple[Any, ...]) -> list[ControlState]:
     ]
 
 
-@pytest.mark.parametrize("now", [*ControlState])
+@pytest.mark.parametrize("now", [*RegistrationState])
 @pytest.mark.parametrize("flags", [*itertools.product((False, True), repeat=5)])
 def test_next_state_matches_the_transition_table_for_every_input(
-    now: ControlState, flags: tuple[bool, ...]
+    now: RegistrationState, flags: tuple[bool, ...]
 ) -> None:
     want_fence, want_shut_down, caught_up, leads, leave = flags
     expected = rows_for((now, *flags))
@@ -289,12 +288,12 @@ def test_heartbeat_writes_records_only_for_a_change_of_state(
     assert bool(cluster.decide(broker_heartbeat, request).records) is writes
 
 
-def test_control_state_follows_the_registration_flags(cluster: ClusterState) -> None:
-    assert control_state(cluster.broker(1)) is UNFENCED
+def test_state_follows_the_registration_flags(cluster: ClusterState) -> None:
+    assert cluster.broker(1).state is UNFENCED
     cluster.set_broker(1, in_controlled_shutdown=True)
-    assert control_state(cluster.broker(1)) is SHUTTING_DOWN
+    assert cluster.broker(1).state is SHUTTING_DOWN
     cluster.set_broker(1, fenced=True)
-    assert control_state(cluster.broker(1)) is STOP
+    assert cluster.broker(1).state is STOP
 
 
 def test_delayed_heartbeat_does_not_unfence_a_broker_that_is_shutting_down() -> None:

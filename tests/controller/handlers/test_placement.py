@@ -137,9 +137,9 @@ def test_same_seed_gives_the_same_placement() -> None:
 @pytest.mark.parametrize(
     ("brokers", "factor", "words"),
     [
-        ([], 1, "only 0 broker(s) are registered"),
-        ([Candidate(id=1, rack=None, fenced=False)], 2, "only 1 broker(s) are registered"),
-        ([Candidate(id=1, rack=None, fenced=True)], 1, "All brokers are currently fenced"),
+        ([], 1, "only 0 broker(s) can take"),
+        ([Candidate(id=1, rack=None, fenced=False)], 2, "only 1 broker(s) can take"),
+        ([Candidate(id=1, rack=None, fenced=True)], 1, "are stopped or fenced: 1"),
     ],
 )
 def test_placement_is_rejected_with_too_few_or_only_fenced_brokers(
@@ -150,3 +150,14 @@ def test_placement_is_rejected_with_too_few_or_only_fenced_brokers(
 
     assert rejection.value.code is ErrorCode.invalid_replication_factor
     assert words in rejection.value.message
+
+
+@pytest.mark.parametrize(("racks", "fenced"), [("aaabbcc", None), ("aabbcc", None), ("aabbcc", 5)])
+def test_the_leaders_of_a_rack_fail_over_to_all_other_racks(racks, fenced) -> None:
+    brokers = [Candidate(id=id, rack=rack, fenced=id == fenced) for id, rack in enumerate(racks)]
+
+    placed = place(brokers, partition_count=2_000, replication_factor=3, rng=random.Random(1))
+
+    for failed in "abc":
+        heirs = Counter(racks[second] for first, second, _ in placed if racks[first] == failed)
+        assert max(heirs.values()) < 0.6 * heirs.total()

@@ -177,13 +177,16 @@ class Deployment:
             self.quorum.finish()
             self._tell_model(self.plain.fail_over)
 
-    def expire_sessions(self) -> None:
+    def send_heartbeats(self) -> None:
+        for host in self.hosts.values():
+            if host.is_running and host.epoch is not None and not host.is_cut_off:
+                self.quorum.submit(self._heartbeat(host))
+
+    def expire_sessions(self, in_order: list[int] | None = None) -> None:
         """A session timeout passes, in which the brokers that can send heartbeats do so."""
-        silent = self.silent_brokers()
+        silent = in_order or self.silent_brokers()
         for _ in range(2):
-            for host in self.hosts.values():
-                if host.is_running and host.epoch is not None and not host.is_cut_off:
-                    self.quorum.submit(self._heartbeat(host))
+            self.send_heartbeats()
             self.quorum.pass_time(SESSION_MS * 2 // 3)
         self._proceed()
         for id in silent:
@@ -211,11 +214,20 @@ class Deployment:
                 self._on_response(host, response)
 
         if host.epoch is None:
+            self._note_doubts(host)
             self.send(self._registration(host), on_response, is_connected)
             return
         self.send(self._heartbeat(host), on_response, is_connected)
         if host.epoch is not None and (request := self._assignments(host)) is not None:
             self.send(request)
+
+    def _note_doubts(self, host: Host) -> None:
+        """A registration cannot vouch for every replica that is in fact complete."""
+        known = self.cluster.brokers.get(host.id)
+        if known is None or known.epoch != host.clean_shutdown_epoch:
+            self.laws.doubt(host.id)
+        elif not known.directories <= set(host.online):
+            self.laws.doubt(host.id, lambda one: one.directories.get(host.id) not in host.online)
 
     def _on_response(self, host: Host, response) -> None:
         if isinstance(response, brokers.BrokerRegistrationResponse):

@@ -131,6 +131,7 @@ class History:
 
     def crash_and_restart(self, host: Host | None = None) -> None:
         if host := self.crash(host):
+            self.deployment.send_heartbeats()
             self.start(host)
 
     def start(self, host: Host | None = None) -> None:
@@ -152,6 +153,7 @@ class History:
             return
         with deployment.turbulence():
             self.crash(first)
+            deployment.send_heartbeats()
             first.start()
             deployment.act(first)
             self.rng.choice([self.shut_down, self.shut_down, self.reassign])()
@@ -182,6 +184,41 @@ class History:
             deployment.laws.lose_messages(host.id, lambda one: deployment.place_of(host, one) == failed)
             host.failed.add(failed)
             deployment.act(host)
+
+    def retire_disk(self) -> None:
+        """A broker stops cleanly, and returns without a healthy disk. The others may die meanwhile."""
+        deployment = self.deployment
+        host = self.working_host()
+        if deployment.is_turbulent or host is None or host.failed or len(host.directories) < 2:
+            return
+        host.wants_to_stop = True
+        deployment.settle()
+        for _ in range(self.rng.randint(0, 2)):
+            self.crash_and_expire()
+        retired = self.rng.choice(host.directories)
+        deployment.say(f"  broker {host.id} retires directory {retired.int % 1_000}")
+        deployment.laws.lose_messages(host.id, lambda one: deployment.place_of(host, one) == retired)
+        host.directories.remove(retired)
+        self.start(host)
+
+    def restart_behind_dead_broker(self) -> None:
+        """Brokers must leave in the order in which they fell silent, although the second one is back first."""
+        deployment = self.deployment
+        if deployment.is_turbulent:
+            return
+        self.fence_the_silent()
+        if not (first := self.working_host()) or first.is_lightweight:
+            return
+        self.crash(first)
+        deployment.quorum.pass_time(10)  # so that the two sessions end in different turns
+        deployment.settle()
+        if second := self.working_host():
+            second.stop(cleanly=False)
+            deployment.laws.lose_messages(second.id)
+            self.start(second)
+            deployment.settle()
+            assert second.epoch is None, f"broker {second.id} has overtaken broker {first.id}"
+            deployment.expire_sessions(in_order=[first.id, second.id])
 
     def unregister(self) -> None:
         if host := self.host(lambda one: not one.is_running and one.id in self.deployment.cluster.brokers):
@@ -338,6 +375,8 @@ _WEIGHTS = {
     History.cut_off: 3,
     History.shut_down: 4,
     History.fail_directory: 3,
+    History.retire_disk: 2,
+    History.restart_behind_dead_broker: 1,
     History.unregister: 1,
     History.alter_partitions_and_crash: 4,
     History.alter_partitions_late: 1,

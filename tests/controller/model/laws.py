@@ -23,6 +23,8 @@ class Laws:
         self.cluster = Cluster()
         self.complete: dict[tuple[str, int], set[int]] = {}
         self.unclean_elections_requested = False
+        self.doubted: set[tuple[str, int, int]] = set()
+        """The replicas, by topic, partition and broker, that have given the controller a reason to distrust them."""
         self._serves = serves
         self._marks = marks
         self._left: list[int] = []
@@ -46,6 +48,13 @@ class Laws:
         for one in self.cluster.partitions.values():
             if broker_id in one.replicas and where(one):
                 self.holders(one).discard(broker_id)
+        self.doubt(broker_id, where)
+
+    def doubt(self, broker_id: int, where: Callable[[Partition], bool] = lambda _: True) -> None:
+        partitions = [
+            one for one in self.cluster.partitions.values() if broker_id in one.replicas and where(one)
+        ]
+        self.doubted.update((one.topic, one.index, broker_id) for one in partitions)
 
     # ---- after each batch
 
@@ -86,6 +95,7 @@ class Laws:
         holders = self.holders(one)
         if not self.cluster.has_elr and len(one.isr) == 1 and one.isr[0] in before.isr:
             self._check_last_member(before, one)
+        self._check_nobody_loses_eligibility(before, one)
         holders.intersection_update(one.replicas)
         holders.update(id for id in one.replicas if self._has_no_data(id))
         outsiders = [
@@ -97,6 +107,16 @@ class Laws:
             return
         assert self.cluster.may_lead(one, one.leader), f"a replica that cannot lead was elected: {one}"
         self._marks["an eligible replica is elected"] += not before.isr and one.leader in before.eligible
+
+    def _check_nobody_loses_eligibility(self, before: Partition, one: Partition) -> None:
+        """Without a leader nothing is committed, so a replica stays eligible unless something happens to it."""
+        if one.isr:
+            return
+        for id in without(before.eligible, *one.eligible):
+            has_reason = id not in one.replicas or (one.topic, one.index, id) in self.doubted
+            assert has_reason or id not in self.holders(one), (
+                f"the complete replica {id} is not eligible: {one}"
+            )
 
     def _check_last_member(self, before: Partition, one: Partition) -> None:
         """The member that left service last has seen the most, and those before it may have crashed."""
@@ -117,7 +137,7 @@ class Laws:
 
     def _on_unclean_election(self, before: Partition, one: Partition) -> None:
         cluster, (leader,) = self.cluster, one.isr
-        is_last_leader = not one.eligible and before.last_leader == [leader]
+        is_last_leader = not one.eligible and leader in before.last_leader
         assert is_last_leader or cluster.allows_unclean(one.topic) or self.unclean_elections_requested, (
             f"nobody allowed the unclean election of {one}"
         )

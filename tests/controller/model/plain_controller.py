@@ -91,18 +91,21 @@ class PlainController:
         id, directories = request.broker_id, set(request.log_dirs)
         known = self.cluster.brokers.get(id)
         is_lightweight = any(one.name == LIGHTWEIGHT for one in request.features)
-        kept_its_data = is_lightweight or (
-            known is not None
-            and request.previous_broker_epoch == known.epoch
-            and known.directories <= directories
-        )
+        is_clean = known is not None and request.previous_broker_epoch == known.epoch
+        replicas = [one for one in self._replicas_on(id) if id in one.isr + one.eligible]
+        lacks_disk = known is None or not known.directories <= directories
         self.cluster.brokers[id] = Broker(epoch, request.incarnation_id, directories, is_lightweight)
-        if not kept_its_data:
-            for one in self._replicas_on(id):
-                if id in one.isr + one.eligible:
-                    self._lose_data(one, id)
-        elif known is not None and not known.fenced:
-            self._remove_from_isrs(id)
+        for one in replicas:
+            if not is_lightweight and lacks_disk and one.directories[id] not in directories:
+                self._lose_data(one, id, last_leader=_last_resorts(one, id, is_clean))
+            elif not is_lightweight and not is_clean:
+                self._lose_data(one, id)
+            elif (
+                id in one.isr
+                and known is not None
+                and (not known.fenced or (lacks_disk and not is_lightweight))
+            ):
+                self._change(one, isr=without(one.isr, id))
 
     def _heartbeat(self, request, may_stop: bool) -> None:
         id, offline = request.broker_id, set(request.offline_log_dirs)
@@ -266,7 +269,9 @@ class PlainController:
     def _elect(self, one: Partition, unclean: bool) -> None:
         able = [id for id in one.replicas if self.cluster.may_lead(one, id)]
         complete = [id for id in able if id in one.candidates]
-        last = [id for id in one.last_leader if id in able and self.cluster.has_elr and not one.candidates]
+        last = [
+            id for id in one.last_leader[:1] if id in able and self.cluster.has_elr and not one.candidates
+        ]
         if complete:
             one.leader = one.leader if one.leader in complete else complete[0]
             if not one.isr:
@@ -278,6 +283,16 @@ class PlainController:
             one.isr, one.eligible, one.is_recovering = [one.leader], [], True
         else:
             one.leader = NO_LEADER
+
+
+def _last_resorts(one: Partition, id: int, is_clean: bool) -> list[int]:
+    """Who leads if nobody is eligible, after broker `id` has returned without the disk of its replica."""
+    listed = one.last_leader
+    if not is_clean:
+        return without(listed, id) or listed
+    if id in listed:
+        return listed + without(one.eligible, *listed) if id == listed[0] else listed
+    return [*listed, id] if listed and listed[0] in one.eligible else []
 
 
 def _end_reassignment_if_in_sync(one: Partition) -> None:

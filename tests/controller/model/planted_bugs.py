@@ -12,6 +12,7 @@ from quorate.controller.handlers import (
     eligible_leaders,
     heartbeats,
     isr,
+    missing_disks,
     partition_change,
     registration,
     scans,
@@ -40,6 +41,12 @@ class Bug:
 
 
 BUGS = {
+    "a missing disk costs all replicas of its broker": Bug(
+        missing_disks.Restart.keeps, "in self.directories", "in ()", 0
+    ),
+    "a quick restart overtakes a dead broker": Bug(
+        registration._check_order_of_silence, "other is not None", "False", 0
+    ),
     "the counts keep a trait that a row has lost": Bug(
         table.TableEdit.change, "+= sign", "+= max(sign, 0)", 0
     ),

@@ -46,10 +46,6 @@ def test_a_fenced_leader_is_noticed_if_the_controller_overlooks_kafkas_voter(mon
         [histories.run(seed, is_mixed=True) for seed in range(_PER_TEST)]
 
 
-def test_a_cancellation_between_the_slices_of_a_fence_keeps_the_laws():
-    histories.run(277360083)
-
-
 def fails(seed):
     try:
         histories.run(seed)

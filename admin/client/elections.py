@@ -1,0 +1,83 @@
+"""Leader elections for any number of partitions.
+
+A controller, Kafka's too, limits the changes of one request. A restarted broker of a large cluster needs more
+elections than that, so they are then requested in batches.
+"""
+
+from collections.abc import Sequence
+from typing import Final, TypeAlias
+
+from quorate.admin.client.partitions import by_topic, read_partitions
+from quorate.admin.client.results import check_response
+from quorate.admin.client.session import Session
+from quorate.admin.text.partition_files import Place
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.cluster import MetadataResponsePartition
+from quorate.metadata.protocol.topics import ElectLeadersRequest, ElectLeadersResponse, TopicPartitions
+
+PREFERRED: Final = 0
+UNCLEAN: Final = 1
+_BATCH_SIZE: Final = 5_000
+
+Outcomes: TypeAlias = dict[Place, tuple[ErrorCode, str | None]]
+
+
+async def elect_all(session: Session, election_type: int) -> Outcomes:
+    """Returns an outcome for each partition of the cluster that needed an election."""
+    response = await _request(session, election_type, None)
+    if response.error_code is not ErrorCode.policy_violation:
+        return _outcomes(response, "No leader was elected.")
+    partitions = await read_partitions(session)
+    in_need = [place for place, partition in partitions.items() if _needs(election_type, partition)]
+    return await elect(session, election_type, in_need)
+
+
+async def elect(session: Session, election_type: int, places: Sequence[Place]) -> Outcomes:
+    """Returns an outcome for each of these partitions."""
+    outcomes: Outcomes = {}
+    batch_size = _BATCH_SIZE
+    done = 0
+    failure = "No leader was elected."
+    while done < len(places):
+        batch = places[done : done + batch_size]
+        response = await _request(session, election_type, batch)
+        if response.error_code is ErrorCode.policy_violation and len(batch) > 1:
+            batch_size = len(batch) // 2  # the controller's limit is configured lower
+            continue
+        outcomes |= _outcomes(response, failure)
+        done += len(batch)
+        failure = f"The elections stopped after {done:,} of {len(places):,} partitions."
+    return outcomes
+
+
+def _needs(election_type: int, partition: MetadataResponsePartition) -> bool:
+    if election_type == PREFERRED:
+        return partition.leader_id != partition.replica_nodes[0]
+    return partition.leader_id < 0
+
+
+async def _request(
+    session: Session, election_type: int, places: Sequence[Place] | None
+) -> ElectLeadersResponse:
+    named = None
+    if places is not None:
+        topics = by_topic(places).items()
+        named = tuple(TopicPartitions(topic=topic, partitions=tuple(indexes)) for topic, indexes in topics)
+    response: ElectLeadersResponse = await session.write(
+        ElectLeadersRequest(
+            election_type=election_type, topic_partitions=named, timeout_ms=session.timeout_ms
+        )
+    )
+    return response
+
+
+def _outcomes(response: ElectLeadersResponse, failure: str) -> Outcomes:
+    outcomes = {
+        (topic.topic, partition.partition_id): (partition.error_code, partition.error_message)
+        for topic in response.replica_election_results
+        for partition in topic.partition_result
+    }
+    # The response has no message at its top, so the partitions carry the reason for a rejected request.
+    reason = next((message for _, message in outcomes.values()), None)
+    check_response(failure, response.error_code, reason)
+    return outcomes

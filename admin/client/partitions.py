@@ -1,0 +1,33 @@
+"""The partitions of a running cluster, as its active controller has them."""
+
+from collections.abc import Iterable
+
+from quorate.admin.client.results import check_response
+from quorate.admin.client.session import Session
+from quorate.admin.text.partition_files import Place
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic, MetadataResponsePartition
+
+
+async def read_partitions(
+    session: Session, topics: Iterable[str] | None = None
+) -> dict[Place, MetadataResponsePartition]:
+    """Returns the partitions of these topics, or of all. A topic that does not exist is left out."""
+    names = None if topics is None else tuple(MetadataRequestTopic(name=name) for name in sorted(set(topics)))
+    response = await session.write(MetadataRequest(topics=names, allow_auto_topic_creation=False))
+    for topic in response.topics:
+        if topic.error_code is not ErrorCode.unknown_topic_or_partition:
+            check_response(f"Could not describe topic {topic.name}.", topic.error_code, None)
+    return {
+        (topic.name, partition.partition_index): partition
+        for topic in response.topics
+        for partition in topic.partitions
+    }
+
+
+def by_topic(places: Iterable[Place]) -> dict[str, list[int]]:
+    """Groups partitions as requests list them."""
+    found: dict[str, list[int]] = {}
+    for topic, partition in places:
+        found.setdefault(topic, []).append(partition)
+    return found
