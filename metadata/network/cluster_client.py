@@ -429,8 +429,10 @@ class _Attempts:
 
     def note(self, address: Address, reason: str, *, is_refusal: bool = False) -> None:
         """An attempt that the deadline has cut short says less than an earlier one, whose reason then stays."""
-        if address not in self._reasons or self.budget_ms(None) > 1:
+        is_in_time = self.budget_ms(None) > 1
+        if address not in self._reasons or is_in_time:
             self._reasons[address] = reason
+        if is_in_time:
             self._kinds[address] = Kind.REFUSED if is_refusal else Kind.NO_ANSWER
 
     def budget_ms(self, most: int | None) -> int:

@@ -24,7 +24,7 @@ from kazoo.security import ACL
 
 from quorate.metadata import system
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.handshakes import explain_handshake
+from quorate.metadata.network.handshakes import closed_without_alert, explain_handshake
 from quorate.metadata.network.security.kerberos.sasl import KerberosError
 from quorate.metadata.zookeeper.client.kerberos_login import client_key, log_in_by_kerberos
 from quorate.metadata.zookeeper.client.server_addresses import ServerAddresses
@@ -89,8 +89,6 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not
         """It doubles with each further round through the addresses, since all servers may be slow."""
         self.rounds = 0
         """Begun since the last connection."""
-        self.tls_problem: str | None = None
-        """Why the latest TLS handshake that has failed did so."""
 
     def limit_attempt(self, timeout_s: float) -> float:
         """kazoo tries the addresses in turn, and would give a silent one the time of all."""
@@ -128,12 +126,8 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not
             return super().create_connection(*args, **options)
         host, address = options["hostname"], options["address"]
         plain: socket.socket = super().create_connection(address=address, timeout=options["timeout"])
-        try:
-            with plain:
-                secured = context.wrap_socket(plain, server_hostname=host.removesuffix("."))
-        except ssl.SSLError as error:
-            self.tls_problem = f"{Address(host, address[1])}: {explain_handshake(error)}"
-            raise
+        with plain:
+            secured = context.wrap_socket(plain, server_hostname=host.removesuffix("."))
         if self._tls is not None:
             self._tls.reached(Address(host, address[1]))
         return secured
@@ -166,10 +160,15 @@ class Transaction(TransactionRequest):  # type: ignore[misc]
 class Client(KazooClient):  # type: ignore[misc]
     """Replaces some methods of kazoo's connection, which has no hooks. They run in its thread."""
 
-    def __init__(self, handler: Handler, **options: Any) -> None:
+    def __init__(self, handler: Handler, on_tls_refusal: Callable[[], None], **options: Any) -> None:
         super().__init__(handler=handler, logger=_LoggerWithoutPayloads(_logger), **options)
         self._own_handler = handler
         self.servers = ServerAddresses()
+        self._on_tls_refusal = on_tls_refusal
+        self.tls_problem: str | None = None
+        """Why the latest TLS handshake that has failed did so."""
+        self.tls_refusals: dict[tuple[str, str, int], str] = {}
+        """The reason for each address at which either side has refused TLS. It is replaced, and never changed."""
         self.granted_timeout_ms = 0
         """kazoo does not keep it, but derives its read timeout from it."""
         self._latest: tuple[str, str, int] | None = None
@@ -197,6 +196,7 @@ class Client(KazooClient):  # type: ignore[misc]
         addresses = self.servers.expand(self.hosts or ())
         self._own_handler.address_count = len(addresses)
         self._own_handler.rounds += 1
+        self.tls_refusals = {at: why for at, why in self.tls_refusals.items() if at in addresses}
         return sorted(addresses, key=lambda address: address == self._latest)  # it has just failed
 
     def _run_connection(self, run: Callable[..., Any], *arguments: Any) -> Any:
@@ -216,10 +216,30 @@ class Client(KazooClient):  # type: ignore[misc]
         self._latest = (host, hostip, port)
         self._last_sent_s = math.inf
         self.silence_ended_s = -math.inf
-        read_ms, connect_ms = connect(host, hostip, port)
+        try:
+            read_ms, connect_ms = connect(host, hostip, port)
+        except (
+            ConnectionDropped
+        ) as dropped:  # TLS 1.3 refuses a client's certificate only after its handshake
+            if isinstance(dropped.__context__, ssl.SSLError):
+                self._note_tls_failure(host, hostip, port, dropped.__context__)
+            raise
+        self.tls_refusals = {}
         self.granted_timeout_ms = round(read_ms * 3 / 2)
         self._own_handler.rounds = 0
         return read_ms, connect_ms
+
+    def _note_tls_failure(self, host: str, hostip: str, port: int, error: ssl.SSLError) -> None:
+        """A connection that only ends is no refusal: a server that is full or has no quorum ends it too."""
+        self.tls_problem = f"{Address(host, port)}: {explain_handshake(error)}"
+        if not closed_without_alert(error):
+            self.tls_refusals = self.tls_refusals | {(host, hostip, port): self.tls_problem}
+            self._on_tls_refusal()
+
+    @property
+    def is_tls_refused_everywhere(self) -> bool:
+        """Whether no address is left to try. A name that has not resolved may still bring one."""
+        return not self.servers.problems and 0 < len(self.tls_refusals) == self._own_handler.address_count
 
     def _invoke_in_time(
         self, invoke: Callable[..., Any], timeout: float, request: Any, xid: int | None = None

@@ -132,6 +132,7 @@ class KazooZooKeeper:
             hosts=settings.hosts,
             timeout=settings.session_timeout_ms / 1000,
             handler=self._handler,
+            on_tls_refusal=partial(self._run_in_loop, self._wake_start),
             auth_data=None if settings.digest is None else [("digest", settings.digest)],
             sasl_options=None if settings.sasl is None else dict(settings.sasl),
             connection_retry=KazooRetry(
@@ -161,12 +162,14 @@ class KazooZooKeeper:
             await self._authenticated()
             await self._detect_multi_reads()
             return
+        if self._client.tls_refusals:
+            raise self._refused_tls()
         problems = [
             f"no response within {self._settings.connect_timeout_ms} ms",
             *self._client.servers.problems,
         ]
-        if self._handler.tls_problem is not None:
-            problems.append(self._handler.tls_problem)
+        if self._client.tls_problem is not None:
+            problems.append(self._client.tls_problem)
         if self._client.kerberos_key is not None and self._client.is_logging_in:
             problems.append("a server has answered, but the login by Kerberos waits, usually for the KDC")
         raise CannotConnect(
@@ -198,6 +201,30 @@ class KazooZooKeeper:
             kind=Kind.REFUSED,
         )
 
+    def _refused_tls(self) -> CannotConnect:
+        reasons = sorted(set(self._client.tls_refusals.values()))
+        if not self._client.is_tls_refused_everywhere:
+            reasons.append(f"no other server responded within {self._settings.connect_timeout_ms} ms")
+        return CannotConnect(
+            f"No ZooKeeper session at {self._settings.hosts}.",
+            why="\n".join(reasons),
+            remedy="check the host and the port, zookeeper.ssl.truststore.location and "
+            "zookeeper.ssl.keystore.location",
+            kind=Kind.REFUSED,
+        )
+
+    def _wake_start(self) -> None:
+        self._state_changed.set()
+
+    def _raise_if_login_required(self, error: ZooKeeperError) -> None:
+        if error.code is ErrorCode.SESSION_CLOSED_REQUIRE_SASL:
+            raise CannotConnect(
+                f"No ZooKeeper session at {self._settings.hosts}.",
+                why="the server requires a login that this client has not made",
+                remedy="set quorate.zookeeper.sasl.username and .password, or log in as the server requires",
+                kind=Kind.REFUSED,
+            ) from None
+
     async def _check_stores(self) -> None:
         from quorate.metadata.network.security.tls import TlsConfigError
 
@@ -220,11 +247,16 @@ class KazooZooKeeper:
             changed = self._state_changed = trio.Event()
             if self._auth_failed:
                 raise self._failed_login()
+            if self._client.is_tls_refused_everywhere:
+                raise self._refused_tls()
             if self._state is SessionState.CONNECTED:
                 if self._settings.sasl is None and not confirm:
                     return
-                with contextlib.suppress(ZooKeeperError):
+                try:
                     await self.exists("/")
+                except ZooKeeperError as error:
+                    self._raise_if_login_required(error)
+                else:
                     return
             await changed.wait()
 
@@ -237,7 +269,8 @@ class KazooZooKeeper:
             if await self._call(CONFIG, self._client.call_async, Exists(CONFIG, None)) is not None:
                 await self._call(CONFIG, self._client.call_async, MultiRead(GetData.type, [CONFIG]))
                 self._multi_reads = True
-        except ZooKeeperError:
+        except ZooKeeperError as error:
+            self._raise_if_login_required(error)
             await self._authenticated(confirm=True)
 
     async def ensure_chroot(self) -> None:

@@ -82,3 +82,11 @@ def test_the_error_document_has_a_member_for_each_part():
 
 def test_every_kind_of_error_has_an_exit_code():
     assert set(Kind) == EXIT_CODES.keys()
+
+
+def test_unusable_settings_are_reported_as_refused_with_their_parts():
+    document = InvalidSettings([Problem(origin="f:1", key="node.id", why="It is missing.")]).document()
+
+    assert (document["kind"], document["where"]) == ("refused", "f:1")
+    assert document["what"] == "This configuration cannot be used (1 problem)."
+    assert "node.id" in document["why"]

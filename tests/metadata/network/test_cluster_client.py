@@ -10,6 +10,7 @@ import trio
 from trio.testing import MockClock
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.explained import Kind
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.network import cluster_client as client_module
 from quorate.metadata.network.addresses import Address
@@ -429,8 +430,9 @@ async def test_authentication_failure_at_a_discovered_node_is_not_final(
 
     monkeypatch.setattr(client_module, "connect", refuse_elsewhere)
     async with client_of(1) as client:
-        with pytest.raises(NoResponse, match="does not take this login"):
+        with pytest.raises(NoResponse, match="does not take this login") as caught:
             await client.call_controller(DescribeQuorumRequest(), 5_000)
+    assert caught.value.kind is Kind.REFUSED
 
 
 @pytest.mark.parametrize("kind", [FailureKind.DISCONNECTED, FailureKind.AUTHENTICATION_FAILED])
@@ -452,8 +454,9 @@ async def test_disconnect_during_authentication_is_retried_a_limited_number_of_t
         if kind is FailureKind.DISCONNECTED and cuts <= client_module.MAX_DISCONNECTS:
             assert (await client.call_any(READ, 30_000)).brokers
         else:
-            with pytest.raises(CallFailed, match="ended the connection"):
+            with pytest.raises(CallFailed, match="ended the connection") as caught:
                 await client.call_any(READ, 30_000)
+            assert caught.value.kind is Kind.REFUSED
 
 
 async def test_an_attempt_that_the_deadline_cuts_short_keeps_the_earlier_reason(

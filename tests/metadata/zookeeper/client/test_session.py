@@ -85,6 +85,23 @@ async def test_tls_connects_with_a_trusted_ca_and_fails_with_another(tmp_path: p
                 pass
 
 
+async def test_an_untrusted_server_does_not_keep_a_client_from_the_next(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def server_of(name: str):
+        ca, context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        ca.issue_cert("127.0.0.1").configure_cert(context)
+        ca.cert_pem.write_to_path(tmp_path / f"{name}.pem")
+        return running_server(tmp_path / name, tls=context)
+
+    monkeypatch.setattr(random, "shuffle", lambda _: None)
+    async with server_of("stranger") as first, server_of("trusted") as second:
+        hosts = f"{first.address},{second.address}"
+        both = ConnectSettings(hosts=hosts, tls=True, ca_file=str(tmp_path / "trusted.pem"))
+        async with connected(both) as zookeeper:
+            assert await zookeeper.exists("/") is not None
+
+
 async def test_tls_reads_pkcs12_stores_and_names_a_wrong_password(tmp_path: pathlib.Path) -> None:
     ca = pki.authority("ca")
     (tmp_path / "server.pem").write_text(pki.issue("zookeeper", ca).keystore())
