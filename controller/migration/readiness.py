@@ -15,8 +15,8 @@ from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
 from quorate.metadata.zookeeper.znodes import Tree, Znode
 
 _BEFORE_THE_COPY: Final = (
-    "Migrate to Kafka's own controllers first, then move the cluster with `quorate storage import-kraft` "
-    "(docs/kafka-brokers.md)"
+    "Stop the cluster, and move it with `quorate migrate offline` (docs/offline-migration.md). Or migrate to Kafka's "
+    "own controllers first, then use `quorate storage import-kraft` (docs/kafka-brokers.md)"
 )
 _AFTER_THE_COPY: Final = "Restart the broker in KRaft mode, or roll back with `quorate migrate rollback`"
 
@@ -36,7 +36,7 @@ def missing_controllers(image: MetadataImage, voters: Iterable[int]) -> tuple[st
 def missing_brokers(image: MetadataImage, in_zookeeper: Iterable[int]) -> tuple[str, ...]:
     """The live brokers of ZooKeeper that have not registered with the quorum; a fenced registration counts.
 
-    Kafka also waits forevery broker in an assignment, forever if one was decommissioned. Here `plan` warns about
+    Kafka also waits for every broker in an assignment, forever if one was decommissioned. Here `plan` warns about
     such brokers.
     """
     missing = []

@@ -228,6 +228,10 @@ def _check_form(text: str) -> None:
         raise ValueError(f"{text} is a URL, but host:port is expected; write only {alone}{hint}")
     if re.search(r"\$\{?\w", text):
         raise ValueError(f"{text} contains a variable, but variables are not expanded here; write its value")
+    if text.isdecimal():
+        raise ValueError(
+            f"{text} is not of the form host:port; it has no host. On this machine, write localhost:{text}"
+        )
     _, colon, port = text.rpartition(":")
     if not colon or not port or "]" in port:
         raise ValueError(f"{text} is not of the form host:port; it has no port")

@@ -58,3 +58,10 @@ def test_importing_starts_no_thread_and_loads_neither_the_command_line_nor_a_ser
     assert [name for name in at_first if name.startswith(("quorate.", "trio"))] == []
     assert [name for name in with_all_names if name.startswith((*_COMMAND_LINE, *_SERVERS, *_SLOW))] == []
     assert threads == ["1"]
+
+
+@pytest.mark.slow
+def test_importing_the_package_is_enough_to_use_quorate_testing():
+    program = "import quorate; print(quorate.testing.cluster.__name__)"
+
+    assert subprocess.check_output([sys.executable, "-P", "-c", program], text=True) == "cluster\n"

@@ -67,6 +67,8 @@ if TYPE_CHECKING:
 else:
 
     def __getattr__(name: str) -> object:
+        if name == "testing":
+            return importlib.import_module("quorate.testing")
         for module, names in _MODULES.items():
             if name in names:
                 return getattr(importlib.import_module(f"quorate.library.{module}"), name)

@@ -83,11 +83,12 @@ def check_role(reader: Reader, role: str) -> None:
             "process.roles",
             "A node is either a controller or a broker; both in one process is not supported. "
             "Write two files, with different node ids, and start two processes.",
+            is_cause=True,
         )
     elif roles != (role,):
         known = roles in (("broker",), ("controller",))
         hint = f" Start this node with `quorate {roles[0]} start`." if known else ""
-        reader.problem("process.roles", f"Here it must be {role}.{hint}")
+        reader.problem("process.roles", f"Here it must be {role}.{hint}", is_cause=True)
     broker_id, node_id = reader.raw.texts.get("broker.id"), reader.raw.texts.get("node.id")
     if broker_id and node_id and _number(broker_id.value) != _number(node_id.value):
         reader.problem(

@@ -354,6 +354,7 @@ class Reader:
         self.values: dict[str, Any] = {}
         """By key; a key with a problem has no value."""
         self._problems: dict[str, Problem] = {}
+        self._causes: set[str] = set()
         self._secret_keys: set[str] = set()
         self._misspelt: dict[str, Problem] = {}
         self._warnings: list[SettingsWarning] = list(raw.warnings)
@@ -363,7 +364,8 @@ class Reader:
         found = {problem.key: problem for problem in self.raw.problems} | self._problems
         if found:
             found = self._misspelt | found
-        return tuple(found[key] for key in sorted(found))
+        keys = sorted(found, key=lambda key: (key not in self._causes, key))
+        return tuple(found[key] for key in keys)
 
     @property
     def warnings(self) -> tuple[SettingsWarning, ...]:
@@ -394,8 +396,10 @@ class Reader:
                     f"quotation marks and comments are part of a value, as in Kafka: it is {text.value}",
                 )
 
-    def problem(self, key: str, why: str, *, hide: bool = False) -> None:
-        """Records a problem; only the first one of each key is kept."""
+    def problem(self, key: str, why: str, *, hide: bool = False, is_cause: bool = False) -> None:
+        """Records a problem; only the first one of each key is kept. A cause of other problems is listed first."""
+        if is_cause:
+            self._causes.add(key)
         self._problems.setdefault(key, self._problem(key, why, hide))
         self.values.pop(key, None)
 

@@ -123,6 +123,7 @@ def test_parse_servers_splits_a_comma_separated_text(text: str) -> None:
 @pytest.mark.parametrize(
     ("text", "why"),
     [
+        ("9092", "it has no host. On this machine, write localhost:9092"),
         ("one", "one is not of the form host:port; it has no port"),
         ("one:1 two:2", "separate several addresses with commas"),
         ("one:1;two:2", "separate several addresses with commas"),
