@@ -33,6 +33,7 @@ from quorate.controller.migration.settings import DriverSettings
 from quorate.controller.migration.states import DriverState
 from quorate.controller.migration.status import MigrationStatus
 from quorate.metadata.errors import RequestRejected
+from quorate.metadata.explained import Kind
 from quorate.metadata.ids import ZERO_UUID, Epoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.supervision import survive
@@ -163,7 +164,9 @@ class MigrationDriver:
             except Exception as error:  # noqa: BLE001  `_failed` decides
                 self.status.is_disconnected = not self._is_finalized()
                 self._failed(error)
-                await trio.sleep(_LONG_PAUSE_S if self._is_finalized() else _POLL_INTERVAL_S)
+                is_refused = isinstance(error, CannotConnect) and error.kind is not Kind.NO_ANSWER
+                pause = _LONGEST_PAUSE_S if is_refused else _POLL_INTERVAL_S  # a refusal comes at once
+                await trio.sleep(_LONG_PAUSE_S if self._is_finalized() else pause)
 
     async def _keep_driving(self, epoch: Epoch, zk: ZooKeeper) -> NoReturn:
         pause = _FIRST_PAUSE_S
