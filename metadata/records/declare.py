@@ -246,9 +246,10 @@ class Record:
 
     def secret_fields(self) -> list[Field]:
         """Returns the fields that hold a secret in this record. The absence of a value is no secret."""
+        record_class: type = type(self)
         return [
             field
-            for field, secret in _declared_secrets(type(self))
+            for field, secret in _declared_secrets(record_class)
             if getattr(self, field.name) not in (None, UNCHANGED) and secret.only_if(self)
         ]
 

@@ -44,6 +44,7 @@ from tests.metadata.zookeeper.kafka_znodes.trees import (
     made,
     real,
 )
+from tests.rigs.planted_secrets import assert_no_secret, secret
 
 REHEARSED = Facts(brokers_registered=False)
 
@@ -120,6 +121,22 @@ def test_the_evidence_is_json_and_holds_no_secret() -> None:
     for record in records:
         if isinstance(record, UserScramCredentialRecord):
             assert record.salt.hex() not in document
+
+
+def test_secrets_that_only_zookeeper_has_are_reported_but_not_shown() -> None:
+    tree = dict(real("rich"))
+    records = [record for record in _records(tree) if not isinstance(record, DelegationTokenRecord)]
+    token_ids = [path.rpartition("/")[2] for path in tree if path.startswith("/delegation_token/tokens/")]
+    records.append(ConfigRecord(resource_type=4, resource_name="", name="of.both", value=secret("log")))
+    data = json.dumps({"version": 1, "config": {"of.both": secret("znode"), "of.one": secret("only")}})
+    path = "/config/brokers/<default>"
+    tree[path] = attrs.evolve(tree[path], data=data.encode())
+
+    verification = _verify(tree, _image(records))
+
+    assert token_ids
+    assert {"of.both", "of.one"} <= {key.split()[-1] for _, key, _ in _shown(verification)}
+    assert_no_secret(json.dumps(verification.evidence()), "see _without_secrets", *token_ids)
 
 
 def test_digests_are_the_same_in_every_run_and_order() -> None:
