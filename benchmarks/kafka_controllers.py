@@ -6,9 +6,13 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from quorate.admin.clusters.kafka_distribution import java
-from quorate.admin.clusters.kafka_process import KafkaProcess
+from quorate.admin.clusters.kafka_process import MAIN_CLASS, java_command
+from quorate.admin.clusters.server_process import (
+    ServerFiles,
+    ServerProcess,
+    node_settings,
+)
 from quorate.admin.directories.kafka_broker_files import (
-    KafkaBrokerFiles,
     write_meta,
 )
 from quorate.admin.directories.kraft_log import read_identity
@@ -39,6 +43,13 @@ _CONTROLLER_FLAGS: Final = (
 """The heap and the garbage collector are those of Kafka's start scripts."""
 
 
+def controller_files(directory: pathlib.Path, id: int, port: int) -> ServerFiles:
+    """Returns the files of a controller, which are the same for Kafka's and for Quorate's."""
+    return ServerFiles(
+        id=id, port=port, config=directory.absolute() / f"controller-{id}" / "server.properties"
+    )
+
+
 def kafka_controllers(
     directory: pathlib.Path,
     class_path: str,
@@ -46,45 +57,36 @@ def kafka_controllers(
     ports: Mapping[int, int],
     settings: Mapping[str, str],
     flags: Sequence[str] = (),
-) -> list[KafkaProcess]:
+) -> list[ServerProcess]:
     """A formatted static quorum that does not run yet. `ports`: by node id. `flags` override those of the JVM."""
+    jvm = java_command(java(), class_path, (*_CONTROLLER_FLAGS, *flags))
     found = []
     for id, port in ports.items():
-        files = KafkaBrokerFiles(id=id, port=port, directory=directory / f"controller-{id}")
-        data = files.directory / DATA
+        files = controller_files(directory, id, port)
+        data = files.data
         data.mkdir(parents=True)
         write_meta(data, cluster_id=cluster_id, broker_id=id, rng=random.Random())
         (data / "bootstrap.checkpoint").write_bytes(_bootstrap())
-        values = {
-            "node.id": id,
-            "process.roles": "controller",
-            "listeners": f"CONTROLLER://{LOOPBACK}:{port}",
-            "controller.listener.names": "CONTROLLER",
-            "listener.security.protocol.map": "CONTROLLER:PLAINTEXT",
-            "log.dirs": data,
-            **_voters(ports),
-            **settings,
-        }
-        files.config.write_text("".join(f"{key}={value}\n" for key, value in values.items()))
-        found.append(
-            KafkaProcess(files, java=java(), class_path=class_path, flags=(*_CONTROLLER_FLAGS, *flags))
+        files.write(
+            {**node_settings("controller", files), "log.dirs": str(data), **_voters(ports), **settings}
         )
+        found.append(ServerProcess(files, [*jvm, MAIN_CLASS, str(files.config)]))
     return found
 
 
-def write_first_voters(nodes: Sequence[KafkaProcess]) -> None:
+def write_first_voters(nodes: Sequence[ServerProcess]) -> None:
     """Makes a formatted quorum dynamic, as `kafka-storage format --initial-controllers` would."""
     voters = tuple(
         Voter(
             voter_id=NodeId(node.files.id),
-            voter_directory_id=read_identity(node.files.directory / DATA).directory_id,
+            voter_directory_id=read_identity(node.files.data).directory_id,
             endpoints=(Endpoint(LISTENER, LOOPBACK, node.files.port),),
             kraft_version_feature=KRAFT_VERSIONS,
         )
         for node in nodes
     )
     for node in nodes:
-        log = node.files.directory / DATA / f"{METADATA_TOPIC}-0"
+        log = node.files.data / f"{METADATA_TOPIC}-0"
         log.mkdir()
         (log / snapshot_name(LOG_START)).write_bytes(_bootstrap(VotersRecord(voters=voters)))
 

@@ -1,19 +1,22 @@
 """The controllers of one side as processes: Kafka's, or those of any installation of Quorate."""
 
 import contextlib
-import os
 import pathlib
 import random
-import subprocess
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 import attrs
 import trio
 
-from benchmarks.kafka_controllers import LEVEL, kafka_controllers, write_first_voters
+from benchmarks.kafka_controllers import LEVEL, controller_files, kafka_controllers, write_first_voters
 from benchmarks.load import LoadFailed
-from quorate.admin.clusters.child_process import ChildProcess
+from quorate.admin.clusters.server_process import (
+    ServerFiles,
+    ServerProcess,
+    node_settings,
+    start_command,
+)
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.ids import random_uuid, uuid_to_text
 
@@ -29,7 +32,7 @@ _SETTINGS: Final = {
 class Side(Protocol):
     """An implementation of the controllers."""
 
-    async def format(self, quorum: "Quorum", ids: Sequence[int]) -> Sequence[ChildProcess[Any]]:
+    async def format(self, quorum: "Quorum", ids: Sequence[int]) -> Sequence[ServerProcess]:
         """Formats the directories of all voters, or of the new controller. The processes do not run yet."""
         ...
 
@@ -48,7 +51,7 @@ class Quorum:
         self.cluster_id = uuid_to_text(random_uuid(rng))
         with HeldPorts() as held:
             self.ports = {id: held.reserve(rng) for id in (*voters, NEW_CONTROLLER)}
-        self.nodes: dict[int, ChildProcess[Any]] = {}
+        self.nodes: dict[int, ServerProcess] = {}
         self._started: set[int] = set()
 
     @property
@@ -60,7 +63,7 @@ class Quorum:
         return {id: pid for id, node in self.nodes.items() if (pid := node.pid) is not None}
 
     def node_directory(self, id: int) -> pathlib.Path:
-        return self.directory.absolute() / f"controller-{id}"
+        return controller_files(self.directory, id, self.ports[id]).home
 
     async def format(self, ids: Sequence[int], side: Side | None = None) -> None:
         """Formats controllers of the quorum's own side, or of another one."""
@@ -108,7 +111,7 @@ class Kafka:
     heap: str
     is_dynamic: bool = False
 
-    async def format(self, quorum: Quorum, ids: Sequence[int]) -> Sequence[ChildProcess[Any]]:
+    async def format(self, quorum: Quorum, ids: Sequence[int]) -> Sequence[ServerProcess]:
         settings = dict(quorum.settings)
         if self.is_dynamic or NEW_CONTROLLER in ids:
             settings["controller.quorum.voters"] = ""
@@ -129,7 +132,7 @@ class Quorate:
 
     command: Sequence[str]
 
-    async def format(self, quorum: Quorum, ids: Sequence[int]) -> Sequence[ChildProcess[Any]]:
+    async def format(self, quorum: Quorum, ids: Sequence[int]) -> Sequence[ServerProcess]:
         rng = random.Random()
         voters = ",".join(
             f"{id}@{LOOPBACK}:{quorum.ports[id]}:{uuid_to_text(random_uuid(rng))}" for id in ids
@@ -139,62 +142,27 @@ class Quorate:
             f"--release-version={LEVEL}",
             "--no-initial-controllers" if NEW_CONTROLLER in ids else f"--initial-controllers={voters}",
         ]
-        nodes = [_QuorateProcess(_write_config(quorum, id), self.command) for id in ids]
+        configured = [_write_config(quorum, id) for id in ids]
         async with trio.open_nursery() as nursery:
-            for node in nodes:
-                nursery.start_soon(node.format, options)
-        return nodes
+            for files in configured:
+                nursery.start_soon(self._format_one, files, options)
+        return [
+            ServerProcess(files, start_command("controller", files.config, self.command))
+            for files in configured
+        ]
+
+    async def _format_one(self, files: ServerFiles, options: Sequence[str]) -> None:
+        formatter = ServerProcess(files, [*self.command, "storage", "format", str(files.config), *options])
+        await formatter.start()
+        if await formatter.wait():
+            raise LoadFailed("\n".join([f"{files.name} could not be formatted:", *formatter.lines()]))
 
 
-@attrs.frozen
-class _Files:
-    name: str
-    config: pathlib.Path
-    log: pathlib.Path
-
-
-def _write_config(quorum: Quorum, id: int) -> _Files:
-    data = quorum.node_directory(id)
-    values = {
-        "node.id": id,
-        "process.roles": "controller",
-        "listeners": f"CONTROLLER://{LOOPBACK}:{quorum.ports[id]}",
-        "controller.listener.names": "CONTROLLER",
+def _write_config(quorum: Quorum, id: int) -> ServerFiles:
+    files = controller_files(quorum.directory, id, quorum.ports[id])
+    own = {
         "controller.quorum.bootstrap.servers": quorum.bootstrap_servers,
-        "metadata.log.dir": data.as_posix(),
-        **quorum.settings,
+        "metadata.log.dir": str(files.data),
     }
-    files = _Files(data.name, data.with_suffix(".properties"), data.with_suffix(".log"))
-    files.config.write_text("".join(f"{key}={value}\n" for key, value in values.items()))
+    files.write({**node_settings("controller", files), **own, **quorum.settings})
     return files
-
-
-class _QuorateProcess(ChildProcess[_Files]):
-    stop_within_s = 20.0
-    _stdin = subprocess.PIPE
-
-    def __init__(self, files: _Files, program: Sequence[str]) -> None:
-        super().__init__(files)
-        self._program = program
-
-    async def format(self, options: Sequence[str]) -> None:
-        command = [*self._program, "storage", "format", str(self.files.config), *options]
-        with self.files.log.open("ab") as log:
-            done = await trio.run_process(
-                command, stdout=log, stderr=log, check=False, env=self._environment()
-            )
-        if done.returncode:
-            raise LoadFailed("\n".join([f"{self.name} could not be formatted:", *self.lines()]))
-
-    def _command(self) -> list[str]:
-        return [*self._program, "controller", "start", str(self.files.config), "--stop-at-eof"]
-
-    def _environment(self) -> Mapping[str, str]:
-        """Without QUORATE_* variables, which would override the configuration."""
-        return {name: value for name, value in os.environ.items() if not name.startswith("QUORATE_")}
-
-    async def wait(self) -> int:
-        code = await super().wait()
-        if self._process is not None and self._process.stdin is not None:
-            await self._process.stdin.aclose()
-        return code

@@ -46,7 +46,7 @@ async def run(
         leader = clients.controllers.leader
         await quorum.format([NEW_CONTROLLER], Quorate(THIS_TREE))
         followers = {
-            report.QUORATE: _follower(NEW_CONTROLLER, quorum.node_directory(NEW_CONTROLLER)),
+            report.QUORATE: _follower(NEW_CONTROLLER, quorum.node_directory(NEW_CONTROLLER) / DATA),
             report.KAFKA: next(
                 _follower(id, quorum.node_directory(id) / DATA) for id in VOTERS if id != leader
             ),

@@ -8,6 +8,7 @@ import hpack
 
 from benchmarks import load
 from benchmarks.load import LoadFailed
+from benchmarks.peers.znode_client import handshake
 from quorate.metadata.protocol.configs import (
     IncrementalAlterableConfig,
     IncrementalAlterConfigsRequest,
@@ -93,9 +94,7 @@ class ZooKeeperSession:
     _ANY_VERSION: Final = _INT.pack(-1)
     _LENGTH: Final = _INT.pack(_INT.size + len(_SET_DATA + _PLACEHOLDER + _ANY_VERSION))
     _REPLY: Final = struct.Struct(">i8xi")  # xid, zxid, error
-    opening = framed(
-        struct.pack(">iqiq", 0, 0, 40_000, 0) + framed(bytes(16)) + b"\0"
-    )  # a new session of 40 s
+    opening = handshake(timeout_ms=40_000)
     closing = framed(struct.pack(">ii", 0, -11))  # closeSession
 
     def __init__(self) -> None:

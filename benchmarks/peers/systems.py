@@ -36,6 +36,12 @@ from quorate.admin.clusters.child_process import ChildProcess
 from quorate.admin.clusters.cluster import NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.clusters.kafka_distribution import from_maven, java
+from quorate.admin.clusters.server_process import (
+    ZOOKEEPER_CLASS,
+    ServerFiles,
+    ServerProcess,
+    zookeeper_settings,
+)
 from quorate.admin.errors import Refused
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.library.cluster.node_client import RequestOptions, call_node, failure_text
@@ -135,13 +141,13 @@ class Etcd(System):
         members = ",".join(f"{id}=http://{LOOPBACK}:{port}" for id, port in peers.items())
         self.nodes = {}
         for id in _IDS:
-            home = directory / f"etcd-{id}"
-            home.mkdir(parents=True)
+            files = ServerFiles(id=id, port=clients[id], config=directory / f"etcd-{id}" / "etcd.conf")
+            files.home.mkdir(parents=True)
             client, peer = f"http://{LOOPBACK}:{clients[id]}", f"http://{LOOPBACK}:{peers[id]}"
-            command = [program, f"--name={id}", f"--data-dir={home / 'data'}", f"--initial-cluster={members}"]
+            command = [program, f"--name={id}", f"--data-dir={files.data}", f"--initial-cluster={members}"]
             command += [f"--listen-client-urls={client}", f"--advertise-client-urls={client}"]
             command += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"]
-            self.nodes[clients[id]] = _Server(home, [*command, "--logger=zap", "--log-level=warn"])
+            self.nodes[clients[id]] = ServerProcess(files, [*command, "--logger=zap", "--log-level=warn"])
 
     async def position(self, port: int) -> int | None:
         status = await trio.to_thread.run_sync(self._status, port)
@@ -163,17 +169,20 @@ class FromZooCfg(System):
 
     def _lay_out(self, directory: pathlib.Path, command: Sequence[str]) -> None:
         clients, peers, elections = _ports(3)
-        common = ["tickTime=2000", "initLimit=10", f"syncLimit={self._sync_limit}"]
-        common += ["maxClientCnxns=0", "admin.enableServer=false"]
-        common += [f"server.{id}={LOOPBACK}:{peers[id]}:{elections[id]}" for id in _IDS]
+        common = {
+            "tickTime": "2000",
+            "initLimit": "10",
+            "syncLimit": str(self._sync_limit),
+            "maxClientCnxns": "0",
+        }
+        common |= {f"server.{id}": f"{LOOPBACK}:{peers[id]}:{elections[id]}" for id in _IDS}
         self.nodes = {}
         for id in _IDS:
-            home = directory / f"zookeeper-{id}"
-            (home / "data").mkdir(parents=True)
-            own = [f"dataDir={home / 'data'}", f"clientPortAddress={LOOPBACK}", f"clientPort={clients[id]}"]
-            (home / "data" / "myid").write_text(f"{id}\n")
-            (home / "zoo.cfg").write_text("\n".join([*common, *own, ""]))
-            self.nodes[clients[id]] = _Server(home, [*command, str(home / "zoo.cfg")])
+            files = ServerFiles(id=id, port=clients[id], config=directory / f"zookeeper-{id}" / "zoo.cfg")
+            files.write(common | zookeeper_settings(files))
+            files.data.mkdir()
+            (files.data / "myid").write_text(f"{id}\n")
+            self.nodes[files.port] = ServerProcess(files, [*command, str(files.config)])
 
     async def serves(self, port: int) -> bool:
         with contextlib.suppress(OSError):
@@ -218,7 +227,7 @@ class ZooKeeper(FromZooCfg):
     def __init__(self, directory: pathlib.Path) -> None:
         command = [_java(), "-Xmx1000m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
         class_path = _zookeeper_class_path(directory)
-        command += ["-cp", class_path, "org.apache.zookeeper.server.quorum.QuorumPeerMain"]
+        command += ["-cp", class_path, ZOOKEEPER_CLASS]
         (release,) = re.findall(r"zookeeper-([\d.]+)\.jar", class_path)
         self.version = f"{release}, {_version(_java())}"
         self._lay_out(directory, command)
@@ -236,23 +245,6 @@ SYSTEMS: Final[Mapping[str, Callable[[pathlib.Path, Programs], System]]] = {
     "kafka-no-linger": KafkaWithoutLinger,
 }
 DEFAULT: Final = ("quorate", "etcd", "zookeeper", "kafka")
-
-
-@attrs.frozen
-class _Files:
-    name: str
-    log: pathlib.Path
-
-
-class _Server(ChildProcess[_Files]):
-    stop_within_s = _TIMEOUT_S
-
-    def __init__(self, home: pathlib.Path, command: Sequence[str]) -> None:
-        super().__init__(_Files(home.name, home / "server.log"))
-        self._words = command
-
-    def _command(self) -> list[str]:
-        return list(self._words)
 
 
 def _ports(per_node: int) -> list[dict[int, int]]:

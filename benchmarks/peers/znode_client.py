@@ -19,6 +19,10 @@ _OPEN_ACL: Final = struct.pack(">ii", 1, 31) + framed(b"world") + framed(b"anyon
 _IN_MULTI: Final = struct.Struct(">i?i")  # type, is the end, error
 
 
+def handshake(timeout_ms: int, session: int = 0, password: bytes = bytes(16)) -> bytes:
+    return framed(struct.pack(">iqiq", 0, 0, timeout_ms, session) + framed(password) + b"\0")
+
+
 def create(path: str, data: bytes = b"", *, ephemeral: bool = False) -> bytes:
     return _INT.pack(_CREATE) + framed(path.encode()) + framed(data) + _OPEN_ACL + _INT.pack(ephemeral)
 
@@ -44,8 +48,7 @@ class Client:
         """Opens or resumes the session; `await_session` must follow."""
         self._socket = socket.create_connection((LOOPBACK, port), _TIMEOUT_S)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        handshake = struct.pack(">iqiq", 0, 0, SESSION_MS, self._session) + framed(self._password) + b"\0"
-        self._socket.sendall(framed(handshake))
+        self._socket.sendall(handshake(SESSION_MS, self._session, self._password))
 
     def await_session(self) -> None:
         timeout_ms, self._session, self._password = struct.unpack_from(">4xiq4x16s", self._frame())

@@ -7,10 +7,10 @@ import pathlib
 import random
 import signal
 import subprocess
-import sys
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from tests.rigs.commands import environment
 from tests.rigs.ports import PORTS
@@ -28,7 +28,7 @@ def dev_cluster(
     lay_out(directory, PORTS, random.Random(), spec)
     words = ["dev", "--dir", str(directory), "--output", "json", *(["--in-process"] if in_process else [])]
     with subprocess.Popen(
-        [sys.executable, "-P", "-m", "quorate.admin", *words],
+        [*QUORATE, *words],
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,

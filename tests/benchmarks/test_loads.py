@@ -19,7 +19,7 @@ from benchmarks.peers.report import side_by_side
 from benchmarks.peers.rounds import CpuTime
 from quorate.admin.ports import HeldPorts
 from tests.benchmarks.tampering_proxy import EVENT, tampering_proxy
-from tests.e2e.ensemble.servers import Server
+from tests.rigs.zookeeper_servers import Server
 
 
 @pytest.mark.parametrize(

@@ -23,11 +23,18 @@ from kazoo.security import make_acl, make_digest_acl
 from quorate.admin.ports import HeldPorts
 from quorate.metadata.zookeeper.znodes import MAX_TTL_MS
 from tests.compatibility.releases import check_out, command_of, member_command
-from tests.e2e.ensemble.servers import Server, ensemble
-from tests.ensemble.raw_client import Port
-from tests.ensemble.requests import EPHEMERAL, create, create_container, create_with_ttl, delete, set_data
 from tests.ensemble.storage.artefacts import LOGIN, client, served_by
 from tests.rigs.waiting import wait_until
+from tests.rigs.zookeeper_client import Port
+from tests.rigs.zookeeper_requests import (
+    EPHEMERAL,
+    create,
+    create_container,
+    create_with_ttl,
+    delete,
+    set_data,
+)
+from tests.rigs.zookeeper_servers import Server, ensemble
 
 SEQUENTIAL: Final = 2
 SESSION_TIMEOUT_MS: Final = 600_000

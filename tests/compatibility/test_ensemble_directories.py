@@ -12,9 +12,9 @@ from tests import unpack
 from tests.compatibility.record_ensemble import KEYS, PARTS, SEQUENTIAL, SESSION_TIMEOUT_MS
 from tests.compatibility.releases import archive, since
 from tests.ensemble.cluster import members
-from tests.ensemble.requests import create, digest
 from tests.ensemble.storage.artefacts import LOGIN, of_clients, picture
 from tests.rigs.waiting import until
+from tests.rigs.zookeeper_requests import create, digest
 
 
 @pytest.mark.parametrize("release", since("0.2.0"))

@@ -11,13 +11,13 @@ from kazoo.exceptions import ConnectionLoss, MarshallingError, NodeExistsError
 from quorate.ensemble.records import FORMAT_1_BYTES
 from tests.compatibility.releases import check_out, member_command
 from tests.e2e.conftest import needs
-from tests.e2e.ensemble import servers
-from tests.e2e.ensemble.servers import WITHIN_S, Server
 from tests.e2e.ensemble_clients.members import Members
 from tests.e2e.ensemble_clients.writer import Writer
 from tests.ensemble.storage.artefacts import client, served_by
+from tests.rigs import zookeeper_servers
 from tests.rigs.commands import quorate
 from tests.rigs.waiting import wait_until
+from tests.rigs.zookeeper_servers import WITHIN_S, Server
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 
@@ -40,7 +40,9 @@ class Upgrading(Members):
         self._wait_until_healthy(member)
         member.stop()
         config = member.log.with_name("zoo.cfg")
-        member.command = servers.quorate(config, {}) if is_upgraded else member_command(self._source, config)
+        member.command = (
+            zookeeper_servers.quorate(config, {}) if is_upgraded else member_command(self._source, config)
+        )
         member.start()
         member.wait_until_serving()
         self._wait_until_healthy(member)
@@ -61,7 +63,7 @@ def members(tmp_path: pathlib.Path) -> Iterator[Upgrading]:
     def command(config: pathlib.Path, _properties: Mapping[str, object]) -> list[str]:
         return member_command(source, config)
 
-    with servers.ensemble(tmp_path, command, lambda _: KEYS) as started:
+    with zookeeper_servers.ensemble(tmp_path, command, lambda _: KEYS) as started:
         assert all("a request has at most 1 MiB" in one.log.read_text() for one in started), "not the release"
         yield Upgrading(started, source)
 

@@ -27,14 +27,8 @@ from quorate.metadata.zookeeper.znodes import (
     WatchEvent,
     ZooKeeperError,
 )
-from tests.contracts.zookeepers import (
-    Embedded,
-    Ensemble,
-    ThroughKazoo,
-    members_in_a_thread,
-    ours,
-    real_zookeeper,
-)
+from tests.contracts.zookeepers import Embedded, Ensemble, ThroughKazoo, members_in_a_thread, ours
+from tests.rigs.zookeeper_servers import real_zookeeper
 
 KINDS: Final = ("embedded", "ours", "three members", pytest.param("real", marks=pytest.mark.slow))
 _PATIENCE_S: Final = 30.0

@@ -25,10 +25,10 @@ from quorate.metadata.zookeeper.client.session import CannotConnect, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
 from quorate.metadata.zookeeper.znodes import Create, ErrorCode, EventType, SetData, ZooKeeperError
-from tests.contracts.zookeepers import members_in_a_thread, real_zookeeper
+from tests.contracts.zookeepers import members_in_a_thread
 from tests.e2e.java.artifacts import QUICK_START, class_path
-from tests.ensemble.raw_client import PATIENCE_S, Port, RawClient
-from tests.ensemble.requests import (
+from tests.rigs.zookeeper_client import PATIENCE_S, Port, RawClient
+from tests.rigs.zookeeper_requests import (
     ANY_WATCHES,
     CHILD_WATCHES,
     CREATORS,
@@ -56,6 +56,7 @@ from tests.ensemble.requests import (
     set_data,
     set_watches,
 )
+from tests.rigs.zookeeper_servers import real_zookeeper
 
 CREATED, DELETED, CHANGED, CHILDREN = EventType
 KINDS: Final = ("one", "three", pytest.param("apache", marks=pytest.mark.slow))
@@ -81,13 +82,13 @@ class Servers:
 
     def _start(self, kind: str, required: str, directory: pathlib.Path) -> list[int]:
         if kind == "apache":
-            properties = [
-                "zookeeper.extendedTypesEnabled=true",
-                f"znode.container.checkIntervalMs={CHECK_MS}",
-                f"zookeeper.DigestAuthenticationProvider.superDigest={SUPER_DIGEST}",
-                f"zookeeper.enforce.auth.enabled={bool(required)}",
-                f"zookeeper.enforce.auth.schemes={required}",
-            ]
+            properties = {
+                "zookeeper.extendedTypesEnabled": "true",
+                "znode.container.checkIntervalMs": CHECK_MS,
+                "zookeeper.DigestAuthenticationProvider.superDigest": SUPER_DIGEST,
+                "zookeeper.enforce.auth.enabled": bool(required),
+                "zookeeper.enforce.auth.schemes": required,
+            }
             apache = real_zookeeper(directory, users=USERS, tick_ms=2000, properties=properties)
             return [self._stack.enter_context(apache)]
         settings = MemberSettings(

@@ -1,15 +1,12 @@
 """Runs `quorate` commands against a cluster of real processes."""
 
-import json
 import random
 import shutil
-import sys
 from typing import Any
-
-import trio
 
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterFiles, format_spare
+from tests.rigs.commands import quorate_async
 
 
 def reach(files: ClusterFiles, servers: str) -> list[str]:
@@ -22,19 +19,9 @@ async def quorum(
     cluster: Cluster[NodeProcess], *words: str, timeout_s: int = 30
 ) -> tuple[int, dict[str, Any]]:
     """The exit code and JSON document of a `quorum` command, or its text if it printed no JSON."""
-    return await quorate(cluster, "quorum", *words, timeout_s=timeout_s)
-
-
-async def quorate(
-    cluster: Cluster[NodeProcess], *words: str, timeout_s: int = 30
-) -> tuple[int, dict[str, Any]]:
-    """As `quorum`, for a command of any group."""
-    command = [sys.executable, "-m", "quorate.admin", *words]
-    command += [*reach(cluster.files, cluster.files.bootstrap_controllers), "--output", "json"]
-    command += ["--timeout", str(timeout_s)]
-    done = await trio.run_process(command, capture_stdout=True, capture_stderr=True, check=False)
-    document: dict[str, Any] = json.loads(done.stdout) if done.stdout else {"error": done.stderr.decode()}
-    return done.returncode, document
+    options = [*reach(cluster.files, cluster.files.bootstrap_controllers), "--timeout", timeout_s]
+    ran = await quorate_async("quorum", *words, *options, "--output", "json")
+    return ran.code, ran.json() if ran.out else {"error": ran.err}
 
 
 def put_new_disk(cluster: Cluster[NodeProcess], node: NodeProcess, rng: random.Random) -> None:

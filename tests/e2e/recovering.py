@@ -1,25 +1,19 @@
 """The steps that tests of recoveries share: commands as processes, kills, and the state afterwards."""
 
-import json
-import sys
 from typing import Any
-
-import trio
 
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.demos.failover_parts import replicated_to
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S
+from tests.rigs.commands import quorate_async
 
 
-async def command(*words: object, code: int | None = 0) -> dict[str, Any]:
-    """A `quorate` command, its document, and the exit code that it must have."""
-    line = [sys.executable, "-m", "quorate.admin", *map(str, words), "--output", "json"]
-    with trio.fail_after(WITHIN_S):
-        done = await trio.run_process(line, capture_stdout=True, capture_stderr=True, check=False)
-    assert code in (None, done.returncode), done.stderr.decode()
-    document: dict[str, Any] = json.loads(done.stdout)
-    return document
+async def document_of(*words: object, code: int | None = 0) -> dict[str, Any]:
+    """Returns the JSON of a command, which must have this exit code. None accepts any."""
+    ran = await quorate_async(*words, "--output", "json", within_s=WITHIN_S)
+    assert code in (None, ran.code), ran.transcript
+    return ran.json()
 
 
 async def kill(*nodes: NodeProcess) -> None:
@@ -39,7 +33,8 @@ async def settled(cluster: Cluster[NodeProcess]) -> None:
 async def topics(cluster: Cluster[NodeProcess]) -> set[str]:
     """The topics that each broker lists; all must agree."""
     told = [
-        await command("topics", "list", *reach(cluster.files, node.files.address)) for node in cluster.brokers
+        await document_of("topics", "list", *reach(cluster.files, node.files.address))
+        for node in cluster.brokers
     ]
     assert all(one == told[0] for one in told)
     return {one["name"] for one in told[0]["topics"]}

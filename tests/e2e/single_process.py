@@ -3,7 +3,6 @@
 import contextlib
 import random
 import subprocess
-import sys
 
 import pytest
 import trio
@@ -13,8 +12,6 @@ from quorate.admin.clusters.readiness import poll_readiness
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from tests.e2e.conftest import WITHIN_S
 from tests.rigs.waiting import until
-
-QUORATE = [sys.executable, "-m", "quorate.admin"]
 
 
 @pytest.fixture

@@ -3,10 +3,8 @@
 import pathlib
 import random
 import shutil
-import sys
 
 import pytest
-import trio
 
 from quorate.admin.clusters.cluster import running
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
@@ -14,6 +12,7 @@ from quorate.admin.ports import HeldPorts
 from tests import ROOT, unpack
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S
+from tests.rigs.commands import quorate_async
 from tests.rigs.secured import Secured
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
@@ -36,6 +35,5 @@ async def test_a_quorum_forms_again_after_all_three_addresses_change(
             (tmp_path / f"c{node.id}").rename(node.data)
         async with running(files) as cluster:
             await cluster.ready(within_s=WITHIN_S)
-            watch = [sys.executable, "-m", "quorate.admin", "quorum", "watch", "--until-healthy"]
-            with trio.fail_after(WITHIN_S):
-                await trio.run_process([*watch, *reach(files, files.bootstrap_controllers)])
+            watch = ["quorum", "watch", "--until-healthy", *reach(files, files.bootstrap_controllers)]
+            (await quorate_async(*watch, within_s=WITHIN_S)).checked()

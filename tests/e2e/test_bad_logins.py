@@ -7,8 +7,6 @@ import pathlib
 import socket
 import ssl
 import struct
-import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
@@ -20,6 +18,7 @@ from quorate.metadata.protocol.cluster import MetadataRequest
 from quorate.metadata.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from quorate.metadata.protocol.table import decode_response, encode_request
 from tests.e2e.conftest import WITHIN_S, started
+from tests.rigs.commands import quorate
 from tests.rigs.secured import ADMIN, PASSWORD, Certificates, Secured, secured
 
 pytestmark = pytest.mark.e2e
@@ -143,25 +142,10 @@ def test_the_command_reports_a_wrong_password_without_printing_it(
     settings = {**guard.client_settings}
     settings["sasl.jaas.config"] = settings["sasl.jaas.config"].replace(PASSWORD, "guessed")
     config.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
-    command = [
-        sys.executable,
-        "-m",
-        "quorate.admin",
-        "topics",
-        "list",
-        "--bootstrap-server",
-        cluster["bootstrap"],
-    ]
-    ran = subprocess.run(
-        [*command, "--command-config", str(config)],
-        capture_output=True,
-        text=True,
-        timeout=WITHIN_S,
-        check=False,
-    )
-    assert ran.returncode != 0
-    assert "guessed" not in ran.stderr + ran.stdout
-    assert "password" in ran.stderr
+    ran = quorate("topics", "list", "--bootstrap-server", cluster["bootstrap"], "--command-config", config)
+    assert ran.code != 0
+    assert "guessed" not in ran.err + ran.out
+    assert "password" in ran.err
 
 
 def _check_that_others_are_served(address: str, guard: Secured) -> None:

@@ -14,11 +14,12 @@ from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.ports import HeldPorts
 from quorate.metadata.image.cluster import ClusterImage
 from quorate.metadata.image.writer import digest
-from tests.e2e.commands import quorate
+from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S
 from tests.extremes.client import Client
 from tests.extremes.routes import write_log
 from tests.extremes.scenarios import SCENARIOS, Shape
+from tests.rigs.commands import quorate_async
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
@@ -43,8 +44,9 @@ async def test_nodes_snapshot_restart_join_and_back_up_with_extremes(tmp_path):
             await cluster.node(controller.id).stop()
             await cluster.node(controller.id).start()
             await cluster.ready(within_s=_PATIENCE_S)
-            code, said = await quorate(cluster, "snapshot", "save", str(tmp_path / "backup"), timeout_s=120)
-            assert code == 0, said
+            options = [*reach(cluster.files, cluster.files.bootstrap_controllers), "--timeout", 120]
+            saved = await quorate_async("snapshot", "save", tmp_path / "backup", *options, "--output", "json")
+            saved.checked()
             (broker,) = lay_out(tmp_path / "cluster", ports, random.Random(), ClusterSpec(brokers=1)).brokers
             await _join(NodeProcess(broker), files.login())
 

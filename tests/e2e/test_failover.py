@@ -1,6 +1,5 @@
 """Acknowledged writes survive leaders that are killed, paused and shut down."""
 
-import sys
 from functools import partial
 
 import pytest
@@ -17,7 +16,7 @@ from quorate.metadata.protocol.quotas import DescribeClientQuotasRequest
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster, full
 from tests.e2e.progress import caught_up, progress
-from tests.rigs.commands import quorate
+from tests.rigs.commands import quorate, quorate_async
 
 pytestmark = pytest.mark.e2e
 
@@ -69,8 +68,7 @@ async def test_a_follower_that_restarts_alone_reports_no_empty_cluster(make_clus
             "--timeout",
             str(WITHIN_S),
         ]
-        command = [sys.executable, "-m", "quorate.admin", "topics", "list", *options]
-        return (await trio.run_process(command, capture_stdout=True, capture_stderr=True)).stderr.decode()
+        return (await quorate_async("topics", "list", *options)).checked().err
 
     async with make_cluster(brokers=1) as cluster:
         assert await warnings() == ""

@@ -8,7 +8,7 @@ import socket
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess, command
+from quorate.admin.clusters.cluster import QUORATE, Cluster, NodeProcess, command
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.errors import ErrorCode
@@ -17,7 +17,7 @@ from quorate.metadata.network.connection import CallFailed, ConnectFailed, conne
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from tests.e2e.conftest import WITHIN_S
-from tests.e2e.single_process import QUORATE, process_of, serves, single, wait_while_running
+from tests.e2e.single_process import process_of, serves, single, wait_while_running
 
 __all__ = ["single"]
 

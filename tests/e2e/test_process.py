@@ -12,11 +12,11 @@ import urllib.request
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import command
+from quorate.admin.clusters.cluster import QUORATE, command
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.admin.process import stop_signals
 from tests.e2e.conftest import WITHIN_S
-from tests.e2e.single_process import QUORATE, process_of, serves, single, wait_while_running
+from tests.e2e.single_process import process_of, serves, single, wait_while_running
 
 __all__ = ["single"]  # a fixture
 

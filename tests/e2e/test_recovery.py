@@ -29,7 +29,7 @@ from tests.admin.commands.documented_json import check_documented
 from tests.e2e.commands import directory_id, reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster
 from tests.e2e.progress import caught_up, progress
-from tests.e2e.recovering import command, kill, settled, topics
+from tests.e2e.recovering import document_of, kill, settled, topics
 from tests.e2e.voters import quorum, registered, voters
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
@@ -38,7 +38,9 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 async def check_recovery(
     cluster: Cluster[NodeProcess], node: NodeProcess, code: int | None
 ) -> dict[str, Any]:
-    document = await command("quorum", "check-recovery", *reach(cluster.files, node.files.address), code=code)
+    document = await document_of(
+        "quorum", "check-recovery", *reach(cluster.files, node.files.address), code=code
+    )
     check_documented("quorum check-recovery", document)
     return document
 
@@ -71,22 +73,24 @@ async def test_recover_rebuilds_a_quorum_from_a_broker_that_is_ahead_of_the_last
         third, broker = cluster.node(3).files.data, cluster.node(101).files.data
 
         login = reach(cluster.files, "")[2:]
-        refused = await command("storage", "recover", third, broker, "--yes", *login, code=1)
+        refused = await document_of("storage", "recover", third, broker, "--yes", *login, code=1)
         assert "is running" in refused["error"]["what"]
-        await command("storage", "recover", third, broker, "--yes", code=1)  # nor if it cannot ask
+        await document_of("storage", "recover", third, broker, "--yes", code=1)  # nor if it cannot ask
 
-        await command("topics", "create", "--topic", "late", *reach(cluster.files, cluster.files.bootstrap))
+        await document_of(
+            "topics", "create", "--topic", "late", *reach(cluster.files, cluster.files.bootstrap)
+        )
         await replicated_to(cluster.files, [node.files.id for node in cluster.brokers], within_s=WITHIN_S)
         await kill(cluster.node(1), cluster.node(2))
         for lost in (1, 2):
             shutil.rmtree(cluster.node(lost).files.data)
 
-        report = await command("storage", "recover", third, broker, "--from", third, "--dry-run")
+        report = await document_of("storage", "recover", third, broker, "--from", third, "--dry-run")
         (against,) = report["comparisons"]
         assert against["surely_acknowledged"]
         assert against["lost"]["types"]["CONFIG_RECORD"] >= 30
         assert set(report["would_be_stray"].values()) == {"late"}
-        done = await command("storage", "recover", third, broker, "--yes")
+        done = await document_of("storage", "recover", third, broker, "--yes")
         assert values_on(pathlib.Path(done["old_directory"])) == held, "the old directory is kept"
         await cluster.node(3).start()
         await settled(cluster)
@@ -136,7 +140,7 @@ async def test_an_old_voter_that_returns_after_a_recovery_is_not_a_voter(make_cl
         await caught_up(cluster)
         await kill(*(cluster.node(one) for one in (1, 2, 3)))
         directories = [cluster.node(one).files.data for one in (1, 2, 3)]
-        done = await command("storage", "recover", *directories, "--from", directories[2], "--yes")
+        done = await document_of("storage", "recover", *directories, "--from", directories[2], "--yes")
         assert [one["voter"] for one in done["shown"]] == [True, True, True]
         await cluster.node(3).start()
         await settled(cluster)
@@ -158,16 +162,18 @@ async def test_a_restored_backup_serves_the_saved_metadata(
     async with make_cluster(controllers=1, brokers=2) as cluster:
         await create_topics(cluster.files)
         backup = tmp_path / "backup"
-        saved = await command("snapshot", "save", backup, *reach(cluster.files, cluster.files.bootstrap))
-        assert (await command("snapshot", "verify", backup))["image_digest"] == saved["image_digest"]
-        await command("snapshot", "save", backup, *reach(cluster.files, cluster.files.bootstrap), code=1)
-        await command("topics", "create", "--topic", "late", *reach(cluster.files, cluster.files.bootstrap))
+        saved = await document_of("snapshot", "save", backup, *reach(cluster.files, cluster.files.bootstrap))
+        assert (await document_of("snapshot", "verify", backup))["image_digest"] == saved["image_digest"]
+        await document_of("snapshot", "save", backup, *reach(cluster.files, cluster.files.bootstrap), code=1)
+        await document_of(
+            "topics", "create", "--topic", "late", *reach(cluster.files, cluster.files.bootstrap)
+        )
 
         controller = cluster.node(1)
         await kill(controller)
         shutil.rmtree(controller.files.data)
-        other = ["--cluster-id", (await command("storage", "random-uuid"))["uuid"]] if new_id else []
-        done = await command("storage", "restore", backup, controller.files.config, *other)
+        other = ["--cluster-id", (await document_of("storage", "random-uuid"))["uuid"]] if new_id else []
+        done = await document_of("storage", "restore", backup, controller.files.config, *other)
         assert done["backup"]["sha256"] == saved["sha256"]
         assert (done["cluster_id"] == cluster.files.cluster_id) is not new_id
         await controller.start()
@@ -175,11 +181,11 @@ async def test_a_restored_backup_serves_the_saved_metadata(
             await kill(*cluster.brokers)
             for node in cluster.brokers:
                 shutil.rmtree(node.files.data)
-                await command("storage", "format", node.files.config, "--cluster-id", done["cluster_id"])
+                await document_of("storage", "format", node.files.config, "--cluster-id", done["cluster_id"])
                 await node.start()
         await settled(cluster)
         assert await topics(cluster) == set(TOPICS)
-        shown = await command(
+        shown = await document_of(
             "image", "cat", "/recoveries", *reach(cluster.files, cluster.files.bootstrap_controllers)
         )
         (recovery,) = shown["entries"][0]["value"].values()
@@ -195,10 +201,10 @@ async def test_a_restore_without_inventories_holds_kafkas_broker_back_and_status
 ) -> None:
     async with make_cluster(controllers=1, brokers=0) as cluster:
         files, controller, backup = cluster.files, cluster.node(1), tmp_path / "backup"
-        await command("snapshot", "save", backup, *reach(files, files.bootstrap_controllers))
+        await document_of("snapshot", "save", backup, *reach(files, files.bootstrap_controllers))
         await kill(controller)
         shutil.rmtree(controller.files.data)
-        await command("storage", "restore", backup, controller.files.config)
+        await document_of("storage", "restore", backup, controller.files.config)
         await controller.start()
         await cluster.ready(within_s=WITHIN_S)
         from_the_start = raft.FetchPartition(
@@ -220,7 +226,7 @@ async def test_a_restore_without_inventories_holds_kafkas_broker_back_and_status
             while True:  # the controller looks for findings only now and then
                 response = await call_node(parse_server(str(controller.files.address)), fetch, options)
                 assert response.error_code is ErrorCode.broker_not_available
-                status = await command(
+                status = await document_of(
                     "quorum", "status", *reach(files, files.bootstrap_controllers), code=None
                 )
                 if HELD in status["problems"]:
@@ -232,13 +238,13 @@ async def test_a_broker_of_the_first_restore_discards_its_log_after_the_second(
 ) -> None:
     async with make_cluster(controllers=1, brokers=1) as cluster:
         files, controller, backup = cluster.files, cluster.node(1), tmp_path / "backup"
-        await command("snapshot", "save", backup, *reach(files, files.bootstrap))
+        await document_of("snapshot", "save", backup, *reach(files, files.bootstrap))
         voter = f"1@{controller.files.address}:{directory_id(controller)}"
         recovery_ids = set()
         for topic in ("first", "second"):
             await kill(controller)
             shutil.rmtree(controller.files.data)
-            done = await command(
+            done = await document_of(
                 "storage", "restore", backup, controller.files.config, "--initial-controllers", voter
             )
             recovery_ids.add(done["recovery_id"])
@@ -246,7 +252,7 @@ async def test_a_broker_of_the_first_restore_discards_its_log_after_the_second(
             await controller.start()
             await cluster.brokers[0].start()
             await settled(cluster)
-            await command("topics", "create", "--topic", topic, *reach(files, files.bootstrap))
+            await document_of("topics", "create", "--topic", topic, *reach(files, files.bootstrap))
 
         assert len(recovery_ids) == 1
         assert await topics(cluster) == {"second"}

@@ -9,7 +9,7 @@ import trio
 from quorate.admin.clusters.cluster_files import format_spare
 from tests.e2e.commands import reach
 from tests.e2e.conftest import WITHIN_S, MakeCluster
-from tests.e2e.recovering import command, kill, settled, topics
+from tests.e2e.recovering import document_of, kill, settled, topics
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
@@ -23,7 +23,9 @@ async def test_a_broker_with_records_that_the_quorum_lost_stops_and_rejoins_as_i
         await kill(controller)
         shutil.copytree(controller.files.data, copy)
         await controller.start()
-        await command("topics", "create", "--topic", "lost", *reach(cluster.files, cluster.files.bootstrap))
+        await document_of(
+            "topics", "create", "--topic", "lost", *reach(cluster.files, cluster.files.bootstrap)
+        )
         await settled(cluster)
         await kill(controller)
         shutil.rmtree(controller.files.data)

@@ -20,6 +20,7 @@ from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.server.snapshot_formats import stored_format
 from tests.e2e.conftest import WITHIN_S
 from tests.e2e.releases import release
+from tests.rigs.commands import quorate_async
 from tests.rigs.waiting import until
 
 __all__ = ["release"]  # a fixture
@@ -42,8 +43,7 @@ class EitherRelease(NodeProcess):
         return super()._environment() | ({"PYTHONPATH": str(self.release)} if self.release else {})
 
     async def run_command(self, *words):
-        command = [sys.executable, "-P", "-m", "quorate.admin", *map(str, words)]
-        return (await trio.run_process(command, env=self._environment(), capture_stdout=True)).stdout.decode()
+        return (await quorate_async(*words, env=self._environment())).checked().out
 
     def has_format_3(self):
         try:

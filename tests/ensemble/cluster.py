@@ -15,9 +15,9 @@ from quorate.admin.ports import HeldPorts
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.main import Running, running_member
 from quorate.metadata.network.background import background_tasks
-from tests.ensemble.raw_client import PATIENCE_S, Port, RawClient
 from tests.rigs.commands import quorate
 from tests.rigs.waiting import until
+from tests.rigs.zookeeper_client import PATIENCE_S, Port, RawClient
 
 _QUICK = {"quorate.election.timeout.ms": 300, "quorate.fetch.timeout.ms": 1000}
 

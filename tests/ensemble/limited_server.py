@@ -9,8 +9,8 @@ from kazoo.protocol import serialization as kazoo
 
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.main import running_server
-from tests.ensemble.raw_client import ServerRig
-from tests.ensemble.requests import create, encoded
+from tests.ensemble.running_members import ServerRig
+from tests.rigs.zookeeper_requests import create, encoded
 
 KIB = 1024
 LARGE = 200 * KIB

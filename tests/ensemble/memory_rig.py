@@ -9,7 +9,7 @@ from quorate.ensemble.in_memory import InMemory, MemoryLink
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.zookeeper.messages import WATCH_XID, Connect
-from tests.ensemble.requests import Reply, encoded, multi
+from tests.rigs.zookeeper_requests import Reply, encoded, multi
 
 TIMEOUT_MS = 12_000
 

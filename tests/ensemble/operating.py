@@ -9,8 +9,8 @@ import trio
 
 from quorate.admin.recovery import recover
 from quorate.admin.recovery.member_backup import recover_member
-from tests.ensemble.raw_client import PATIENCE_S
 from tests.rigs.commands import quorate
+from tests.rigs.zookeeper_client import PATIENCE_S
 
 PATIENT = {"quorate.fetch.timeout.ms": 4000, "quorate.snapshot.after.bytes": 4096}
 

@@ -9,7 +9,7 @@ from quorate.admin.entry import main
 from quorate.admin.recovery import saving
 from quorate.library.cluster.log_leader import find_leader
 from tests.ensemble.cluster import members
-from tests.ensemble.requests import create
+from tests.rigs.zookeeper_requests import create
 
 pytestmark = pytest.mark.slow
 

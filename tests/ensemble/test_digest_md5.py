@@ -5,7 +5,7 @@ import pytest
 from quorate.ensemble.logins.digest_md5 import DigestLogin, LoginFailed
 from quorate.ensemble.settings import MemberSettings
 from tests.ensemble.memory_rig import MemoryRig
-from tests.ensemble.requests import sasl
+from tests.rigs.zookeeper_requests import sasl
 
 NONCE = b"OA6MG9tEQGm2hh"
 RESPONSE = (

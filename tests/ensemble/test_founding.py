@@ -14,8 +14,8 @@ from quorate.metadata.raft.log.errors import DirectoryLocked, IdentityLost, Iden
 from quorate.metadata.server.startup import CannotListen
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import members
-from tests.ensemble.requests import create
 from tests.rigs.waiting import until
+from tests.rigs.zookeeper_requests import create
 
 
 @pytest.fixture

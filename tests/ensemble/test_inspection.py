@@ -14,8 +14,8 @@ from quorate.ensemble.inspection import listings
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.zookeeper.watches import WatchKind
 from tests.ensemble.cluster import members
-from tests.ensemble.requests import create
 from tests.rigs.waiting import until
+from tests.rigs.zookeeper_requests import create
 
 APACHE = json.loads((Path(__file__).parents[1] / "artefacts/zookeeper/inspection-3.9.5.json").read_text())
 NOT_REPORTED = {

@@ -8,7 +8,7 @@ from quorate.ensemble import invariants
 from quorate.metadata.errors import InvariantViolated
 from tests import ROOT
 from tests.ensemble.memory_rig import MemoryRig
-from tests.ensemble.requests import create
+from tests.rigs.zookeeper_requests import create
 
 
 def rig_with_two_forwarded_writes():

@@ -28,10 +28,10 @@ from tests.e2e.conftest import WITHIN_S, needs
 from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, QUICK_START, class_path
 from tests.ensemble.cluster import members
 from tests.ensemble.kdc import AMBARI, REALM, SERVER, run, running_realm
-from tests.ensemble.raw_client import Port
-from tests.ensemble.requests import create
 from tests.rigs.commands import quorate as command
 from tests.rigs.waiting import until
+from tests.rigs.zookeeper_client import Port
+from tests.rigs.zookeeper_requests import create
 
 pytestmark = pytest.mark.slow
 

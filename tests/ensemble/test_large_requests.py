@@ -25,8 +25,8 @@ from quorate.metadata.zookeeper.tree import Node
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER, ErrorCode
 from tests.ensemble.cluster import members
 from tests.ensemble.memory_rig import MemoryRig
-from tests.ensemble.requests import CREATORS, create, digest, encoded, multi, set_data
 from tests.rigs.waiting import until
+from tests.rigs.zookeeper_requests import CREATORS, create, digest, encoded, multi, set_data
 
 MIB = 1024 * 1024
 PATIENT = {"quorate.fetch.timeout.ms": 20_000}

@@ -8,8 +8,8 @@ from puresasl.client import SASLClient
 from quorate.ensemble.config.sasl_keys import JAAS_FILE
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import members
-from tests.ensemble.raw_client import RawClient
-from tests.ensemble.requests import WHO_AM_I, create, sasl, set_data
+from tests.rigs.zookeeper_client import RawClient
+from tests.rigs.zookeeper_requests import WHO_AM_I, create, sasl, set_data
 
 PROVIDER = {"authProvider.1": "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider"}
 NAMES = {"ensembleAuthName": "east, west"}

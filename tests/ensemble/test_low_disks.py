@@ -3,8 +3,8 @@
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import members
-from tests.ensemble.requests import create, delete
 from tests.rigs.waiting import until
+from tests.rigs.zookeeper_requests import create, delete
 
 MIB = 1024 * 1024
 PATIENT = {"quorate.fetch.timeout.ms": 4000}

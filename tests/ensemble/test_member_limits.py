@@ -15,9 +15,9 @@ from quorate.metadata.zookeeper.paths import MAX_PATH_BYTES, MAX_PATH_NAMES
 from quorate.metadata.zookeeper.transactions import Created, Transaction
 from quorate.metadata.zookeeper.watches import WatchKind, watch_bytes
 from quorate.metadata.zookeeper.znodes import ErrorCode
-from tests.ensemble import requests
 from tests.ensemble.memory_rig import TIMEOUT_MS, MemoryRig
-from tests.ensemble.requests import (
+from tests.rigs import zookeeper_requests as requests
+from tests.rigs.zookeeper_requests import (
     EPHEMERAL,
     PING,
     RECURSIVE,

@@ -4,7 +4,6 @@ import gc
 import json
 import signal
 import subprocess
-import sys
 import weakref
 
 import pytest
@@ -12,6 +11,7 @@ import trio
 from kazoo.protocol import serialization as kazoo
 from kazoo.security import CREATOR_ALL_ACL
 
+from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.directories.verify import verify_directory
 from quorate.admin.errors import Refused
 from quorate.ensemble import metrics, snapshot
@@ -23,10 +23,10 @@ from quorate.metadata.protocol.ensemble import ForwardRequest
 from quorate.metadata.zookeeper.acls import Identity
 from tests.ensemble.cluster import members
 from tests.ensemble.operating import get
-from tests.ensemble.raw_client import PATIENCE_S
-from tests.ensemble.requests import PING, create, encoded, set_data
 from tests.rigs.commands import environment, quorate
 from tests.rigs.waiting import until
+from tests.rigs.zookeeper_client import PATIENCE_S
+from tests.rigs.zookeeper_requests import PING, create, encoded, set_data
 from tools.pages.metrics import declared_in
 
 
@@ -140,7 +140,7 @@ async def test_verify_finds_a_snapshot_that_is_intact_but_wrong(tmp_path, monkey
 async def test_a_process_stops_at_sigterm_while_it_waits_and_its_directory_is_described(tmp_path):
     async with members(tmp_path) as m:
         path = m.write(1, {**m.lines([1, 2]), "initLimit": 5})
-        words = [sys.executable, "-P", "-m", "quorate.admin", "zookeeper", "start", str(path)]
+        words = [*QUORATE, "zookeeper", "start", str(path)]
         with subprocess.Popen(words, stderr=subprocess.PIPE, text=True, env=environment()) as process:  # noqa: ASYNC220
             try:
                 assert "initLimit: it is ignored" in process.stderr.readline()

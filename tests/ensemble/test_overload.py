@@ -26,7 +26,8 @@ from quorate.metadata.zookeeper.messages import PING_XID, Connect
 from quorate.metadata.zookeeper.znodes import EventType
 from tests.ensemble.limited_server import KIB, large_reads, serving, turns, with_large_znode
 from tests.ensemble.memory_rig import TIMEOUT_MS, MemoryRig
-from tests.ensemble.requests import (
+from tests.rigs.waiting import until
+from tests.rigs.zookeeper_requests import (
     PING,
     RECURSIVE,
     add_watch,
@@ -36,7 +37,6 @@ from tests.ensemble.requests import (
     multi,
     set_data,
 )
-from tests.rigs.waiting import until
 
 LIFE_MS = TIMEOUT_MS + grace_ms(TIMEOUT_MS)
 BULK = multi([set_data("/")] * 50)

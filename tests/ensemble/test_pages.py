@@ -10,7 +10,7 @@ from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.metadata.server.config.settings import InvalidSettings
 from tests import ROOT
 from tests.ensemble.cluster import members
-from tests.ensemble.requests import create
+from tests.rigs.zookeeper_requests import create
 from tools.pages import zoo_cfg
 
 _ALL_FEATURES = """

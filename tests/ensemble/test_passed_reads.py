@@ -10,7 +10,7 @@ from quorate.metadata.steps import finish
 from quorate.metadata.zookeeper.messages import WATCH_XID, read_request
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.memory_rig import MemoryRig
-from tests.ensemble.requests import Raw, create, encoded, multi
+from tests.rigs.zookeeper_requests import Raw, create, encoded, multi
 
 GET = kazoo.GetData("/a", None)
 

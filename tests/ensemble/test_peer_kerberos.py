@@ -18,7 +18,7 @@ from tests.ensemble.cluster import members
 from tests.ensemble.kdc import REALM, running_realm
 from tests.ensemble.operating import run
 from tests.ensemble.peer_logins import passwords, sasl_keys, until_logged, written
-from tests.ensemble.requests import create
+from tests.rigs.zookeeper_requests import create
 
 pytestmark = pytest.mark.slow
 

@@ -24,8 +24,8 @@ from quorate.metadata.server.config.settings import InvalidSettings
 from tests.ensemble.cluster import members, until_found
 from tests.ensemble.operating import document, run
 from tests.ensemble.peer_logins import PASSWORD, SWITCHES, passwords, sasl_keys, until_logged, written
-from tests.ensemble.requests import create
 from tests.ensemble.tls_stores import stores
+from tests.rigs.zookeeper_requests import create
 
 ENABLE, LEARNER, SERVER = SWITCHES
 WRONG = "open-barley"

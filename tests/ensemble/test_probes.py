@@ -13,10 +13,10 @@ from quorate.ensemble.metrics import readiness
 from quorate.metadata.raft.core import joining
 from tests.ensemble.cluster import members
 from tests.ensemble.operating import get
-from tests.ensemble.raw_client import PATIENCE_S, Port, RawClient
-from tests.ensemble.requests import create, set_data
 from tests.ensemble.tls_stores import CA, stores
 from tests.rigs.waiting import until
+from tests.rigs.zookeeper_client import PATIENCE_S, Port, RawClient
+from tests.rigs.zookeeper_requests import create, set_data
 
 KEYS = {"4lw.commands.whitelist": "*", "quorate.fetch.timeout.ms": 4000}
 """No election interrupts a test on a busy machine."""

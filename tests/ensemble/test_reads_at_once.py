@@ -10,7 +10,7 @@ from quorate.ensemble.connection.request_queue import RequestQueue
 from quorate.ensemble.connections import Connections
 from quorate.ensemble.settings import MemberSettings
 from tests.ensemble.memory_rig import TIMEOUT_MS, MemoryRig
-from tests.ensemble.requests import PING, create, multi, set_data
+from tests.rigs.zookeeper_requests import PING, create, multi, set_data
 
 READ = kazoo.GetData("/a", True)
 LISTING = kazoo.GetChildren("/", True)

@@ -22,10 +22,10 @@ from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.admin.commands.documented_json import check_documented
 from tests.ensemble.cluster import members
 from tests.ensemble.operating import PATIENT, choice_of, document, recover_in_place, run
-from tests.ensemble.requests import CREATORS, EPHEMERAL, create, digest, multi, set_data
 from tests.ensemble.storage.artefacts import of_clients, picture
 from tests.ensemble.tls_stores import stores
 from tests.rigs.waiting import until
+from tests.rigs.zookeeper_requests import CREATORS, EPHEMERAL, create, digest, multi, set_data
 
 SEQUENTIAL = 2
 

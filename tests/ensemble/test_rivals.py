@@ -14,8 +14,8 @@ from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.protocol.ensemble import DescribeMemberResponse
 from quorate.metadata.zookeeper.lineage import successor_id
 from tests.ensemble.cluster import Members, members, until_found
-from tests.ensemble.requests import create
 from tests.rigs.waiting import until
+from tests.rigs.zookeeper_requests import create
 
 OLD = "ESTMZIqiy3EHCA8-Rz6otg"
 OWN = successor_id(OLD, 0, random.Random(1))

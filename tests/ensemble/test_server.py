@@ -18,9 +18,10 @@ from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.zookeeper.messages import PING_XID, WATCH_XID
 from quorate.metadata.zookeeper.pending_write import PendingWrite
 from quorate.metadata.zookeeper.znodes import ErrorCode
-from tests.ensemble.raw_client import TICK_MS, RawClient, ServerRig, StallingDisk
-from tests.ensemble.requests import PING, create, encoded
+from tests.ensemble.running_members import TICK_MS, ServerRig, StallingDisk
 from tests.rigs.waiting import until
+from tests.rigs.zookeeper_client import RawClient
+from tests.rigs.zookeeper_requests import PING, create, encoded
 
 
 @pytest.fixture

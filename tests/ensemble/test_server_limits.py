@@ -16,9 +16,10 @@ from quorate.metadata.zookeeper.jute import Reader
 from quorate.metadata.zookeeper.messages import PING_XID, WATCH_XID
 from quorate.metadata.zookeeper.znodes import Create
 from tests.ensemble.limited_server import KIB, LARGE, large_reads, serving, turns, with_large_znode
-from tests.ensemble.raw_client import PATIENCE_S, StallingDisk
-from tests.ensemble.requests import PING, create, encoded, set_data
+from tests.ensemble.running_members import StallingDisk
 from tests.rigs.waiting import until
+from tests.rigs.zookeeper_client import PATIENCE_S
+from tests.rigs.zookeeper_requests import PING, create, encoded, set_data
 
 
 def multi(count: int):

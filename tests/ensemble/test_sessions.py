@@ -7,7 +7,7 @@ from quorate.ensemble.forward import Forward, Writes
 from quorate.ensemble.leases import grace_ms
 from quorate.ensemble.settings import MemberSettings
 from tests.ensemble.memory_rig import TIMEOUT_MS, MemoryRig
-from tests.ensemble.requests import (
+from tests.rigs.zookeeper_requests import (
     EPHEMERAL,
     PING,
     create,

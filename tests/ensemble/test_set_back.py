@@ -9,8 +9,8 @@ from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.main import running_member
 from quorate.metadata.raft.log.errors import StorageRefused
 from tests.ensemble.cluster import members
-from tests.ensemble.raw_client import PATIENCE_S
-from tests.ensemble.requests import create
+from tests.rigs.zookeeper_client import PATIENCE_S
+from tests.rigs.zookeeper_requests import create
 
 
 @pytest.mark.slow

@@ -13,7 +13,7 @@ from quorate.ensemble.reads.short import ShortReads
 from quorate.metadata.zookeeper import lease_probe
 from quorate.metadata.zookeeper.jute import Writer
 from tests.ensemble.memory_rig import MemoryRig
-from tests.ensemble.requests import Raw, create
+from tests.rigs.zookeeper_requests import Raw, create
 
 _NOBODY = [ACL(31, Id("ip", "192.0.2.1"))]
 _PATHS = [

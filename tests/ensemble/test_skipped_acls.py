@@ -6,7 +6,7 @@ from kazoo.security import CREATOR_ALL_ACL, make_digest_acl
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.metadata.zookeeper.znodes import ErrorCode, EventType
 from tests.ensemble.cluster import members
-from tests.ensemble.requests import add_watch, create, delete, set_data
+from tests.rigs.zookeeper_requests import add_watch, create, delete, set_data
 
 SKIP = {"skipACL": "yes"}
 PRIVATE = [make_digest_acl("owner", "secret", all=True)]

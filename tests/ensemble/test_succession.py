@@ -16,9 +16,9 @@ from quorate.ensemble.storage.log_trace import LogMissing
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import Members, members, until_found
 from tests.ensemble.operating import PATIENT, document, recover_in_place
-from tests.ensemble.raw_client import PATIENCE_S, Port
-from tests.ensemble.requests import EPHEMERAL, create
 from tests.rigs.waiting import until
+from tests.rigs.zookeeper_client import PATIENCE_S, Port
+from tests.rigs.zookeeper_requests import EPHEMERAL, create
 
 REPLACED = "a recovery or a restore has replaced its ensemble"
 

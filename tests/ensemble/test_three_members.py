@@ -13,8 +13,11 @@ from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.zookeeper.paths import MAX_PATH_BYTES, MAX_PATH_BYTES_TIMES_NAMES, MAX_PATH_NAMES
 from quorate.metadata.zookeeper.pending_write import MAX_WRITE_ACL_BYTES
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER, ErrorCode, EventType
-from tests.ensemble.raw_client import RawClient, ServerRig, running_members
-from tests.ensemble.requests import (
+from tests.ensemble.running_members import ServerRig, running_members
+from tests.rigs.sizes import size
+from tests.rigs.waiting import until
+from tests.rigs.zookeeper_client import RawClient
+from tests.rigs.zookeeper_requests import (
     CREATORS,
     EPHEMERAL,
     RECURSIVE,
@@ -27,8 +30,6 @@ from tests.ensemble.requests import (
     multi,
     set_data,
 )
-from tests.rigs.sizes import size
-from tests.rigs.waiting import until
 
 pytestmark = pytest.mark.slow
 

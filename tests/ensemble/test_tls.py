@@ -12,11 +12,11 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import ConnectFailed, connect
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests.ensemble.cluster import members
-from tests.ensemble.raw_client import RawClient
-from tests.ensemble.requests import create
 from tests.ensemble.tls_stores import CA, stores
 from tests.rigs.pki import authority, issue
 from tests.rigs.waiting import until
+from tests.rigs.zookeeper_client import RawClient
+from tests.rigs.zookeeper_requests import create
 
 
 async def client_of(directory, port, name, issuer=CA):

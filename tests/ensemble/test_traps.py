@@ -22,7 +22,8 @@ from quorate.metadata.zookeeper.state import ServerState
 from quorate.metadata.zookeeper.watches import WatchTable
 from quorate.metadata.zookeeper.znodes import ErrorCode, EventType
 from tests.ensemble.memory_rig import TIMEOUT_MS, MemoryRig
-from tests.ensemble.requests import (
+from tests.lab.models.mutation import mutated
+from tests.rigs.zookeeper_requests import (
     CREATORS,
     EPHEMERAL,
     PERSISTENT,
@@ -35,7 +36,6 @@ from tests.ensemble.requests import (
     multi,
     set_data,
 )
-from tests.lab.models.mutation import mutated
 
 CREATED, DELETED, CHANGED, CHILDREN = EventType
 

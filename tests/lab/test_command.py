@@ -1,6 +1,5 @@
 """`quorate lab` without a browser: scenarios, exports and bad arguments."""
 
-import os
 import re
 import socket
 import subprocess
@@ -14,6 +13,7 @@ from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.lab_page.scenario_file import load_scenario
 from quorate.lab.lessons.menu import lessons
 from tests import ROOT
+from tests.rigs.commands import quorate
 
 MANUAL = (ROOT / "docs/lab.md").read_text(encoding="utf-8")
 
@@ -44,8 +44,7 @@ def test_the_manuals_scenario_gives_the_same_page_in_every_process(scenario, tmp
     app.run(["lab", *option, *export])
     first = (tmp_path / "scenario.html").read_text()
 
-    command = [sys.executable, "-m", "quorate.admin", "lab", *export, *option]
-    subprocess.run(command, env=os.environ | {"PYTHONHASHSEED": "5"}, check=True)
+    quorate("lab", *export, *option, env={"PYTHONHASHSEED": "5"}).checked()
 
     assert "write hello: acknowledged" in first
     assert (tmp_path / "scenario.html").read_text() == first

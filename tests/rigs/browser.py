@@ -10,11 +10,12 @@ import os
 import pathlib
 import re
 import subprocess
-import sys
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 import pytest
+
+from quorate.admin.clusters.cluster import QUORATE
 
 if TYPE_CHECKING:
     from playwright.sync_api import Browser, Page
@@ -68,7 +69,7 @@ def served_command(*words: str) -> Iterator[Served]:
     """Runs `quorate WORDS --no-browser` as a process, which must end with code 0 at SIGTERM."""
     from quorate.admin.web.server import Served
 
-    command = [sys.executable, "-m", "quorate.admin", *words, "--no-browser"]
+    command = [*QUORATE, *words, "--no-browser"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout is not None

@@ -10,7 +10,7 @@ from quorate.lab.sim.world import World
 from quorate.metadata.raft.core.messages import FetchRequest
 from quorate.metadata.raft.core.pacing import PROMPT_FOR_MS
 from quorate.metadata.zookeeper.messages import Connect
-from tests.ensemble.requests import create, encoded
+from tests.rigs.zookeeper_requests import create, encoded
 
 HOP_MS = 1
 FLUSH_MS = 1

@@ -3,10 +3,10 @@
 import os
 import pty
 import subprocess
-import sys
 
 import pytest
 
+from quorate.admin.clusters.cluster import QUORATE
 from tests.admin.disks import Disk
 from tests.rigs.commands import environment
 
@@ -21,7 +21,7 @@ def test_recover_on_a_terminal_changes_nothing_unless_confirmed(tmp_path, answer
     try:
         os.write(ours, f"{answer}\n".encode())
         done = subprocess.run(
-            [sys.executable, "-P", "-m", "quorate.admin", "storage", "recover", str(tmp_path / "one")],
+            [*QUORATE, "storage", "recover", str(tmp_path / "one")],
             stdin=theirs,
             capture_output=True,
             text=True,

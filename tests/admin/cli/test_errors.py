@@ -11,18 +11,18 @@ import os
 import random
 import socket
 import subprocess
-import sys
 import threading
 
 import pytest
 
+from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.entry import main
 from quorate.admin.ports import LOOPBACK
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import DirectoryLock
 from tests.admin.command import check_golden
-from tests.rigs.commands import Ran, quorate
+from tests.rigs.commands import quorate
 from tests.rigs.ports import PORTS
 
 _CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
@@ -47,14 +47,13 @@ def _controller(path, **changed):
 
 
 @pytest.fixture
-def run(capsys):
+def run(run):
     """Runs a command line: `controller start` and `broker start` in a process, anything else in this one."""
 
     def run_one(*words):
         if words[1:2] == ("start",):
             return quorate(*words)
-        code = main(words)
-        return Ran(code, *capsys.readouterr())
+        return run(*words)
 
     return run_one
 
@@ -488,7 +487,7 @@ def test_a_closed_stdout_exits_with_1_and_prints_no_error(tmp_path):
     read, write = os.pipe()
     os.close(read)
     ran = subprocess.run(
-        [sys.executable, "-P", "-m", "quorate.admin", "log", "dump", str(snapshot)],
+        [*QUORATE, "log", "dump", str(snapshot)],
         stdout=write,
         stderr=subprocess.PIPE,
         check=False,

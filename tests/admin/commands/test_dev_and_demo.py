@@ -5,12 +5,12 @@ import os
 import re
 import signal
 import subprocess
-import sys
 
 import pytest
 import trio
 
 from quorate.admin.cli.exit_codes import EXIT_CODES
+from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.demos.runs import demo_failure
 from quorate.admin.errors import TimedOut
 from tests.admin.commands.documented_json import check_documented
@@ -29,7 +29,7 @@ class Dev:
 
     def __init__(self, *words):
         self._process = subprocess.Popen(
-            [sys.executable, "-P", "-m", "quorate.admin", "dev", *words, "--output", "json"],
+            [*QUORATE, "dev", *words, "--output", "json"],
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,
@@ -184,7 +184,7 @@ def test_a_killed_node_is_reported_and_can_be_started_by_hand(tmp_path):
         assert without["leader_epoch"] > before["leader_epoch"]
         assert [id for id, error in errors.items() if error] == [leader["id"]]
 
-        command = [sys.executable, "-P", "-m", "quorate.admin", "controller", "start", leader["config"]]
+        command = [*QUORATE, "controller", "start", leader["config"]]
         with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as again:
             watched = quorate(
                 "quorum",
@@ -293,7 +293,7 @@ def test_the_demo_succeeds_and_removes_its_processes_and_files(tmp_path):
 @pytest.mark.slow
 def test_an_interrupted_demo_removes_its_processes_and_files(tmp_path):
     with subprocess.Popen(
-        [sys.executable, "-P", "-m", "quorate.admin", "demo"],
+        [*QUORATE, "demo"],
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from tests.e2e.contest import contender
 from tests.e2e.contest.history import History, Tenure
-from tests.e2e.ensemble.servers import WITHIN_S
 from tests.rigs.waiting import wait_until
+from tests.rigs.zookeeper_servers import WITHIN_S
 
 
 class Contenders:

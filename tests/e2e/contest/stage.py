@@ -14,10 +14,10 @@ from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.network.background import background_tasks
 from quorate.testing.isolation import in_thread
 from tests.e2e.contest.contender import KINDS
-from tests.e2e.ensemble import servers
+from tests.rigs import zookeeper_servers
 
 MEMBERS: Final = ("1", "2", "3")
-SERVERS: Final = {"quorate": servers.quorate, "apache": servers.apache}
+SERVERS: Final = {"quorate": zookeeper_servers.quorate, "apache": zookeeper_servers.apache}
 
 
 class Links:
@@ -60,7 +60,7 @@ def running_links() -> Iterator[Links]:
 
 
 class Stage:
-    def __init__(self, members: list[servers.Server], links: Links) -> None:
+    def __init__(self, members: list[zookeeper_servers.Server], links: Links) -> None:
         self.members: Final = dict(zip(MEMBERS, members, strict=True))
         self.links: Final = links
         self.direct_hosts: Final = ",".join(member.address for member in members)
@@ -78,7 +78,9 @@ def staged(directory: pathlib.Path, server: str, session_s: float) -> Iterator[S
     timing = {"tickTime": round(session_s * 500), "initLimit": 5, "syncLimit": 2, "maxClientCnxns": 0}
     with running_links() as links:
         peers = _apache_peers(links) if server == "apache" else _quorate_peers(links)
-        with servers.ensemble(directory, SERVERS[server], lambda id: timing | peers[str(id)]) as members:
+        with zookeeper_servers.ensemble(
+            directory, SERVERS[server], lambda id: timing | peers[str(id)]
+        ) as members:
             yield Stage(members, links)
 
 

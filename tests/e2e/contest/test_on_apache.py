@@ -9,9 +9,9 @@ from kazoo.security import ACL, Id, Permissions, make_digest_acl
 
 import quorate
 from quorate.admin.ports import LOOPBACK, HeldPorts
-from tests.e2e.ensemble.servers import WITHIN_S, Server, apache
 from tests.rigs import pki
 from tests.rigs.waiting import wait_until
+from tests.rigs.zookeeper_servers import WITHIN_S, Server, apache
 from tests.testing.kazoo_client import client_of
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]

@@ -22,9 +22,9 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from quorate.admin.ports import LOOPBACK, HeldPorts
-from tests.e2e.ensemble.servers import Command, Server, apache, quorate
 from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, QUICK_START, class_path
 from tests.rigs.fork_server import forking
+from tests.rigs.zookeeper_servers import Command, Server, apache, quorate
 
 _WITHIN_S: Final = 3600.0
 

@@ -10,7 +10,7 @@ from kazoo.security import make_digest_acl_credential
 from quorate.metadata.zookeeper.jute import Writer
 from quorate.metadata.zookeeper.messages import Kind
 from tests.e2e.ensemble.sides import SECRETS, Ask, Move, Step, auth
-from tests.ensemble.requests import WHO_AM_I, Raw, create, multi
+from tests.rigs.zookeeper_requests import WHO_AM_I, Raw, create, multi
 
 _T = TypeVar("_T")
 

@@ -21,9 +21,9 @@ import kazoo
 import pytest
 
 from quorate.admin.ports import LOOPBACK, HeldPorts
-from tests.e2e.ensemble.servers import Server
 from tests.rigs import pki
 from tests.rigs.fork_server import forking
+from tests.rigs.zookeeper_servers import Server
 
 LEFT_OUT: Final = {
     "TestReadOnlyMode": "read-only mode is not offered",

@@ -14,8 +14,8 @@ from kazoo.protocol import serialization as kazoo
 from quorate.metadata.zookeeper.jute import Reader, Writer
 from quorate.metadata.zookeeper.messages import WATCH_XID, Kind
 from quorate.metadata.zookeeper.znodes import ErrorCode
-from tests.ensemble.raw_client import Port, RawClient
-from tests.ensemble.requests import Raw, Reply, encoded
+from tests.rigs.zookeeper_client import Port, RawClient
+from tests.rigs.zookeeper_requests import Raw, Reply, encoded
 
 SECRETS: Final = (None, b"ann:red", b"no colon \xff\xed\xa0\x80")
 """The digest login of each client."""

@@ -18,13 +18,13 @@ from quorate.metadata.zookeeper.jute import Writer
 from quorate.metadata.zookeeper.messages import Kind
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from tests import ROOT
-from tests.contracts.zookeepers import real_zookeeper
 from tests.e2e.ensemble.drawn_steps import ODD_IDS, drawn_steps
 from tests.e2e.ensemble.sides import Ask, Move, Observed, Side, Step, auth
 from tests.e2e.java.artifacts import NEWEST_ZOOKEEPER
 from tests.ensemble.cluster import members
-from tests.ensemble.raw_client import Port
-from tests.ensemble.requests import (
+from tests.rigs.sizes import size
+from tests.rigs.zookeeper_client import Port
+from tests.rigs.zookeeper_requests import (
     CREATORS,
     EPHEMERAL,
     WHO_AM_I,
@@ -40,7 +40,7 @@ from tests.ensemble.requests import (
     sasl,
     set_data,
 )
-from tests.rigs.sizes import size
+from tests.rigs.zookeeper_servers import real_zookeeper
 
 pytestmark = pytest.mark.slow
 
@@ -83,7 +83,7 @@ class Pair(NamedTuple):
 @contextlib.contextmanager
 def apache_with(keys: dict[str, Any], directory: pathlib.Path) -> Iterator[int]:
     """Before Java 18 a digest login is decoded by the locale."""
-    properties = ["file.encoding=UTF-8", *(f"{key}={value}" for key, value in keys.items())]
+    properties = {"file.encoding": "UTF-8", **keys}
     with real_zookeeper(directory, release=NEWEST_ZOOKEEPER, tick_ms=2000, properties=properties) as port:
         yield port
 

@@ -2,21 +2,19 @@
 
 import contextlib
 import pathlib
-import subprocess
 from collections.abc import Iterator, Sequence
 
 import pytest
+import trio
 from confluent_kafka.admin import AdminClient, NewTopic
 from kazoo.client import KazooClient
 
-from quorate.admin.ports import LOOPBACK
 from tests.e2e.conftest import needs
-from tests.e2e.ensemble.servers import WITHIN_S, Server, ensemble
-from tests.e2e.java.artifacts import class_path
 from tests.e2e.kafka.messages import Stream, everything, produce
-from tests.rigs.jvms import FLAGS
+from tests.rigs.nodes import Kind, Node, Place
 from tests.rigs.ports import free_port
 from tests.rigs.waiting import wait_until
+from tests.rigs.zookeeper_servers import WITHIN_S, Server, ensemble
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 
@@ -26,25 +24,25 @@ BROKERS = (1, 2)
 @contextlib.contextmanager
 def _broker(home: pathlib.Path, id: int, hosts: str) -> Iterator[str]:
     """Yields its address. ZooKeeper's timeouts are Kafka's defaults."""
-    address = f"{LOOPBACK}:{free_port()}"
-    home.mkdir()
+    port = free_port()
+    broker = Node(Kind.BROKER, Place(id=id, port=port, advertised_port=port), home)
     settings = {
         "broker.id": id,
-        "listeners": f"PLAINTEXT://{address}",
-        "log.dirs": home / "logs",
+        "listeners": f"PLAINTEXT://{broker.files.address}",
+        "log.dirs": broker.files.data,
         "zookeeper.connect": f"{hosts}/kafka",
         "offsets.topic.num.partitions": 1,
         "offsets.topic.replication.factor": 2,
         "log.cleaner.enable": "false",
     }
-    (home / "server.properties").write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
-    command = ["java", *FLAGS, "-cp", class_path("3.9.2"), "kafka.Kafka", home / "server.properties"]
-    with (home / "server.log").open("w") as log, subprocess.Popen(command, stdout=log, stderr=log) as process:
-        try:
-            yield address
-            assert process.poll() is None, f"see {log.name}"
-        finally:
-            process.kill()
+    broker.files.write({key: str(value) for key, value in settings.items()})
+    broker.use_kafka("3.9.2")
+    trio.run(broker.start)
+    try:
+        yield broker.files.address
+        assert broker.running, f"see {broker.files.log}"
+    finally:
+        trio.run(broker.crash)
 
 
 def _registrations(members: Sequence[Server]) -> list[tuple[int, int]]:

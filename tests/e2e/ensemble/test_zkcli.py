@@ -7,8 +7,8 @@ import subprocess
 import pytest
 
 from tests.e2e.conftest import needs
-from tests.e2e.ensemble.servers import WITHIN_S, Command, apache, ensemble, quorate
 from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, QUICK_START, class_path
+from tests.rigs.zookeeper_servers import WITHIN_S, Command, apache, ensemble, quorate
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

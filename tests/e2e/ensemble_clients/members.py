@@ -10,13 +10,13 @@ from typing import Final
 
 from kazoo.client import KazooClient
 
-from tests.e2e.ensemble import servers
-from tests.e2e.ensemble.servers import WITHIN_S, Server
+from tests.rigs import zookeeper_servers
 from tests.rigs.fork_server import forking
 from tests.rigs.sizes import FULL
 from tests.rigs.waiting import wait_until
+from tests.rigs.zookeeper_servers import WITHIN_S, Server
 
-_COMMANDS: Final = {"quorate": servers.quorate, "apache": servers.apache}
+_COMMANDS: Final = {"quorate": zookeeper_servers.quorate, "apache": zookeeper_servers.apache}
 
 
 class Members:
@@ -81,5 +81,5 @@ def running(
     command = _COMMANDS[os.environ.get("TESTS_ZOOKEEPER", "quorate")]
     # Clients wait for a killed member, so it is restarted by a fork also at full size.
     quick_starts = forking(even_at_full_size=True) if FULL else contextlib.nullcontext()
-    with quick_starts, servers.ensemble(directory, command, settings) as members:
+    with quick_starts, zookeeper_servers.ensemble(directory, command, settings) as members:
         yield Members(members)

@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from tests.e2e.ensemble.servers import WITHIN_S
+from tests.rigs.zookeeper_servers import WITHIN_S
 
 _STEP_WITHIN_S: Final = 600.0
 """A scenario's own waits end sooner, with a better message."""

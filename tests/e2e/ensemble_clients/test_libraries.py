@@ -20,7 +20,6 @@ import pytest
 from kazoo.exceptions import NoAuthError
 
 from tests.e2e.conftest import needs
-from tests.e2e.ensemble.servers import WITHIN_S
 from tests.e2e.ensemble_clients import software
 from tests.e2e.ensemble_clients.members import Members, running
 from tests.e2e.ensemble_clients.program import Program
@@ -28,6 +27,7 @@ from tests.e2e.ensemble_clients.relay import Relay
 from tests.e2e.ensemble_clients.writer import Writer
 from tests.rigs.sizes import size
 from tests.rigs.waiting import wait_until
+from tests.rigs.zookeeper_servers import WITHIN_S
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 

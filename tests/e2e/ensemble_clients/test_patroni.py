@@ -17,11 +17,11 @@ import pytest
 
 from quorate.admin.ports import LOOPBACK
 from tests.e2e.conftest import skip
-from tests.e2e.ensemble.servers import WITHIN_S
 from tests.e2e.ensemble_clients import software, web
 from tests.e2e.ensemble_clients.members import Members
 from tests.e2e.ensemble_clients.program import Program
 from tests.rigs.waiting import wait_until
+from tests.rigs.zookeeper_servers import WITHIN_S
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 

@@ -12,7 +12,6 @@ from kazoo.exceptions import NoAuthError
 from kazoo.security import make_acl
 
 from tests.e2e.conftest import needs
-from tests.e2e.ensemble.servers import WITHIN_S, Server
 from tests.e2e.ensemble_clients import software, web
 from tests.e2e.ensemble_clients.members import Members, running
 from tests.e2e.ensemble_clients.program import Program
@@ -20,6 +19,7 @@ from tests.e2e.ensemble_clients.solr_configset import CONFIGSET
 from tests.e2e.ensemble_clients.writer import Writer
 from tests.ensemble.kdc import AMBARI, SERVER, Realm, running_realm
 from tests.rigs.waiting import wait_until
+from tests.rigs.zookeeper_servers import WITHIN_S, Server
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 

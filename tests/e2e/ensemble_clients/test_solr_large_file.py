@@ -8,11 +8,11 @@ from collections.abc import Callable
 import pytest
 
 from tests.e2e.conftest import needs
-from tests.e2e.ensemble.servers import WITHIN_S
 from tests.e2e.ensemble_clients import software, web
 from tests.e2e.ensemble_clients.members import running
 from tests.e2e.ensemble_clients.program import Program
 from tests.e2e.ensemble_clients.solr_configset import CONFIGSET
+from tests.rigs.zookeeper_servers import WITHIN_S
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 

@@ -5,7 +5,7 @@ import urllib.request
 from typing import Final
 
 from quorate.admin.ports import LOOPBACK
-from tests.e2e.ensemble.servers import WITHIN_S
+from tests.rigs.zookeeper_servers import WITHIN_S
 
 _WITHOUT_PROXY: Final = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 

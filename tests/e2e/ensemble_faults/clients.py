@@ -3,12 +3,12 @@
 import contextlib
 import itertools
 import random
-import socket
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 
 import attrs
+import trio
 from kazoo.client import KazooClient
 from kazoo.exceptions import (
     BadVersionError,
@@ -17,17 +17,16 @@ from kazoo.exceptions import (
     NoNodeError,
     SessionExpiredError,
 )
+from kazoo.protocol.serialization import CloseInstance
 
-from quorate.metadata.zookeeper.acls import OPEN
-from quorate.metadata.zookeeper.jute import Reader, Writer
-from quorate.metadata.zookeeper.messages import Kind, framed
 from tests.e2e.ensemble_faults.history import Access, History, Increment, Listing, Session
+from tests.rigs.zookeeper_client import Port, RawClient
+from tests.rigs.zookeeper_requests import EPHEMERAL, Reply, create
 
 LOCK, COUNTER, REGISTER, EPHEMERALS = "/lock", "/counter", "/register", "/ephemerals"
 SESSION_S = 4
 WITHIN_S = 120
 _UNKNOWN = (ConnectionLoss, SessionExpiredError)
-_EPHEMERAL = 1
 
 
 @contextlib.contextmanager
@@ -111,16 +110,13 @@ class Clients:
     def come_and_go(self, rng: random.Random) -> None:
         """Sessions that move between the members, and are closed, abandoned, or resumed too late."""
         for _ in self._turns(rng):
-            visitor = _Visitor(self.hosts.split(","), rng)
-            with contextlib.suppress(OSError), visitor.connected() as link:
-                self.history.sessions.append(visitor.session)
-                visitor.create(link, waits=rng.random() < 0.8)
+            visitor = _Visitor(self.hosts.split(","), self.history, rng)
+            trio.run(visitor.visit, visitor.arrive)
             for _ in range(rng.randrange(4) if visitor.session.id else 0):
                 self.stopping.wait(rng.choice((self.pause_s, self.pause_s, 1.3 * SESSION_S)))
-                with contextlib.suppress(OSError), visitor.connected() as link:
-                    if rng.random() < 0.4:
-                        visitor.close(link)
-                        break
+                trio.run(visitor.visit, visitor.maybe_close)
+                if visitor.has_closed:
+                    break
 
 
 def _leave(client: KazooClient, prefix: str) -> None:
@@ -149,51 +145,47 @@ def _perform(client: KazooClient, one: Access) -> None:
 
 
 class _Visitor:
-    """A session on plain sockets, because kazoo cannot abandon one. Every failure is an OSError."""
+    """A session of the raw client, because kazoo cannot abandon one."""
 
-    def __init__(self, hosts: list[str], rng: random.Random) -> None:
+    def __init__(self, hosts: list[str], history: History, rng: random.Random) -> None:
         self.session, self._password = Session(id=0), bytes(16)
-        self._hosts, self._rng = hosts, rng
+        self.has_closed = False
+        self._hosts, self._history, self._rng = hosts, history, rng
 
-    @contextlib.contextmanager
-    def connected(self) -> Iterator[socket.socket]:
-        host, port = self._rng.choice(self._hosts).split(":")
+    async def visit(self, act: Callable[[RawClient], Awaitable[None]]) -> None:
+        """Opens or resumes the session at any member, and acts. A connection that fails only ends the visit."""
+        port = int(self._rng.choice(self._hosts).rpartition(":")[2])
         began = time.monotonic()
-        with socket.create_connection((host, int(port)), timeout=SESSION_S) as link:
-            link.sendall(
-                framed(
-                    Writer().i32(0).i64(0).i32(SESSION_S * 1000).i64(self.session.id).buffer(self._password)
-                )
-            )
-            answer = _receive(link)
-            _version, timeout_ms, session = answer.i32(), answer.i32(), answer.i64()
-            if not timeout_ms:
-                self.session.ended = min(self.session.ended, time.monotonic())
-                raise ConnectionError("the session has expired")
-            self.session.id, self.session.alive, self._password = session, began, answer.buffer()
-            yield link
+        with (
+            contextlib.suppress(OSError, trio.BrokenResourceError),
+            trio.move_on_after(SESSION_S) as patience,
+        ):
+            async with contextlib.AsyncExitStack() as stack:
+                client = await Port(port, stack).open()
+                if not await client.connect(self.session.id, self._password, timeout_ms=SESSION_S * 1000):
+                    return
+                if not client.timeout_ms:
+                    self.session.ended = min(self.session.ended, time.monotonic())
+                    return
+                self.session.id, self.session.alive, self._password = client.session, began, client.password
+                patience.deadline = trio.current_time() + SESSION_S
+                await act(client)
 
-    def create(self, link: socket.socket, *, waits: bool) -> None:
-        request = Writer().i32(1).i32(Kind.CREATE).text(f"{EPHEMERALS}/{self.session.id}")
-        link.sendall(framed(request.buffer(b"").acl(OPEN).i32(_EPHEMERAL)))
-        if waits and _is_ok(_receive(link)):
+    async def arrive(self, client: RawClient) -> None:
+        self._history.sessions.append(self.session)
+        await client.send(1, create(f"{EPHEMERALS}/{self.session.id}", EPHEMERAL))
+        waits = self._rng.random() < 0.8
+        if waits and _is_ok(await client.receive()):
             self.session.created = time.monotonic()
 
-    def close(self, link: socket.socket) -> None:
-        link.sendall(framed(Writer().i32(1).i32(Kind.CLOSE)))
-        if _is_ok(_receive(link)):
-            self.session.ended = time.monotonic()
+    async def maybe_close(self, client: RawClient) -> None:
+        if self._rng.random() < 0.4:
+            await client.send(1, CloseInstance)
+            response = await client.receive()
+            self.has_closed = response is not None
+            if _is_ok(response):
+                self.session.ended = time.monotonic()
 
 
-def _receive(link: socket.socket) -> Reader:
-    with link.makefile("rb") as stream:
-        size = int.from_bytes(stream.read(4), "big")
-        data = stream.read(size)
-    if not data or len(data) < size:
-        raise ConnectionError("the member has closed the connection")
-    return Reader(data)
-
-
-def _is_ok(answer: Reader) -> bool:
-    _xid, _zxid, error = answer.i32(), answer.i64(), answer.i32()
-    return error == 0
+def _is_ok(response: bytes | None) -> bool:
+    return response is not None and Reply.of(response).error == 0

@@ -14,16 +14,18 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
+from typing import Any
 
 import attrs
+from kazoo.protocol import serialization as kazoo
+from kazoo.security import OPEN_ACL_UNSAFE
 
 from quorate.ensemble.leases import grace_ms
-from quorate.metadata.protocol.framing import FrameBuffer
-from quorate.metadata.zookeeper.acls import OPEN
-from quorate.metadata.zookeeper.jute import Reader, Writer
-from quorate.metadata.zookeeper.messages import PING_XID, Kind, framed
+from quorate.metadata.protocol.framing import FrameBuffer, framed
 from tests.e2e.ensemble_faults.clients import WITHIN_S
 from tests.e2e.ensemble_faults.history import History, Tenure
+from tests.rigs.zookeeper_client import RawSession
+from tests.rigs.zookeeper_requests import EPHEMERAL, PING, Reply, create, delete, encoded, multi, set_data
 
 TIMEOUT_S = 10
 _LATE_S = 2
@@ -31,31 +33,22 @@ _LATE_S = 2
 _BOUND_S = TIMEOUT_S + grace_ms(1000 * TIMEOUT_S) / 1000 + _LATE_S
 _EXCLUSIVE, _QUEUE, _LARGE = "/exclusive", "/queue", "/large"
 _SLOW_BYTES_PER_S = 500_000
-_EPHEMERAL, _SEQUENTIAL = 1, 2
+_SEQUENTIAL = 2
 
 
-def _request(kind: Kind, body: Writer, xid: int = 1) -> bytes:
-    return framed(Writer().i32(xid).i32(kind).raw(body.done()))
-
-
-def _create(path: str, flags: int = 0, data: bytes = b"") -> Writer:
-    return Writer().text(path).buffer(data).acl(OPEN).i32(flags)
-
-
-def _multi(kind: Kind, op: Writer, count: int) -> bytes:
-    one = Writer().i32(kind).flag(False).i32(-1).done() + op.done()
-    return _request(Kind.MULTI, Writer().raw(one * count).i32(-1).flag(True).i32(-1))
+def _frame(request: Any) -> bytes:
+    return framed(encoded(1, request))
 
 
 class _Expired(Exception):
     pass
 
 
-class _Client:
-    """Every failure of a connection is an OSError."""
+class _Client(RawSession):
+    """It paces its bytes as the module's docstring says. Every failure of a connection is an OSError."""
 
     def __init__(self, hosts: Sequence[str], first: int) -> None:
-        self.session, self._password = 0, bytes(16)
+        super().__init__()
         self._hosts = itertools.islice(itertools.cycle(hosts), first, None)
         self.is_mute = self.is_slow = False
         self.socket = socket.socket()
@@ -69,30 +62,27 @@ class _Client:
         self.socket.connect((host, int(port)))
         self.socket.setblocking(False)
         self._heard = time.monotonic()
-        self.send(
-            framed(Writer().i32(0).i64(0).i32(1000 * TIMEOUT_S).i64(self.session).buffer(self._password))
-        )
+        self.send(framed(self.handshake(1000 * TIMEOUT_S)))
         if (answer := self.receive(TIMEOUT_S / 6)) is None:
             raise TimeoutError
-        _version, timeout_ms, self.session = answer.i32(), answer.i32(), answer.i64()
-        self._password = answer.buffer()
-        if not timeout_ms:
+        self.accept(answer)
+        if not self.timeout_ms:
             raise _Expired
 
     def send(self, data: bytes) -> None:
         self._sent, self._unsent = time.monotonic(), self._unsent + data
 
-    def receive(self, within_s: float) -> Reader | None:
+    def receive(self, within_s: float) -> bytes | None:
         until = time.monotonic() + within_s
         while (frame := self._frames.next_frame()) is None:
             if time.monotonic() >= until:
                 return None
             self._exchange()
-        return Reader(frame)
+        return frame
 
     def _exchange(self) -> None:
         if time.monotonic() >= self._sent + TIMEOUT_S / 3:
-            self.send(_request(Kind.PING, Writer(), PING_XID))
+            self.send(framed(PING))
         writers = [self.socket] if self._unsent and not self.is_mute else []
         readable, writable, _ = select.select([self.socket], writers, [], 0.05)
         if writable:
@@ -106,16 +96,15 @@ class _Client:
         elif time.monotonic() >= self._heard + 2 * TIMEOUT_S / 3:
             raise TimeoutError
 
-    def call(self, request: bytes) -> tuple[int, Reader]:
-        """The error code, and the body."""
-        self.send(request)
+    def call(self, request: Any) -> Reply:
+        self.send(_frame(request))
         return self.response()
 
-    def response(self) -> tuple[int, Reader]:
+    def response(self) -> Reply:
         while (answer := self.receive(WITHIN_S)) is not None:
-            xid, _zxid, error = answer.i32(), answer.i64(), answer.i32()
-            if xid > 0:
-                return error, answer
+            reply = Reply.of(answer)
+            if reply.xid > 0:
+                return reply
         raise TimeoutError
 
     def idle(self, until: float) -> None:
@@ -138,10 +127,10 @@ def _repeat(hosts: Sequence[str], first: int, request: bytes, depth: int, count)
 
 def _load(hosts: Sequence[str], multis, lists) -> None:
     """A process of its own, so that it does not delay the contenders' threads."""
-    bulk = _multi(Kind.SET_DATA, Writer().text(_QUEUE).buffer(b"").i32(-1), 50)
+    bulk = _frame(multi([set_data(_QUEUE, b"")] * 50))
     for first in range(6):
         threading.Thread(target=_repeat, args=(hosts, first, bulk, 1000, multis), daemon=True).start()
-    _repeat(hosts, 0, _request(Kind.GET_CHILDREN, Writer().text(_QUEUE).flag(False)), 2, lists)
+    _repeat(hosts, 0, _frame(kazoo.GetChildren(_QUEUE, None)), 2, lists)
 
 
 class _Contender:
@@ -169,9 +158,9 @@ class _Contender:
     def _contend(self) -> bool:
         """False: it needs a new connection."""
         client, rng = self._client, self._rng
-        client.call(_request(Kind.CREATE, _create(_EXCLUSIVE, _EPHEMERAL)))
-        error, body = client.call(_request(Kind.EXISTS, Writer().text(_EXCLUSIVE).flag(False)))
-        if error or body.stat().ephemeral_owner != client.session:
+        client.call(create(_EXCLUSIVE, EPHEMERAL))
+        found = client.call(kazoo.Exists(_EXCLUSIVE, None))
+        if found.error or found.read().stat().ephemeral_owner != client.session:
             self._tenure = None
             client.idle(time.monotonic() + rng.uniform(0.05, 0.3))
             return True
@@ -183,7 +172,7 @@ class _Contender:
         try:
             if rng.random() < 0.5:
                 client.is_slow = True
-                client.send(_request(Kind.GET_DATA, Writer().text(_LARGE).flag(False)) * 3000)
+                client.send(_frame(kazoo.GetData(_LARGE, None)) * 3000)
             client.idle(self._until)
             if ending != "release":
                 self._fall_silent(tenure, goes_on_reading=ending == "cut")
@@ -192,7 +181,7 @@ class _Contender:
             tenure.connected.append((since, time.monotonic()))
         if client.is_slow:
             return False  # it leaves the responses behind, and is the holder again on its next connection
-        client.call(_request(Kind.DELETE, Writer().text(_EXCLUSIVE).i32(-1)))
+        client.call(delete(_EXCLUSIVE))
         self._tenure = None
         return True
 
@@ -212,10 +201,10 @@ def overloading(
 ) -> Iterator[None]:
     filler = _Client(hosts, 0)
     filler.connect()
-    filler.call(_request(Kind.CREATE, _create(_QUEUE)))
-    filler.call(_request(Kind.CREATE, _create(_LARGE, data=bytes(20_000))))
+    filler.call(create(_QUEUE))
+    filler.call(kazoo.Create(_LARGE, bytes(20_000), OPEN_ACL_UNSAFE, 0))
     for _ in range(children // 1000):
-        filler.call(_multi(Kind.CREATE, _create(f"{_QUEUE}/", _SEQUENTIAL), 1000))
+        filler.call(multi([create(f"{_QUEUE}/", _SEQUENTIAL)] * 1000))
     filler.socket.close()
     context, stopping = multiprocessing.get_context("spawn"), threading.Event()
     multis, lists = context.RawValue("q"), context.RawValue("q")

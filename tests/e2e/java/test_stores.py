@@ -2,7 +2,6 @@
 
 import shlex
 import subprocess
-import sys
 
 import pytest
 
@@ -13,6 +12,7 @@ from quorate.metadata.network.security.tls import TlsConfigError
 from tests.e2e.conftest import WITHIN_S, needs, started
 from tests.e2e.java.artifacts import QUICK_START, VERSIONS
 from tests.e2e.java.jvm import Jvm
+from tests.rigs.commands import quorate
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
@@ -88,19 +88,8 @@ def test_quorum_and_java_client_use_the_stores_of_keytool(stores, tmp_path):
         created = jvm.run("kafka-topics", [*at_broker, "--create", "--topic", "orders"])
         at_controllers = ["--bootstrap-controller", cluster["bootstrap_controllers"], *config]
         quorum = jvm.run("kafka-metadata-quorum", [*at_controllers, "describe", "--replication"])
-        command = [
-            sys.executable,
-            "-m",
-            "quorate.admin",
-            "topics",
-            "list",
-            "--bootstrap",
-            cluster["bootstrap"],
-        ]
-        listed = subprocess.run(
-            [*command, *config], capture_output=True, text=True, timeout=WITHIN_S, check=False
-        )
+        listed = quorate("topics", "list", "--bootstrap", cluster["bootstrap"], *config)
 
     assert (created.exit, created.out) == (0, "Created topic orders.\n"), created
     assert (quorum.exit, quorum.out.count("Leader"), quorum.out.count("Follower")) == (0, 1, 2), quorum
-    assert (listed.returncode, listed.stderr, "orders" in listed.stdout) == (0, "", True)
+    assert (listed.code, listed.err, "orders" in listed.out) == (0, "", True)

@@ -1,20 +1,19 @@
 """`quorate brokers drain` with Kafka's brokers, which really copy the messages and obey the throttle."""
 
-import json
 import pathlib
 import random
 import signal
 import subprocess
-import sys
 from functools import partial
 
 import pytest
 import trio
 
+from quorate.admin.clusters.cluster import QUORATE
 from tests.e2e.conftest import needs
 from tests.e2e.kafka.cluster import FIRST_ID, NEWEST, OLDEST, Cell, KafkaCluster, kafka_cluster
 from tests.e2e.kafka.messages import everything, produce
-from tests.rigs.commands import environment
+from tests.rigs.commands import environment, quorate_async
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 
@@ -27,36 +26,16 @@ _OTHERS_LIST = "leader.replication.throttled.replicas=7:7"
 def drain_command(cluster: KafkaCluster, *words: str) -> list[str]:
     where = ["--bootstrap", cluster.bootstrap, "--timeout", "90", "--output", "json"]
     state = ["--state-file", str(cluster.directory / "drain.json")]
-    return [
-        sys.executable,
-        "-P",
-        "-m",
-        "quorate.admin",
-        "brokers",
-        "drain",
-        "--id",
-        str(_SOURCE),
-        *where,
-        *state,
-        *words,
-    ]
+    return ["brokers", "drain", "--id", str(_SOURCE), *where, *state, *words]
 
 
 async def run_drain(cluster: KafkaCluster, *words: str) -> str:
-    ran = await trio.run_process(
-        drain_command(cluster, *words),
-        capture_stdout=True,
-        capture_stderr=True,
-        env=environment(),
-        check=False,
-    )
-    assert ran.returncode == 0, ran.stderr.decode()
-    state: str = json.loads(ran.stdout)["state"]
-    return state
+    ran = await quorate_async(*drain_command(cluster, *words))
+    return ran.checked().json()["state"]
 
 
 async def interrupt_a_slow_drain(cluster: KafkaCluster) -> None:
-    command = drain_command(cluster, "--throttle", "100", "--yes")
+    command = [*QUORATE, *drain_command(cluster, "--throttle", "100", "--yes")]
     process = await trio.lowlevel.open_process(
         command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, env=environment()
     )

@@ -13,6 +13,7 @@ import attrs
 import pytest
 import trio
 
+from quorate.admin.clusters.cluster import QUORATE
 from tests.e2e.conftest import full, needs
 from tests.e2e.kafka.kraft import Kraft, kraft_cluster
 from tests.rigs.cluster import JOINING
@@ -244,7 +245,7 @@ def test_every_command_works_on_a_running_and_a_stopped_kafka_cluster(
 
 
 def _follow_through_a_failover(walk: Walk, leader: int) -> None:
-    command = [sys.executable, "-m", "quorate.admin", "log", "tail", "-f", "--output", "json", *walk.options]
+    command = [*QUORATE, "log", "tail", "-f", "--output", "json", *walk.options]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment()) as tail:
         try:
             assert tail.stdout is not None

@@ -1,12 +1,9 @@
 """`quorate demo --kafka`, as a user runs it."""
 
-import os
-import subprocess
-
 import pytest
 
-from quorate.admin.clusters.cluster import QUORATE
 from tests.e2e.conftest import needs
+from tests.rigs.commands import quorate
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.full]
 
@@ -14,13 +11,9 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.full]
 def test_demo_swaps_all_voters_rolls_back_and_loses_nothing(tmp_path):
     needs("java")
     needs("mvn")
-    environment = os.environ | {"TMPDIR": str(tmp_path)}
+    done = quorate("demo", "--kafka", "4.4.0", env={"TMPDIR": str(tmp_path)}, within_s=1800)
 
-    done = subprocess.run(
-        [*QUORATE, "demo", "--kafka", "4.4.0"], capture_output=True, text=True, env=environment, check=False
-    )
-
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert (done.stdout.count("is Quorate's."), done.stdout.count("is Kafka's again.")) == (3, 3)
-    assert "topics are there. No broker was restarted." in done.stdout
+    assert done.code == 0, done.out + done.err
+    assert (done.out.count("is Quorate's."), done.out.count("is Kafka's again.")) == (3, 3)
+    assert "topics are there. No broker was restarted." in done.out
     assert not list(tmp_path.glob("quorate-*"))

@@ -5,13 +5,13 @@ import os
 import pathlib
 import signal
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
 import pytest
 
+from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from tests.admin.commands.documented_json import check_documented
 from tests.e2e.conftest import needs, started
@@ -25,7 +25,7 @@ _WITHIN_S = 120.0
 @contextmanager
 def up(directory: pathlib.Path, bootstrap: str, *words: str) -> Iterator[dict[str, Any]]:
     """Yields the command's output once its brokers serve. At the end it must have stopped them cleanly."""
-    command = [sys.executable, "-m", "quorate.admin", "kafka", "up", "--bootstrap", bootstrap]
+    command = [*QUORATE, "kafka", "up", "--bootstrap", bootstrap]
     command += ["--dir", str(directory), "--version", "4.4.0", "--output", "json", *words]
     with (directory.parent / "errors").open("w") as errors:
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=errors, text=True)

@@ -15,11 +15,12 @@ from cryptography.hazmat.primitives.serialization import pkcs12
 from kazoo.client import KazooClient
 
 from quorate.admin.clusters import certificates
-from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.moving_kafka import MovingKafka, Release, moving_kafka, output_of
 from quorate.admin.clusters.server_process import ServerFiles
+from quorate.admin.errors import Refused
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.admin.text.config_text import properties_text
+from tests.rigs.commands import quorate_async
 from tests.rigs.jvms import release
 
 PASSWORD: Final = "a-password"
@@ -50,15 +51,15 @@ class Site:
         self._clients = clients
 
     async def quorate(self, *parts: str | pathlib.Path) -> str:
-        """The output of a command that succeeds. A text is split into words."""
+        """Returns the output of a command, or raises Refused. A text is split into words."""
         command = [
             word for part in parts for word in (part.split() if isinstance(part, str) else [str(part)])
         ]
-        with trio.fail_after(_WITHIN_S):
-            output = await output_of([*QUORATE, *command], " ".join(command), self.directory)
-        with (self.directory / "commands.log").open("a") as log:
-            log.write(f"$ quorate {' '.join(command)}\n{output}\n")
-        return output
+        ran = await quorate_async(*command, cwd=self.directory)
+        ran.noted_in(self.directory)
+        if ran.code:
+            raise Refused(f"{' '.join(command)} has exited with code {ran.code}.", why=ran.output)
+        return ran.output
 
     async def ask(self, *words: object) -> list[str]:
         """The result of a command of Clients.java."""

@@ -1,24 +1,18 @@
 """`quorate migrate demo --kafka`, as a user runs it."""
 
-import os
 import pathlib
 import re
-import subprocess
 
 import pytest
 
-from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.demos.kafka_migration import Order, check_orders
 from quorate.admin.errors import Refused
 from tests.e2e.conftest import needs
+from tests.rigs.commands import Ran, quorate
 
 
-def demo(directory: pathlib.Path, *words: str) -> subprocess.CompletedProcess[str]:
-    environment = os.environ | {"TMPDIR": str(directory)}
-    command = [*QUORATE, "migrate", "demo", *words]
-    return subprocess.run(
-        command, capture_output=True, text=True, cwd=directory, env=environment, check=False
-    )
+def demo(directory: pathlib.Path, *words: str) -> Ran:
+    return quorate("migrate", "demo", *words, cwd=directory, env={"TMPDIR": str(directory)}, within_s=1800)
 
 
 @pytest.mark.e2e
@@ -29,10 +23,10 @@ def test_demo_moves_a_release_and_its_group_goes_on(tmp_path: pathlib.Path, vers
     needs("java")
     needs("mvn")
     done = demo(tmp_path, "--kafka", version)
-    assert done.returncode == 0, done.stdout + done.stderr
-    committed, began = re.findall(r"It (?:committed|began at): (.*)", done.stdout)
+    assert done.code == 0, done.out + done.err
+    committed, began = re.findall(r"It (?:committed|began at): (.*)", done.out)
     assert committed == began
-    assert done.stdout.endswith("The group read each of 1,200 orders once.\n")
+    assert done.out.endswith("The group read each of 1,200 orders once.\n")
     assert not list(tmp_path.glob("quorate-*"))
 
 
@@ -40,8 +34,8 @@ def test_demo_moves_a_release_and_its_group_goes_on(tmp_path: pathlib.Path, vers
 @pytest.mark.parametrize("words", ["--kafka 4.0.0", "--kafka 2.8.2 --members 3"])
 def test_demo_rejects_what_it_cannot_show(tmp_path: pathlib.Path, words: str) -> None:
     done = demo(tmp_path, *words.split())
-    assert (done.returncode, done.stdout) == (2, "")
-    assert "--kafka" in done.stderr
+    assert (done.code, done.out) == (2, "")
+    assert "--kafka" in done.err
 
 
 @pytest.mark.parametrize("offsets", [[0], [0, 0], [0, 1, 1], [0, 1, 2]])

@@ -18,8 +18,8 @@ from quorate.admin.text.config_text import toml_text
 from quorate.metadata.ids import NodeId
 from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
-from tests.contracts.zookeepers import real_zookeeper
 from tests.e2e.conftest import WITHIN_S
+from tests.rigs.zookeeper_servers import real_zookeeper
 
 
 @contextlib.asynccontextmanager

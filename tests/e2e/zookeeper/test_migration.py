@@ -2,10 +2,8 @@
 
 import html.parser
 import pathlib
-import sys
 
 import pytest
-import trio
 
 from quorate.admin.demos import migration_parts as parts
 from quorate.admin.demos.failover_parts import KEY, TOPIC
@@ -14,6 +12,7 @@ from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
 from quorate.metadata.zookeeper.kafka_znodes.paths import topic_config
 from tests.e2e.conftest import WITHIN_S, full
 from tests.e2e.zookeeper.real_zookeeper import on_a_real_zookeeper
+from tests.rigs.commands import quorate_async
 
 pytestmark = [pytest.mark.e2e, pytest.mark.usefixtures("in_the_clear"), pytest.mark.slow]
 
@@ -46,15 +45,8 @@ async def test_the_migration_demo_migrates_rolls_back_and_writes_its_page(
 ) -> None:
     page = tmp_path / "story.html"
 
-    done = await trio.run_process(
-        [sys.executable, "-P", "-m", "quorate.admin", "migrate", "demo", "--page", str(page), *options],
-        capture_stdout=True,
-        capture_stderr=True,
-        check=False,
-    )
+    said = (await quorate_async("migrate", "demo", "--page", page, *options)).checked().out
 
-    said = done.stdout.decode()
-    assert done.returncode == 0, said[-3000:] + done.stderr.decode()
     assert "Migration and rollback succeeded" in said
     found = _Titles()
     found.feed(page.read_text())

@@ -19,7 +19,7 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess
+from quorate.admin.clusters.cluster import QUORATE, Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.demos import migration_parts as parts
 from quorate.admin.demos.migration_parts import Deployment
@@ -142,7 +142,7 @@ async def ordered(deployment: Deployment, *words: str, waits_for: str, until: st
     """Gives an order. The block begins when the command reports what it waits for; the order outlasts failovers."""
     assert deployment.controllers is not None
     where = ("--bootstrap", deployment.controllers.files.bootstrap_controllers)
-    command = [sys.executable, "-P", "-m", "quorate.admin", "migrate", *words, *where]
+    command = [*QUORATE, "migrate", *words, *where]
     run = partial(trio.run_process, command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
     said = b""
     with trio.fail_after(_WITHIN_S):

@@ -7,13 +7,11 @@ python -m tests.ensemble.storage.record 2c718cc PATH/bin/quorate    an installat
 import contextlib
 import json
 import random
-import socket
-import subprocess
 import sys
 import tarfile
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -24,8 +22,8 @@ from kazoo.security import READ_ACL_UNSAFE, make_acl, make_digest_acl
 from quorate.admin.ports import HeldPorts
 from quorate.metadata.zookeeper.acls import OPEN
 from quorate.metadata.zookeeper.jute import Writer
-from tests.e2e.java.artifacts import QUICK_START, zookeeper_class_path
 from tests.ensemble.storage.artefacts import DIRECTORY, client, served_by
+from tests.rigs.zookeeper_servers import Server, apache_release
 
 _ALICE = make_digest_acl("alice", "secret", all=True)
 _ACLS = ([_ALICE], [_ALICE, *READ_ACL_UNSAFE], [_ALICE, make_acl("ip", "10.0.0.1", read=True)])
@@ -113,47 +111,26 @@ def write_without_pause(zk: KazooClient, count: int) -> None:
         result.wait()
 
 
-@contextlib.contextmanager
-def _server(command: Sequence[str], port: int) -> Iterator[None]:
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-        try:
-            while process.poll() is None:
-                with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port)):
-                    break
-                time.sleep(0.2)
-            assert process.poll() is None, command
-            yield
-        finally:
-            process.kill()
-
-
-def _apache_command(name: str, root: Path, ports: Sequence[int]) -> list[str]:
+def _apache(name: str, root: Path, ports: Sequence[int]) -> Server:
     release, _, kind = name.partition("-")
-    lines = [f"dataDir={root}/data", "admin.enableServer=false", "forceSync=no"]
-    properties = ["snapCount=500", "extendedTypesEnabled=true", "preAllocSize=64"]
+    settings = {"dataDir": root / "data", "forceSync": "no", "tickTime": 2000, "clientPort": ports[0]}
+    properties = {
+        "znode.container.checkIntervalMs": 200,
+        "zookeeper.snapCount": 500,
+        "zookeeper.extendedTypesEnabled": "true",
+        "zookeeper.preAllocSize": 64,
+    }
     if kind == "ensemble":
         (root / "data" / "myid").write_text("1\n")
-        lines += [
-            "tickTime=2000",
-            "initLimit=5",
-            "syncLimit=5",
-            "standaloneEnabled=false",
-            "reconfigEnabled=true",
-        ]
-        lines.append(f"server.1=127.0.0.1:{ports[1]}:{ports[2]};127.0.0.1:{ports[0]}")
-        properties.append("skipACL=yes")
-    else:
-        lines += ["tickTime=2000", f"clientPort={ports[0]}", "clientPortAddress=127.0.0.1"]
+        settings |= {"initLimit": 5, "syncLimit": 5, "standaloneEnabled": "false", "reconfigEnabled": "true"}
+        settings["server.1"] = f"127.0.0.1:{ports[1]}:{ports[2]};127.0.0.1:{ports[0]}"
+        properties["zookeeper.skipACL"] = "yes"
     if kind in ("gz", "snappy"):
-        properties.append(f"snapshot.compression.method={kind}")
-        lines.append(f"dataLogDir={root}/logs")
+        properties["zookeeper.snapshot.compression.method"] = kind
+        settings["dataLogDir"] = root / "logs"
     if kind == "snappy":
-        properties.append("closeSessionTxn.enabled=false")
-    (root / "zoo.cfg").write_text("\n".join(lines))
-    archives = zookeeper_class_path(release)
-    options = [*QUICK_START, "-Xmx128m", "-Dznode.container.checkIntervalMs=200", "-cp", archives]
-    main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
-    return ["java", *options, *(f"-Dzookeeper.{one}" for one in properties), main, str(root / "zoo.cfg")]
+        properties["zookeeper.closeSessionTxn.enabled"] = "false"
+    return Server(root, settings, apache_release(release), properties)
 
 
 def _finish(root: Path, zk: KazooClient) -> None:
@@ -167,13 +144,14 @@ def record(name: str, root: Path, ports: Sequence[int], quorate: str | None) -> 
     data.mkdir()
     with_lifetimes = quorate is None and not name.startswith("3.4")
     if quorate is None:
-        command = _apache_command(name, root, ports)
+        server = _apache(name, root, ports)
     else:
         command = [quorate, "zookeeper", "start", "--directory", str(data), "--listen", f"127.0.0.1:{port}"]
+        server = Server(root, {"clientPort": port}, lambda _config, _properties: command)
     if name.endswith("ensemble"):
-        with _server(command, port), client(port) as zk:
+        with server.serving(), client(port) as zk:
             zk.create("/first-epoch")
-    with contextlib.ExitStack() as after_the_kill, _server(command, port):
+    with contextlib.ExitStack() as after_the_kill, server.serving():
         zk = after_the_kill.enter_context(client(port))
         write_every_kind(zk, port, "/early", with_lifetimes=with_lifetimes)
         write_without_pause(zk, 200 if quorate else 1500)

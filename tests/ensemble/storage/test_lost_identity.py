@@ -6,7 +6,7 @@ import trio
 from quorate.metadata.raft.log.errors import IdentityLost
 from quorate.metadata.raft.log.file_checks import FileLost
 from tests.ensemble.cluster import members
-from tests.ensemble.raw_client import PATIENCE_S
+from tests.rigs.zookeeper_client import PATIENCE_S
 
 
 @pytest.mark.slow

@@ -32,8 +32,8 @@ from quorate.metadata.zookeeper.jute import Writer
 from quorate.metadata.zookeeper.messages import Kind
 from quorate.metadata.zookeeper.state import ServerState
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
-from tests.ensemble import requests
 from tests.fuzz.target import SEPARATOR, Parser, Target
+from tests.rigs import zookeeper_requests as requests
 
 _CONNECT: Final = Writer().i32(0).i64(0).i32(6000).i64(0).buffer(bytes(16)).flag(False).done()
 

@@ -21,7 +21,7 @@ from tests.library.feed.workload import (
     asking,
     change_everything,
     check_ends_with_the_clusters_metadata,
-    command,
+    document_of,
 )
 from tests.rigs.waiting import wait_until
 
@@ -44,7 +44,7 @@ def restore(running, backup, *options):
         running.kill(node_id)
     files = running._node(1).files
     shutil.rmtree(files.data)
-    command("storage", "restore", backup, files.config, *options)
+    document_of("storage", "restore", backup, files.config, *options)
     running._call(running._node(1).start)
 
 

@@ -1,26 +1,18 @@
 """Changes of every kind, made by commands, and the check that a feed has followed them."""
 
-import contextlib
-import io
-import json
-
-from quorate.admin.entry import main
 from tests.library.feed.model import WITHIN_S, Model, as_described, described
+from tests.rigs.commands import call_main
 from tests.rigs.waiting import wait_until
 
 
-def command(*words):
+def document_of(*words):
     """Runs a command in this process, and returns its JSON."""
-    printed = io.StringIO()
-    with contextlib.redirect_stdout(printed):
-        code = main([*map(str, words), "--output", "json"])
-    assert code == 0, printed.getvalue()
-    return json.loads(printed.getvalue())
+    return call_main(*words, "--output", "json").checked().json()
 
 
 def asking(bootstrap, *options):
     """Returns a function that runs a command line against this cluster."""
-    return lambda line: command(*line.split(), "--bootstrap", bootstrap, "--timeout", WITHIN_S, *options)
+    return lambda line: document_of(*line.split(), "--bootstrap", bootstrap, "--timeout", WITHIN_S, *options)
 
 
 def change_everything(ask, name):

@@ -6,8 +6,8 @@ from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.tree_loading import read_dump
 from quorate.metadata.zookeeper.znodes import Create
-from tests.contracts.zookeepers import real_zookeeper
 from tests.e2e.java.artifacts import OLD_ZOOKEEPERS
+from tests.rigs.zookeeper_servers import real_zookeeper
 
 pytestmark = pytest.mark.slow
 

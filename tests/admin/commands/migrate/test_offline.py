@@ -13,7 +13,6 @@ import trio
 from quorate.admin.clusters.cluster import QUORATE
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.directories.backup import backup_bytes, read_backup
-from quorate.admin.entry import main
 from quorate.admin.kafka_disks.checked_files import content_digest
 from quorate.admin.kafka_disks.inventory import read_inventory, write_inventory
 from quorate.admin.offline_migration.claims import Claim
@@ -58,9 +57,9 @@ DROPPED = {CONFIG: config({"message.format.version": "0.10.2"})}
 
 
 @pytest.fixture
-def run(capsys, monkeypatch, tmp_path):
+def run(run, monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
-    return lambda line: Ran(main(line.split()), *capsys.readouterr())
+    return lambda line: run(*line.split())
 
 
 @pytest.fixture

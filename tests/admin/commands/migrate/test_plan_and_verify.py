@@ -11,7 +11,6 @@ import trio
 
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.directories.offline_log import LogFiles
-from quorate.admin.entry import main
 from quorate.ensemble.main import running_server
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import (
@@ -32,16 +31,6 @@ from tests.admin.disks import Disk
 from tests.compatibility.record import members
 from tests.metadata.zookeeper.kafka_znodes.applying import applied_writes, new_cluster
 from tests.metadata.zookeeper.kafka_znodes.trees import ARTEFACTS, SECRET, entropy, healthy_and, real
-from tests.rigs.commands import Ran
-
-
-@pytest.fixture
-def run(capsys):
-    def run_one(*words):
-        code = main(words)
-        return Ran(code, *capsys.readouterr())
-
-    return run_one
 
 
 @pytest.fixture

@@ -42,7 +42,6 @@ from tests.metadata.zookeeper.kafka_znodes.trees import (
     with_lightweight_brokers,
 )
 from tests.rigs import commands
-from tests.rigs.commands import Ran
 from tests.rigs.ports import PORTS
 from tests.rigs.waiting import wait_until
 
@@ -176,10 +175,10 @@ def quorum(tmp_path):
 
 
 @pytest.fixture
-def quorate(capsys, monkeypatch, quorum):
+def quorate(monkeypatch, quorum):
     """Runs a command against the quorum."""
     monkeypatch.setenv("QUORATE_BOOTSTRAP", f"127.0.0.1:{quorum.port}")
-    return partial(_run, capsys)
+    return _run
 
 
 def _alone(*words):
@@ -187,10 +186,8 @@ def _alone(*words):
     return commands.quorate("migrate", *words)
 
 
-def _run(capsys, *words):
-    capsys.readouterr()
-    code = main(("migrate", *words))
-    ran = Ran(code, *capsys.readouterr())
+def _run(*words):
+    ran = commands.call_main("migrate", *words)
     assert "Traceback" not in ran.err
     return ran
 

@@ -4,13 +4,12 @@ import contextlib
 import os
 import signal
 import subprocess
-import sys
 import threading
 
+from quorate.admin.clusters.cluster import QUORATE
 from tests.rigs.commands import environment
 from tests.testing.kazoo_client import WITHIN_S
 
-QUORATE = [sys.executable, "-P", "-m", "quorate.admin"]
 DEFAULT_SIGNALS = ["env", "--default-signal"]
 """nohup and a shell's `&` leave signals ignored."""
 

@@ -5,10 +5,10 @@ import json
 import pathlib
 import signal
 import subprocess
-import sys
 from collections.abc import Iterator
 from typing import Any
 
+from quorate.admin.clusters.cluster import QUORATE
 from tests.rigs.commands import environment, quorate
 
 
@@ -26,7 +26,7 @@ def server(directory: pathlib.Path, *options: str) -> Iterator[dict[str, Any]]:
         "json",
     ]
     with subprocess.Popen(
-        [sys.executable, "-P", "-m", "quorate.admin", *words, *options],
+        [*QUORATE, *words, *options],
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,

@@ -13,9 +13,9 @@ import signal
 
 import pytest
 
+from quorate.admin.clusters.cluster import QUORATE
 from tests.admin.commands.zookeeper.locking import (
     DEFAULT_SIGNALS,
-    QUORATE,
     has_no_writer,
     locking,
     started,

@@ -1,40 +1,44 @@
-"""A client that sends exactly what a test tells it to, running members, and a disk that can stall."""
+"""A ZooKeeper client that sends exactly what a test tells it to. `zookeeper_requests` makes the requests."""
 
-import contextlib
-import threading
-from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
-from pathlib import Path
 from typing import Any, Final
 
-import attrs
 import trio
 from kazoo.protocol import serialization as kazoo
 
-from quorate.ensemble.config.member_config import MemberConfig
-from quorate.ensemble.main import Running, running_member
-from quorate.ensemble.settings import MemberSettings, Server
-from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.framing import FrameBuffer
-from quorate.metadata.raft.log.files import File, Mode, RealFiles
 from quorate.metadata.zookeeper.jute import Reader
 from quorate.metadata.zookeeper.messages import WATCH_XID
-from tests.ensemble.requests import Reply, encoded
-from tests.rigs.ports import free_port
-from tests.rigs.waiting import until
+from tests.rigs.zookeeper_requests import Reply, encoded
 
-TICK_MS: Final = 100
 PATIENCE_S: Final = 60.0
 
 
-class RawClient:
+class RawSession:
+    """The handshake without a socket, for a client that paces its own bytes."""
+
+    def __init__(self) -> None:
+        self.session = 0
+        self.password = bytes(16)
+        self.timeout_ms = 0
+        """The granted timeout. It is 0 if the session has expired."""
+
+    def handshake(self, timeout_ms: int, zxid: int = 0) -> bytes:
+        """Returns the message that opens the session, or resumes it."""
+        return bytes(kazoo.Connect(0, zxid, timeout_ms, self.session, self.password, False).serialize())
+
+    def accept(self, response: bytes) -> None:
+        reader = Reader(response)
+        assert reader.i32() == 0
+        self.timeout_ms, self.session, self.password = reader.i32(), reader.i64(), reader.buffer() or b""
+
+
+class RawClient(RawSession):
     """A connection without the retries and pings of a library."""
 
     def __init__(self, stream: trio.SocketStream) -> None:
+        super().__init__()
         self.stream = stream
-        self.session = 0
-        self.password = b""
-        self.timeout_ms = 0
         self.events: list[tuple[int, str]] = []
         """Those that came before the responses to `call`."""
         self._frames = FrameBuffer()
@@ -44,13 +48,12 @@ class RawClient:
         self, session: int = 0, password: bytes = bytes(16), *, zxid: int = 0, timeout_ms: int = 10_000
     ) -> bool:
         """False: the server closed the connection without a response."""
-        await self.frame(bytes(kazoo.Connect(0, zxid, timeout_ms, session, password, False).serialize()))
+        self.session, self.password = session, password
+        await self.frame(self.handshake(timeout_ms, zxid))
         message = await self.receive()
         if message is None:
             return False
-        reader = Reader(message)
-        assert reader.i32() == 0
-        self.timeout_ms, self.session, self.password = reader.i32(), reader.i64(), reader.buffer() or b""
+        self.accept(message)
         return True
 
     async def frame(self, data: bytes) -> None:
@@ -134,80 +137,3 @@ class Port:
         await stream.send_all(word)
         async with stream:
             return b"".join([part async for part in stream]).decode()
-
-
-class ServerRig(Port):
-    """A member in this process."""
-
-    def __init__(self, running: Running, stack: AsyncExitStack) -> None:
-        super().__init__(running.address.port, stack)
-        self.running, self.member, self.ports = running, running.member, running.ports
-
-    def has(self, path: str) -> bool:
-        return path in self.member.state.tree.nodes
-
-
-@contextlib.asynccontextmanager
-async def running_members(
-    directory: Path, count: int, settings: MemberSettings, **config: Any
-) -> AsyncIterator[list[Running]]:
-    """They serve when the block begins. A single one is standalone."""
-    ports = {one: free_port() for one in range(1, count + 1)} if count > 1 else {}
-    servers = {one: Server(host="127.0.0.1", port=port, election_port=port) for one, port in ports.items()}
-    members: dict[int, Running] = {}
-
-    async def run(member_id: Any) -> None:
-        own = MemberConfig(
-            directory=directory / str(member_id),
-            member_id=member_id,
-            settings=attrs.evolve(settings, servers=servers),
-            client_address=Address("127.0.0.1", 0),
-            **config,
-        )
-        async with running_member(own) as running:
-            await running.wait_until_serving()
-            members[member_id] = running
-            await trio.sleep_forever()
-
-    async with trio.open_nursery() as nursery:
-        for member_id in range(1, count + 1):
-            nursery.start_soon(run, member_id)
-        await until(lambda: len(members) == count)
-        yield [members[member_id] for member_id in sorted(members)]
-        nursery.cancel_scope.cancel()
-
-
-class StallingDisk:
-    """Files whose flushes wait while `running` is clear, or fail."""
-
-    def __init__(self) -> None:
-        self.running = threading.Event()
-        self.running.set()
-        self.failing = False
-
-    def files(self) -> RealFiles:
-        disk = self
-
-        class Files(RealFiles):
-            def open(self, path: Path, mode: Mode) -> File:
-                file = super().open(path, mode)
-                flush = file.fdatasync
-
-                def fdatasync() -> None:
-                    disk.running.wait()
-                    if disk.failing:
-                        raise OSError(5, "Input/output error")
-                    flush()
-
-                return _Proxy(file, fdatasync)
-
-        return Files()
-
-
-class _Proxy:
-    def __init__(self, file: File, fdatasync: Any) -> None:
-        self._file = file
-        self.fdatasync = fdatasync
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._file, name)

@@ -1,21 +1,28 @@
 """A server that is started from a zoo.cfg: a member of ours, or Apache's as the control. Every call blocks."""
 
 import contextlib
+import functools
 import pathlib
 import random
 import re
 import socket
 import subprocess
-import sys
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
+from quorate.admin.clusters.server_process import ZOOKEEPER_CLASS, start_command
 from quorate.admin.ports import LOOPBACK, HeldPorts
-from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, QUICK_START, class_path
+from tests.e2e.conftest import needs
+from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, QUICK_START, class_path, zookeeper_class_path
 from tests.rigs.waiting import wait_until
 
 WITHIN_S: Final = 120.0
 """A timeout that only a hang exceeds."""
+
+SHORT_TICK_MS: Final = 200
+"""With this tick a test can wait for the end of a session, which takes 2 to 20 ticks."""
+_IN_KAFKA: Final = "3.8.4"
+"""The release of ZooKeeper among the archives of Kafka 3.9.2."""
 
 Command = Callable[[pathlib.Path, Mapping[str, object]], list[str]]
 """What starts a server from a zoo.cfg and Java's system properties."""
@@ -24,24 +31,19 @@ Command = Callable[[pathlib.Path, Mapping[str, object]], list[str]]
 def quorate(config: pathlib.Path, properties: Mapping[str, object]) -> list[str]:
     with config.open("a") as file:
         file.writelines(f"{key}={value}\n" for key, value in properties.items())
-    return [sys.executable, "-m", "quorate.admin", "zookeeper", "start", str(config), "--stop-at-eof"]
+    return start_command("zookeeper", config)
 
 
-def apache(config: pathlib.Path, properties: Mapping[str, object]) -> list[str]:
-    options = [
-        f"-D{key}={value}" for key, value in {**properties, "zookeeper.admin.enableServer": False}.items()
-    ]
-    main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
-    return [
-        "java",
-        *QUICK_START,
-        "-Xmx128m",
-        *options,
-        "-cp",
-        class_path(CURATOR, CURATOR_POM),
-        main,
-        str(config),
-    ]
+def apache(config: pathlib.Path, properties: Mapping[str, object], jars: str | None = None) -> list[str]:
+    """By default it runs the release that Curator's tests bring."""
+    properties = {**properties, "zookeeper.admin.enableServer": False}
+    options = [*QUICK_START, "-Xmx256m", *(f"-D{key}={value}" for key, value in properties.items())]
+    return ["java", *options, "-cp", jars or class_path(CURATOR, CURATOR_POM), ZOOKEEPER_CLASS, str(config)]
+
+
+def apache_release(release: str) -> Command:
+    jars = class_path("3.9.2") if release == _IN_KAFKA else zookeeper_class_path(release)
+    return functools.partial(apache, jars=jars)
 
 
 class Server:
@@ -73,19 +75,29 @@ class Server:
             self._process = subprocess.Popen(self.command, stdin=subprocess.PIPE, stdout=log, stderr=log)
         self._wait_while_running("listen", self._is_listening)
 
+    @contextlib.contextmanager
+    def serving(self) -> Iterator[None]:
+        """It serves during the block, and is then killed."""
+        try:
+            self.start()
+            self.wait_until_serving()
+            yield
+        finally:
+            self.kill()
+
     def wait_until_serving(self) -> None:
-        self._wait_while_running("serve", lambda: self.mode() is not None)
+        self._wait_while_running("serve", lambda: "\nMode: " in self.ask("srvr", within_s=3.0))
 
     def mode(self) -> str | None:
         """Its role according to `srvr`. None: it does not serve."""
         found = re.search(r"^Mode: (\w+)", self.ask("srvr"), re.MULTILINE)
         return found[1] if found else None
 
-    def ask(self, word: str) -> str:
+    def ask(self, word: str, within_s: float = WITHIN_S) -> str:
         """The answer to a four-letter word; empty if it is down."""
         with (
             contextlib.suppress(OSError),
-            socket.create_connection((LOOPBACK, self.port), WITHIN_S) as connection,
+            socket.create_connection((LOOPBACK, self.port), within_s) as connection,
             connection.makefile() as answer,
         ):
             connection.sendall(word.encode())
@@ -126,6 +138,34 @@ class Server:
             return condition()
 
         wait_until(holds, f"{self.address} does not {what}; see {self.log}")
+
+
+@contextlib.contextmanager
+def real_zookeeper(
+    directory: pathlib.Path,
+    *,
+    users: Mapping[str, str] | None = None,
+    release: str = _IN_KAFKA,
+    tick_ms: int = SHORT_TICK_MS,
+    properties: Mapping[str, object] | None = None,
+) -> Iterator[int]:
+    """Yields the port of a standalone Apache ZooKeeper that serves. `users` has the passwords for SASL."""
+    needs("java")
+    needs("mvn")
+    properties = dict(properties or {})
+    if users is not None:
+        jaas = directory / "jaas.conf"
+        names = " ".join(f'user_{name}="{password}"' for name, password in users.items())
+        jaas.write_text(
+            f"Server {{ org.apache.zookeeper.server.auth.DigestLoginModule required {names}; }};\n"
+        )
+        properties["java.security.auth.login.config"] = jaas
+        properties["zookeeper.authProvider.1"] = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
+    with HeldPorts() as ports:
+        port = ports.reserve(random.Random())
+        settings = {"tickTime": tick_ms, "dataDir": directory, "clientPort": port, "maxClientCnxns": 0}
+        with Server(directory, settings, apache_release(release), properties).serving():
+            yield port
 
 
 @contextlib.contextmanager

@@ -1,4 +1,4 @@
-"""Requests as bytes, also those that kazoo lacks, and readers of responses. The numbers are ZooDefs.OpCode's."""
+"""ZooKeeper's requests, also those that kazoo lacks, and readers of responses. The numbers are ZooDefs.OpCode's."""
 
 from typing import Any, NamedTuple
 
