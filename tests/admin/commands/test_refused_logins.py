@@ -10,7 +10,7 @@ import pytest
 import quorate
 from quorate.testing import ensemble
 from tests.admin.command import dev_cluster
-from tests.admin.command import quorate as run_process
+from tests.rigs.commands import quorate as run_process
 from tests.rigs.ports import free_port
 from tests.rigs.secured import ADMIN, Certificates, login_entry, secured
 from tools.pages.commands import commands
