@@ -31,6 +31,7 @@ ARGUMENTS = {
     "features downgrade": "--feature group.version=0",
     "features upgrade": "--feature group.version=1",
     "image cat": "/",
+    "migrate verify": "--dump empty",
     "partitions elect-leaders": "--election-type preferred --all-topic-partitions",
     "partitions reassign cancel": _PLAN,
     "partitions reassign execute": _PLAN,
@@ -60,7 +61,6 @@ NEED_MORE = (
     "console",
     "kafka up",
     "migrate offline",
-    "migrate verify",
     "quorum check-controller",
     "storage recover",
 )
@@ -72,7 +72,9 @@ OPTIONS = {
 }
 OF_KAFKA = [name for name, options in OPTIONS.items() if "--bootstrap" in options]
 OF_ZOOKEEPER = [
-    name for name, options in OPTIONS.items() if {"--zookeeper", "--timeout", "--output"} <= options
+    name
+    for name, options in OPTIONS.items()
+    if {"--zookeeper", "--timeout", "--output"} <= options and name not in OF_KAFKA
 ]
 
 

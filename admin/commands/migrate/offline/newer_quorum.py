@@ -22,6 +22,7 @@ from quorate.admin.kafka_disks import log_dirs
 from quorate.admin.offline_migration import controller_config
 from quorate.admin.offline_migration.formats import Controller, Manifest
 from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions
+from quorate.metadata.explained import error_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Failure
@@ -110,7 +111,8 @@ async def _live_image(
         if isinstance(error, InvalidSettings) or isinstance(explained, Fault):
             raise
         remedy = "If they need TLS or a login, add --controller-config"
-        printer.warn([f"{_NOT_COMPARED} the running controllers: {explained.what} {remedy}"])
+        what = f"{_NOT_COMPARED} the running controllers: {explained.what}"
+        printer.warn([error_text(what, why=explained.why, remedy=remedy)])
     return None
 
 
@@ -126,6 +128,6 @@ def _local_images(
                 if found.info.meta.cluster_id == manifest.cluster_id:
                     yield directory, found.built().image()
         except (InvalidSettings, StorageRefused, OSError) as error:
-            printer.warn(
-                [f"{_NOT_COMPARED} the directory of controller {controller.id}: {translate(error).what}"]
-            )
+            explained = translate(error)
+            what = f"{_NOT_COMPARED} the directory of controller {controller.id}: {explained.what}"
+            printer.warn([error_text(what, why=explained.why)])
