@@ -391,10 +391,12 @@ async def _serve_metrics(
 
 async def _shut_down(config: ControllerConfig, parts: NodeParts, listeners: list[Listener]) -> None:
     """Transfers the leadership first, while the connections are open; then stops the listeners."""
-    with trio.move_on_after(config.shutdown_timeout_ms / 1000):
+    with trio.move_on_after(config.shutdown_timeout_ms / 1000) as grace:
         _log.info("stopping", node=config.node_id)
         await parts.node.hand_over()
         await stop_listeners(listeners)
+    if grace.cancelled_caught:
+        _log.warning("shutdown timed out", node=config.node_id)
     parts.node.stop()
 
 

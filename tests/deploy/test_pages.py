@@ -1,6 +1,6 @@
 """The commands of the README, of docs/getting-started.md, and of the three hosts in docs/deploy.md, run as printed.
 
-Only directories, addresses and ports are replaced.
+Only directories, addresses and ports are replaced. A step fails if a node ends only because its shutdown has timed out.
 """
 
 import contextlib
@@ -42,6 +42,18 @@ def _steps_of_the_three_uses() -> list[tuple[str, str]]:
     return _PROMPT.findall(page[: page.index(_DEV_CLUSTER)])
 
 
+def _check_no_timeout(directory: pathlib.Path, command: str) -> None:
+    logs = [path for path in directory.glob("*/*.log") if "shutdown timed out" in path.read_text()]
+    assert not logs, f"`{command}` ends through a timeout"
+
+
+def test_the_readme_stops_its_cluster_only_after_the_last_use() -> None:
+    _, _, afterwards = (ROOT / "README.md").read_text().partition("    $ kill ")
+
+    assert afterwards
+    assert [port for port in _CONFIGURED_PORTS if f":{port}" in afterwards] == []
+
+
 def test_the_readme_shows_steps_of_getting_started_in_their_order() -> None:
     """Only steps that look at the cluster or delete files are left out, so the next test covers the README too."""
     readme = _PROMPT.findall((ROOT / "README.md").read_text())
@@ -49,6 +61,9 @@ def test_the_readme_shows_steps_of_getting_started_in_their_order() -> None:
     needed = [
         (command, shown) for command, shown in _steps_of_the_three_uses() if not command.startswith(optional)
     ]
+
+    for steps in (readme, needed):  # the demo has clusters of its own, so it can run at any point
+        steps.sort(key=lambda step: step[0] == "quorate migrate demo")
 
     assert [command for command, _ in readme] == [command for command, _ in needed]
     for (command, in_readme), (_, in_page) in zip(readme, needed, strict=True):
@@ -74,11 +89,14 @@ def test_getting_started_runs_the_configs_creates_a_topic_migrates_and_cleans_up
     steps = _steps_of_the_three_uses()
 
     for command, shown in steps:
-        if command.startswith("kill "):
+        if command.startswith("kill $BROKERS"):
             terminal.run("jobs -r | wc -l")
             assert terminal.output.split() == ["5"], "a node has exited"
+            # Only a broker that serves needs the controllers to shut down, and a reader is slower than this test.
+            wait_for_site(lambda: (tmp_path / "data/brokers.log").read_text().count("] serving ") == 2)
         terminal.run(with_free_ports(command))
         assert shows(terminal.output, shown), command
+        _check_no_timeout(tmp_path, command)
 
     assert "quorate migrate demo" in dict(steps)
     assert {path.name for path in tmp_path.iterdir()} == {"configs", "clone.screen"}
@@ -94,7 +112,8 @@ def test_getting_started_leads_to_a_topic_a_failover_and_a_message(
     page = (ROOT / "docs/getting-started.md").read_text().replace("/tmp/", f"{tmp_path}/")
     from_maven(*re.findall(r"--version (\S+)", page))  # a first download may outlast the waits below
     (start, banner), *steps = _PROMPT.findall(page[page.index(_DEV_CLUSTER) :])
-    first, second = Terminal("first", tmp_path, stack), Terminal("second", tmp_path, stack)
+    first_stack = stack.enter_context(contextlib.ExitStack())
+    first, second = Terminal("first", tmp_path, first_stack), Terminal("second", tmp_path, stack)
 
     first.type(f"{start}; exit")
     first.wait_for(banner)
@@ -110,6 +129,14 @@ def test_getting_started_leads_to_a_topic_a_failover_and_a_message(
         outputs += second.output.split()
 
     assert {"orders", "unreachable", "hello"} <= set(outputs)
+    assert list(tmp_path.rglob(".kafka_cleanshutdown")), "Kafka's broker was killed after a timeout"
+    first_stack.close()
+    _check_no_timeout(tmp_path, start)
+
+    again = Terminal("again", tmp_path, stack)
+    again.type(f"{start}; exit")
+    again.wait_for(banner)
+    second.run("quorate topics create --topic later --replication-factor 2")
 
 
 @pytest.mark.e2e
