@@ -11,6 +11,7 @@ from quorate.admin.cli import completion
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.make_command import OptionGroup
 from quorate.admin.cli.options import ValidateOnly, command_group
+from quorate.admin.client.parts import in_parts
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text import parsing, value_warnings
@@ -198,8 +199,8 @@ async def _describe(
         listed = await session.read(MetadataRequest(topics=(), allow_auto_topic_creation=False))
         brokers |= {str(one.node_id): Address(one.host, one.port) for one in listed.brokers}
         elsewhere = [entity for entity in elsewhere if _address_of(entity, brokers) is None]
-    if elsewhere:
-        response = await session.read(_describe_request(elsewhere, documentation=documentation))
+    for part in in_parts(elsewhere):
+        response = await session.read(_describe_request(part, documentation=documentation))
         found.update(_by_entity(response.results))
     for entity in entities:
         address = _address_of(entity, brokers)

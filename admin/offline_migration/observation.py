@@ -2,11 +2,12 @@
 
 import uuid
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final
 
 import attrs
 
+from quorate.admin.client.parts import in_parts
 from quorate.admin.client.quorum_view import call_nodes
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
@@ -32,7 +33,6 @@ from quorate.metadata.protocol.offsets import (
 from quorate.metadata.protocol.quotas import DescribeClientQuotasRequest
 from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
 
-_T = TypeVar("_T")
 _ANY: Final = 1
 _ALL_ACLS: Final = DescribeAclsRequest(
     resource_type_filter=_ANY, pattern_type_filter=_ANY, operation=_ANY, permission_type=_ANY
@@ -112,7 +112,7 @@ async def observe_placement(
     ends: dict[Partition, int | ErrorCode] = {}
     starts: dict[Partition, int | ErrorCode] = {}
     for leader, partitions in led.items():
-        for piece in _pieces(partitions, _PARTITIONS_PER_REQUEST):
+        for piece in in_parts(partitions, _PARTITIONS_PER_REQUEST):
             for offsets, which in ((ends, LATEST), (starts, EARLIEST)):
                 request = offsets_request(piece, which)
                 response = await session.client.call_at(brokers[leader], request, session.timeout_ms)
@@ -142,7 +142,7 @@ async def observe_settings(session: Session, manifest: Manifest, placement: Plac
     for name in sorted(manifest.topics.keys() & placement.topic_ids.keys()) if placement.brokers else ():
         asked[placement.leaders.get((name, 0), min(placement.brokers))].append(name)
     for id, all_names in asked.items():
-        for names in _pieces(all_names, _TOPICS_PER_REQUEST):
+        for names in in_parts(all_names, _TOPICS_PER_REQUEST):
             request = _configs_request(ResourceType.TOPIC, names)
             for one in (
                 await session.client.call_at(placement.brokers[id], request, session.timeout_ms)
@@ -245,10 +245,6 @@ async def _acls(session: Session) -> frozenset[Acl] | None:
         for of in response.resources
         for one in of.acls
     )
-
-
-def _pieces(items: Sequence[_T], size: int) -> Iterator[Sequence[_T]]:
-    return (items[first : first + size] for first in range(0, len(items), size))
 
 
 def _configs_request(kind: ResourceType, names: Sequence[str]) -> DescribeConfigsRequest:

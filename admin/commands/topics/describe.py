@@ -9,6 +9,7 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.topic_names import ABSENT, ExcludeInternal, IfExists, PatternsOption, expanded
+from quorate.admin.client.parts import in_parts
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.errors import Refused, option_value
 from quorate.admin.text import parsing
@@ -84,9 +85,11 @@ async def describe_topics(
         under_min_isr=under_min_isr,
         at_min_isr=at_min_isr,
     )
+    candidates = _filters(under_replicated=under_replicated, unavailable=unavailable)
     described = [
         one
-        for one in await _describe(session, wanted)
+        for names in in_parts(wanted)
+        for one in await _describe(session, names, candidates)
         if not (exclude_internal and one.topic.is_internal)
         and not (topics_with_overrides and not one.configs)
         and not (if_exists and one.topic.error_code in ABSENT)
@@ -143,10 +146,13 @@ def _id(text: str) -> uuid.UUID:
         return uuid_from_text(text)
 
 
-async def _describe(session: CommandSession, names: Sequence[str]) -> list[_Described]:
-    """In pages, as the API requires; a topic may span two pages."""
-    if not names:
-        return []
+async def _describe(
+    session: CommandSession, names: Sequence[str], candidates: "_Kept | None"
+) -> list[_Described]:
+    """In pages, as the API requires; a topic may span two pages.
+
+    Configs are most of the work, so they are read only for the topics that have one of the `candidates`.
+    """
     request = DescribeTopicPartitionsRequest(topics=tuple(TopicRequest(name=name) for name in names))
     topics: dict[str, DescribeTopicPartitionsResponseTopic] = {}
     while True:
@@ -158,22 +164,24 @@ async def _describe(session: CommandSession, names: Sequence[str]) -> list[_Desc
         if page.next_cursor is None:
             break
         request = attrs.evolve(request, cursor=page.next_cursor)
-    configs = await _configs_of(session, [name for name in names if name in topics])
-    return [
-        _Described(
-            name=name,
-            topic=topics[name],
-            configs=configs.get(name, ({}, 1))[0],
-            min_isr=configs.get(name, ({}, 1))[1],
-            partitions=topics[name].partitions,
-        )
-        for name in names
-        if name in topics
-    ]
+    described = {
+        name: _Described(name=name, topic=topic, configs={}, min_isr=1, partitions=topic.partitions)
+        for name, topic in topics.items()
+    }
+    shown = [name for name, topic in described.items() if _has_any(topic, candidates)]
+    for name, (configs, min_isr) in (await _configs_of(session, shown)).items():
+        described[name] = attrs.evolve(described[name], configs=configs, min_isr=min_isr)
+    return [described[name] for name in names if name in described]
+
+
+def _has_any(topic: _Described, kept: "_Kept | None") -> bool:
+    return kept is None or any(kept(topic, partition) for partition in topic.partitions)
 
 
 async def _configs_of(session: CommandSession, names: Sequence[str]) -> dict[str, tuple[dict[str, str], int]]:
     """name -> (the topic's overridden configs, min.insync.replicas)."""
+    if not names:
+        return {}
     request = DescribeConfigsRequest(
         resources=tuple(
             DescribeConfigsResource(resource_type=ResourceType.TOPIC, resource_name=name) for name in names
@@ -196,7 +204,7 @@ _Kept = Callable[[_Described, DescribeTopicPartitionsResponsePartition], bool]
 
 
 def _filters(
-    *, under_replicated: bool, unavailable: bool, under_min_isr: bool, at_min_isr: bool
+    *, under_replicated: bool, unavailable: bool, under_min_isr: bool = False, at_min_isr: bool = False
 ) -> _Kept | None:
     """Whether a partition is shown: it must match all given options. None: no option was given."""
     if not (under_replicated or unavailable or under_min_isr or at_min_isr):
