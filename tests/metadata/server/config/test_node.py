@@ -100,6 +100,10 @@ def test_broker_id_is_a_synonym_of_node_id() -> None:
     assert (config.static["node.id"], config.static["broker.id"]) == ("7", "7")
 
 
+def test_a_file_may_have_the_small_segments_of_kafka_3_9() -> None:
+    assert ControllerConfig.of(CONTROLLER | {"log.segment.bytes": "14"}).static["log.segment.bytes"] == "14"
+
+
 # --- listeners
 
 
