@@ -42,13 +42,13 @@ class Bug:
 
 BUGS = {
     "a missing disk costs all replicas of its broker": Bug(
-        missing_disks.Restart.keeps, "in self.directories", "in ()", 0
+        missing_disks.Restart.keeps, "in self.directories", "in ()", 23
     ),
     "a quick restart overtakes a dead broker": Bug(
-        registration._check_order_of_silence, "other is not None", "False", 0
+        registration._check_order_of_silence, "other is not None", "False", 15
     ),
     "the counts keep a trait that a row has lost": Bug(
-        table.TableEdit.change, "+= sign", "+= max(sign, 0)", 0
+        table.TableEdit.change, "+= sign", "+= max(sign, 0)", 1
     ),
     "the counts miss a reassigned row": Bug(table.TableEdit.replace, "self._count(new, [0], 1)", "pass", 0),
     "the search for a broker skips the next row's first replica": Bug(
@@ -58,43 +58,43 @@ BUGS = {
         decisions.Decisions._mode,
         "overrides.get(MIN_ISR), ",
         "",
-        19,
+        113,
     ),
     "decisions ignore the order of the ISR": Bug(
         decisions.Decisions.decide,
         "= (pattern, ",
         "= (pattern.positions._replace(isr=frozenset(pattern.isr)), ",
-        63,
+        22,
     ),
     "decisions ignore the roles of the replicas": Bug(
-        decisions.Decisions.decide, "requested_isr, roles)", "requested_isr)", 0
+        decisions.Decisions.decide, "requested_isr, roles)", "requested_isr)", 4
     ),
     "a slice skips the partition after it": Bug(scans._limited, "pending[size:]", "pending[size + 1 :]", 10),
     "the first slice overlooks one more partition": Bug(
-        isr._first_slice, "< replica_count", "< replica_count - 1", 2
+        isr._first_slice, "< replica_count", "< replica_count - 1", 4
     ),
     "only one follower leaves the ISRs": Bug(
         scans.InSyncSearch._led_by_page,
         "elif _follows_in_sync(pattern, position):",
         "elif _follows_in_sync(pattern, position) and not followed_rows:",
-        0,
+        6,
     ),
     "a new controller does not finish the slices": Bug(
-        isr.brokers_with_pending_changes, "*stopping, *pending", "*stopping", 61
+        isr.brokers_with_pending_changes, "*stopping, *pending", "*stopping", 43
     ),
     "a crashed broker stays eligible beyond the first slice": Bug(
-        isr.remove_unclean_incarnation, "if has_more:", "if False:", 2
+        isr.remove_unclean_incarnation, "if has_more:", "if False:", 4
     ),
     "the wrong broker is the last member of an ISR": Bug(
-        partition_change._last_member, "max(candidates", "min(candidates", 105
+        partition_change._last_member, "max(candidates", "min(candidates", 86
     ),
     "a crash is forgotten while the feature is disabled": Bug(
-        registration._former_process_removed, "may_be_eligible and", "context.keeps_eligible_leaders and", 19
+        registration._former_process_removed, "may_be_eligible and", "context.keeps_eligible_leaders and", 40
     ),
     "eligible replicas outlast min.insync.replicas while the feature is disabled": Bug(
-        eligible_leaders.clear_records, "context.image.topics.table.count(Trait.HAS_ELR)", "False", 127
+        eligible_leaders.clear_records, "context.image.topics.table.count(Trait.HAS_ELR)", "False", 471
     ),
     "a broker is unfenced before its directory is known to have failed": Bug(
-        heartbeats.assess, "not isr.newly_offline(broker, request.offline_log_dirs)", "True", 10
+        heartbeats.assess, "not isr.newly_offline(broker, request.offline_log_dirs)", "True", 92
     ),
 }
