@@ -74,12 +74,12 @@ def _grow(
             "were specified. Name the new partitions only, or leave the assignment to the controller.",
         )
     context.check_record_limit(before, additional, f"growing topic '{wanted.name}' and those before it")
+    context.budget.take(additional)  # as in Kafka, also if the replicas cannot be placed
     factor = _replication_factor(topic)
     if wanted.assignments is None:
         assigned = partitions.place(additional, factor)
     else:
         assigned = _checked(context, wanted.assignments, existing, factor)
-    context.budget.take(additional)
     return partitions.records(topic.id, existing, assigned)
 
 

@@ -85,7 +85,8 @@ def alter_partition_reassignments(
     return ControllerResult(
         records,
         AlterPartitionReassignmentsResponse(
-            allow_replication_factor_change=request.allow_replication_factor_change,
+            # Kafka answers an empty request with the default.
+            allow_replication_factor_change=request.allow_replication_factor_change or not request.topics,
             responses=tuple(responses),
         ),
     )

@@ -336,37 +336,58 @@ def delete_topics(context: Context, request: DeleteTopicsRequest) -> ControllerR
     by_id = Counter(state.topic_id for state in request.topics if state.name is None)
     everything = context.permits(Operation.DELETE, Resource.CLUSTER, CLUSTER_NAME, log_if_denied=False)
     results: list[DeletableTopicResult] = []
-    deleted: set[bytes] = set()
     for state in dict.fromkeys(request.topics):
         try:
             _check_deletion(state, by_name, by_id)
             topic = _deletable(context, state, everything)
-            if topic.key in deleted:
-                reject(
-                    ErrorCode.invalid_request,
-                    "The provided topic name maps to an ID that was already supplied.",
-                )
-            context.budget.take(topic.partition_count)
         except RequestRejected as rejection:
-            results.append(
-                DeletableTopicResult(
-                    name=state.name,
-                    topic_id=state.topic_id,
-                    error_code=rejection.code,
-                    error_message=rejection.message,
-                )
-            )
-        else:
-            deleted.add(topic.key)
-            results.append(DeletableTopicResult(name=topic.name, topic_id=topic.id))
-    context.check_record_limit((), len(deleted), "deleting these topics")
+            results.append(_not_deleted(_shown_name(context, state, rejection), state.topic_id, rejection))
+            continue
+        is_named_twice = by_name[topic.name] == 1 and topic.id in by_id
+        if is_named_twice and not everything:
+            is_named_twice = _may_describe(
+                context, topic
+            )  # else the name is refused, and the id stands alone
+        if state.name is not None or not is_named_twice:  # one result stands for the name and the id
+            results.append(_deletion(context, topic, is_named_twice=is_named_twice))
     records = [
         RemoveTopicRecord(topic_id=result.topic_id)
         for result in results
         if result.error_code is ErrorCode.none
     ]
+    context.check_record_limit((), len(records), "deleting these topics")
     response = DeleteTopicsResponse(throttle_time_ms=context.budget.throttle_ms, responses=tuple(results))
     return ControllerResult(records, response)
+
+
+def _deletion(context: Context, topic: TopicImage, *, is_named_twice: bool) -> DeletableTopicResult:
+    try:
+        if is_named_twice:
+            reject(
+                ErrorCode.invalid_request, "The provided topic name maps to an ID that was already supplied."
+            )
+        context.budget.take(topic.partition_count)
+    except RequestRejected as rejection:
+        return _not_deleted(topic.name, topic.id, rejection)
+    return DeletableTopicResult(name=topic.name, topic_id=topic.id)
+
+
+def _not_deleted(name: str | None, id: UUID, rejection: RequestRejected) -> DeletableTopicResult:
+    return DeletableTopicResult(
+        name=name, topic_id=id, error_code=rejection.code, error_message=rejection.message
+    )
+
+
+def _shown_name(context: Context, state: DeleteTopicState, rejection: RequestRejected) -> str | None:
+    """A caller who may not delete a topic by its id learns the name, if it may describe the topic."""
+    topic = context.image.topics.by_id(state.topic_id)
+    if topic is None or rejection.code is not ErrorCode.topic_authorization_failed:
+        return state.name
+    return topic.name if _may_describe(context, topic) else None
+
+
+def _may_describe(context: Context, topic: TopicImage) -> bool:
+    return context.permits(Operation.DESCRIBE, Resource.TOPIC, topic.name, log_if_denied=False)
 
 
 def _check_deletion(state: DeleteTopicState, by_name: Counter[str | None], by_id: Counter[UUID]) -> None:

@@ -94,11 +94,29 @@ def test_delete_topics_rejects_invalid_duplicate_and_unknown_topics(
     assert cluster.next_offset == before
 
 
-def test_one_topic_by_name_and_by_id_is_deleted_once(cluster: ClusterState) -> None:
+def test_one_topic_by_name_and_by_id_is_refused_once(cluster: ClusterState) -> None:
     results = delete(cluster, by_name("a"), by_id(cluster.topic("a").id))
 
-    assert [r.error_code for r in results] == [ErrorCode.none, ErrorCode.invalid_request]
-    assert cluster.image.topics.names() == ["b"]
+    assert [(r.name, r.error_code) for r in results] == [("a", ErrorCode.invalid_request)]
+    assert cluster.image.topics.names() == ["a", "b"]
+
+
+def test_a_name_that_the_client_may_not_describe_does_not_count_against_its_id(cluster: ClusterState) -> None:
+    cluster.permits = permit_only((Operation.DELETE, Resource.TOPIC, "a"))
+
+    results = delete(cluster, by_name("a"), by_id(cluster.topic("a").id))
+
+    assert [r.error_code for r in results] == [ErrorCode.topic_authorization_failed, ErrorCode.none]
+
+
+def test_a_denied_deletion_by_id_names_only_a_topic_that_the_client_may_describe(
+    cluster: ClusterState,
+) -> None:
+    cluster.permits = permit_only((Operation.DESCRIBE, Resource.TOPIC, "b"))
+
+    results = delete(cluster, *(by_id(cluster.topic(name).id) for name in "ab"))
+
+    assert [r.name for r in results] == [None, "b"]
 
 
 def test_delete_topics_hides_existence_from_an_unauthorized_client(cluster: ClusterState) -> None:

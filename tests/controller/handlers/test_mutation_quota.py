@@ -22,6 +22,7 @@ from quorate.metadata.image.settings import QuotasImage
 from quorate.metadata.protocol.quotas import AlterClientQuotasRequest, AlteredEntry, EntityData, OpData
 from quorate.metadata.protocol.topics import (
     CreatableTopic,
+    CreatePartitionsAssignment,
     CreatePartitionsRequest,
     CreatePartitionsTopic,
     CreateTopicsRequest,
@@ -276,6 +277,18 @@ def test_create_topics_below_version_6_is_throttled_instead_of_rejected() -> Non
 
     assert codes(response.topics) == [ErrorCode.none] * 3
     assert response.throttle_time_ms == 2 * BURST_S * 1_000
+
+
+def test_partitions_that_cannot_be_placed_use_the_quota_too() -> None:
+    node = limited()
+    node.call(creating("a", partitions=BURST_S), principal="User:alice")
+    nowhere = (CreatePartitionsAssignment(broker_ids=(999,)),)
+    topic = CreatePartitionsTopic(name="a", count=BURST_S + 1, assignments=nowhere)
+    grow = CreatePartitionsRequest(topics=(topic,), timeout_ms=1_000)
+
+    first, second = (node.call(grow, principal="User:alice", api_version=3) for _ in range(2))
+
+    assert codes(first.results + second.results) == [ErrorCode.invalid_replica_assignment, EXCEEDED]
 
 
 def test_create_partitions_and_delete_topics_use_the_quota() -> None:

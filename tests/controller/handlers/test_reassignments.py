@@ -340,3 +340,9 @@ def test_reassignment_to_a_fenced_lightweight_broker_completes_when_it_is_unfenc
 
     cluster.replay(isr.unfence(cluster.context(), cluster.broker(3)).records)
     assert lists(cluster) == ((4, 3), (4, 3), (), ())
+
+
+def test_an_empty_request_gets_kafkas_default_response(cluster: ClusterState) -> None:
+    response = cluster.run(alter_partition_reassignments, request(resize=False))
+
+    assert response.allow_replication_factor_change
