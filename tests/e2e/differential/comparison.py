@@ -1,35 +1,60 @@
 """Sends each request to both controllers, and notes where their responses or their states differ."""
 
-from collections import Counter
+import contextlib
+import random
 from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import Any, Final, TypeVar
 
 import attrs
 import trio
 
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.image.cluster import ClusterImage
+from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
-from tests.e2e.differential.side import Fields, Key, Side, Subjects
+from quorate.metadata.protocol.convert import UnencodableValue
+from quorate.metadata.protocol.table import APIS, encode_request
+from quorate.metadata.records.features import ELR_VERSION
+from tests.e2e.differential import outcomes
+from tests.e2e.differential.outcomes import RESPONSE, Fields, Subjects
+from tests.e2e.differential.plan import Plan
+from tests.e2e.differential.side import Key, Side
+from tests.e2e.differential.wire import Route
 
-Request = Callable[..., Awaitable[Subjects]]
-"""A method of `Side`."""
+T = TypeVar("T")
+_SHOWN_FIELDS: Final = 8
 
 
-class KafkaFailed(Exception):
-    """Kafka's controller had an internal error. The history counts up to there."""
+class CannotGoOn(Exception):
+    """The history counts up to here, because all later differences could be consequences."""
+
+
+@attrs.frozen
+class Event:
+    """What has happened since the last comparison."""
+
+    name: str
+    """That of the API, if it was one request."""
+    broker: int | None = None
+    request: Any = None
+    """As our controller got it."""
+    route: Route | None = None
+
+    def __str__(self) -> str:
+        if self.request is not None:
+            return f"{self.request!r:.700} by {self.route}"
+        return self.name if self.broker is None else f"{self.name} of broker {self.broker}"
 
 
 @attrs.frozen(kw_only=True)
 class Difference:
-    request: str
-    arguments: tuple[Any, ...]
+    plan: Plan
+    event: Event
     subject: Key | str
     before: PartitionRegistration | None
     """Equal on both sides."""
-    brokers_before: ClusterImage
-    brokers: ClusterImage
-    """After the request."""
+    image_before: MetadataImage
+    image: MetadataImage
+    """Ours, after the event."""
     ours: Fields
     theirs: Fields
     """The subject's state, and with the prefix `response.` its part of the response."""
@@ -38,68 +63,130 @@ class Difference:
     def fields(self) -> set[str]:
         return {name for name in self.ours | self.theirs if self.ours.get(name) != self.theirs.get(name)}
 
+    @property
+    def has_outdated_eligible_replicas(self) -> bool:
+        """Whether the partition had eligible replicas from the time before the feature was disabled."""
+        is_disabled = self.image.features.level(ELR_VERSION) == 0
+        return is_disabled and self.before is not None and bool(self.before.eligible_leader_replicas)
+
     def __str__(self) -> str:
-        arguments = [one.get(self.subject) if isinstance(one, dict) else one for one in self.arguments]
-        lines = [f"{self.subject} after {self.request}{tuple(arguments)}"]
+        lines = [f"{self.subject} after {self.event}"]
         if self.before is not None:
-            active = [*filter(self.brokers.is_active, self.before.replicas)]
+            active = [*filter(self.image.cluster.is_active, self.before.replicas)]
             lines.append(f"before: {self.before}; active now: {active}")
         lines += [
-            f"{name}: ours {self.ours.get(name)!r}, Kafka's {self.theirs.get(name)!r}"
-            for name in sorted(self.fields)
+            f"{name}: ours {self.ours.get(name)!r:.300}, Kafka's {self.theirs.get(name)!r:.300}"
+            for name in sorted(self.fields, key=len)[:_SHOWN_FIELDS]
         ]
         return "\n    ".join(lines)
 
 
 class Comparison:
-    def __init__(self, ours: Side, theirs: Side) -> None:
+    def __init__(self, plan: Plan, ours: Side, theirs: Side) -> None:
         self.ours, self.theirs = ours, theirs
         self.differences: list[Difference] = []
-        self.requests: Counter[str] = Counter()
+        self.events: list[Event] = []
+        self.diverged: set[Key] = set()
+        """These partitions are no longer compared, so every difference begins with equal partitions."""
+        self.after_event: Callable[[Event], None] = lambda _: None
+        self._plan, self._rng = plan, random.Random(f"routes {plan.seed}")
+        self._image, self._partitions = ours.image, ours.partitions
 
-    @property
-    def has_diverged(self) -> bool:
-        """Whether more than partitions differ. All later differences could be consequences."""
-        return any(not isinstance(one.subject, Key) for one in self.differences)
+    async def on_both(self, action: Callable[[Side], Awaitable[T]]) -> tuple[T, T]:
+        results: dict[Side, T] = {}
 
-    async def send(self, request: Request, *arguments: Any) -> None:
-        """A topic with a difference is deleted, so that every difference begins with equal partitions."""
-        before, brokers_before = self.ours.partitions, self.ours.image.cluster
-        ours, theirs = await self._outcomes(request, arguments)
-        if any(one.get("response.error_code") is ErrorCode.unknown_server_error for one in theirs.values()):
-            raise KafkaFailed(f"{request.__name__}{arguments}")
-        self.requests[request.__name__] += 1
-        found = [
+        async def run(side: Side) -> None:
+            results[side] = await action(side)
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(run, self.theirs)
+            nursery.start_soon(run, self.ours)
+        return results[self.ours], results[self.theirs]
+
+    def versions_of(self, api_key: int) -> list[int]:
+        return [one for one in self.ours.versions[api_key] if one in self.theirs.versions.get(api_key, ())]
+
+    def draw_route(self, request: Any, broker: int | None = None, user: str | None = None) -> Route:
+        """Draws one of the versions that can express the request, and whether a broker forwards it."""
+        versions = self.versions_of(request.api_key)
+        version = versions[-1]
+        if self._rng.random() < 0.4:
+            with contextlib.suppress(UnencodableValue):
+                older = self._rng.choice(versions)
+                encode_request(request, older, 0, None)
+                version = older
+        if user is None and APIS[request.api_key].forwardable:
+            (user,) = self._rng.choices((None, "admin", "alice"), (5, 4, 1))
+        return Route(version=version, user=user, broker=broker)
+
+    async def ask(self, request: Any, route: Route | None = None, **sender: Any) -> tuple[Event, Any, Any]:
+        """Returns both responses. A request with a side's own ids or epochs is given as a function of the side."""
+        requests = {
+            side: request(side) if callable(request) else request for side in (self.ours, self.theirs)
+        }
+        ours = requests[self.ours]
+        route = route or self.draw_route(ours, **sender)
+        event = Event(APIS[ours.api_key].name, route.broker, ours, route)
+        return event, *await self.on_both(lambda side: side.call(requests[side], route))
+
+    async def send(self, request: Any, route: Route | None = None, **sender: Any) -> Any:
+        """Asks, compares, and returns our response."""
+        event, ours, theirs = await self.ask(request, route, **sender)
+        await self.compare(event, *self.read_responses(event, ours, theirs))
+        return ours
+
+    def read_responses(self, event: Event, ours: Any, theirs: Any) -> tuple[Subjects, Subjects]:
+        kafkas = outcomes.of_response(self.theirs, theirs)
+        if any(value is ErrorCode.unknown_server_error for one in kafkas.values() for value in one.values()):
+            raise CannotGoOn(f"Kafka's controller had an internal error at {event}")
+        return outcomes.of_response(self.ours, ours), kafkas
+
+    async def compare(
+        self, event: Event, ours: Subjects | None = None, theirs: Subjects | None = None
+    ) -> None:
+        """Compares the states, and with them what the responses have said."""
+        await self.on_both(Side.catch_up)
+        ours, theirs = ours or {}, theirs or {}
+        keys = self.ours.partitions | self.theirs.partitions
+        unequal = {key for key in keys if self.ours.partitions.get(key) != self.theirs.partitions.get(key)}
+        shown = [key for key in keys if key in unequal or ours.get(key) != theirs.get(key)]
+        found = self.note(event, _with_state(self.ours, ours, shown), _with_state(self.theirs, theirs, shown))
+        self._image, self._partitions = self.ours.image, self.ours.partitions
+        self.diverged = {key for key in keys if key in self.diverged or self._has_other_factor(key.topic)}
+        self.diverged |= unequal.intersection(found)
+        if any(isinstance(subject, str) and subject != RESPONSE for subject in found):
+            raise CannotGoOn("more than partitions differ")
+        self.after_event(event)
+
+    def note(self, event: Event, ours: Subjects, theirs: Subjects) -> list[Key | str]:
+        """Returns the subjects that differ."""
+        self.events.append(event)
+        subjects = [
+            one for one in ours | theirs if one not in self.diverged and ours.get(one) != theirs.get(one)
+        ]
+        self.differences += [
             Difference(
-                request=request.__name__,
-                arguments=arguments,
+                plan=self._plan,
+                event=event,
                 subject=subject,
-                before=before.get(subject),
-                brokers_before=brokers_before,
-                brokers=self.ours.image.cluster,
+                before=self._partitions.get(subject),
+                image_before=self._image,
+                image=self.ours.image,
                 ours=ours.get(subject, {}),
                 theirs=theirs.get(subject, {}),
             )
-            for subject in ours | theirs
-            if ours.get(subject) != theirs.get(subject)
+            for subject in subjects
         ]
-        self.differences += found
-        for name in sorted({one.subject.topic for one in found if isinstance(one.subject, Key)}):
-            await self._outcomes(Side.delete_topic, (name,))
+        return subjects
 
-    async def _outcomes(self, request: Request, arguments: tuple[Any, ...]) -> tuple[Subjects, Subjects]:
-        outcomes: dict[Side, Subjects] = {}
+    def _has_other_factor(self, topic: str) -> bool:
+        """The number of replicas of partition 0 limits min.insync.replicas for all partitions of its topic."""
+        ours, theirs = (side.partitions.get(Key(topic, 0)) for side in (self.ours, self.theirs))
+        return ours is None or theirs is None or len(ours.replicas) != len(theirs.replicas)
 
-        async def ask(side: Side) -> None:
-            response = await request(side, *arguments)
-            await side.catch_up()
-            outcome = outcomes[side] = side.state()
-            for subject, fields in response.items():
-                outcome.setdefault(subject, {}).update(
-                    {f"response.{name}": one for name, one in fields.items()}
-                )
 
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(ask, self.ours)
-            nursery.start_soon(ask, self.theirs)
-        return outcomes[self.ours], outcomes[self.theirs]
+def _with_state(side: Side, response: Subjects, keys: list[Key]) -> Subjects:
+    partitions = {
+        key: outcomes.of_partition(side.partitions.get(key)) | response.get(key, {}) for key in keys
+    }
+    return outcomes.of_cluster(side) | response | partitions

@@ -1,85 +1,114 @@
-"""Twenty histories beside Kafka. The gate shows with two of our controllers that the comparison can fail."""
+"""Histories beside Kafka's controller: one of each step in the gate, and fifty drawn ones in the full matrix."""
 
-import functools
 import pathlib
+import subprocess
+import sys
 
-import attrs
 import pytest
 
-from quorate.metadata.protocol.brokers import BrokerHeartbeatResponse
-from quorate.metadata.protocol.topics import CreateTopicsRequest
-from quorate.metadata.records.features import METADATA_VERSION
-from quorate.testing import cluster
 from tests.e2e.conftest import needs
-from tests.e2e.differential.comparison import Comparison
-from tests.e2e.differential.documented import ROWS, row_of
-from tests.e2e.differential.history import History
-from tests.e2e.differential.running import SETTINGS, beside_kafka
-from tests.e2e.differential.side import side_at
+from tests.e2e.differential.controllers import kafka_jvm
+from tests.e2e.differential.documented import ROWS
+from tests.e2e.differential.history import WEIGHTS, run_history
+from tests.e2e.differential.plan import draw_plan
+from tests.e2e.differential.planted import BUGS, planted
+from tests.e2e.differential.steps import lifecycle, placement
+from tests.e2e.differential.world import World
+from tests.e2e.java.artifacts import VERSIONS
 
 pytestmark = pytest.mark.e2e
 
-
-@pytest.mark.full
-def test_twenty_histories_beside_kafka_differ_only_as_documented():
-    for program in ("java", "mvn"):
-        needs(program)
-    assert beside_kafka(range(20)) == []
-
-
-def test_every_accepted_difference_has_its_row_in_the_manual():
-    manual = (pathlib.Path(__file__).parents[3] / "docs/differences.md").read_text()
-    assert [row for row in ROWS if f"\n| {row} |" not in manual] == []
+ROOT = pathlib.Path(__file__).parents[3]
+AT_LEVEL_21, WITH_ELIGIBLE_REPLICAS = draw_plan(0), draw_plan(1)
+"""Both have three brokers."""
 
 
 @pytest.fixture(scope="module")
-def pair():
-    options = {"controllers": 1, "brokers": 0, "controller_config": SETTINGS}
-    with cluster(**options) as first, cluster(**options) as second:
-        yield first, second
+def java():
+    for program in ("java", "mvn"):
+        needs(program)
 
 
-async def faithful(call, request):
-    return await call(request)
+@pytest.fixture(scope="module")
+def jvm(java, tmp_path_factory):
+    with kafka_jvm(VERSIONS[-1], tmp_path_factory.mktemp("differential") / "kafka.log") as running:
+        yield running
 
 
-async def with_a_wrong_response(call, request):
-    response = await call(request)
-    return (
-        attrs.evolve(response, is_caught_up=False)
-        if isinstance(response, BrokerHeartbeatResponse)
-        else response
-    )
+def test_every_accepted_difference_has_its_row_in_the_manual():
+    manual = (ROOT / "docs/differences.md").read_text()
+    assert [row for row in ROWS if f"\n| {row} |" not in manual] == []
 
 
-async def with_a_wrong_state(call, request):
-    if isinstance(request, CreateTopicsRequest):
-        (topic,) = request.topics
-        turned = tuple(attrs.evolve(one, broker_ids=one.broker_ids[::-1]) for one in topic.assignments)
-        request = attrs.evolve(request, topics=(attrs.evolve(topic, assignments=turned),))
-    return await call(request)
+@pytest.mark.slow
+def test_a_history_with_every_step_differs_only_as_documented(jvm, tmp_path):
+    steps = [one for step in WEIGHTS for one in (step, lifecycle.start_stopped)]
+
+    report = run_history(WITH_ELIGIBLE_REPLICAS, steps, jvm, tmp_path)
+
+    assert (report.failures, report.early_end) == ([], None)
+
+
+async def restart_last_of_all_to_crash(world: World) -> None:
+    for broker in world.brokers.values():
+        await lifecycle.kill(world, broker)
+    await lifecycle.start(world, broker)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("behaviour", "expected"),
+    ("bug", "plan", "steps", "finding"),
     [
-        (faithful, set()),
-        (with_a_wrong_response, {"response.is_caught_up"}),
-        (with_a_wrong_state, {"replicas", "directories", "isr", "leader"}),
+        (
+            "retired-disk",
+            WITH_ELIGIBLE_REPLICAS,
+            [lifecycle.retire_empty_disk],
+            "eligible_leader_replicas: ours set()",
+        ),
+        (
+            "overtaking-restart",
+            AT_LEVEL_21,
+            [restart_last_of_all_to_crash],
+            "only Kafka has a complete leader",
+        ),
+        (
+            "stopped-broker",
+            AT_LEVEL_21,
+            [lifecycle.shut_down, *[placement.place_topic] * 3],
+            "invalid_replication_factor",
+        ),
     ],
 )
-async def test_the_comparison_reports_what_was_planted_and_nothing_else(pair, behaviour, expected):
-    first, second = pair
-    async with (
-        side_at(first.bootstrap_controllers, first.cluster_id) as ours,
-        side_at(second.bootstrap_controllers, second.cluster_id) as theirs,
-    ):
-        for side in (ours, theirs):
-            await side.set_feature(METADATA_VERSION, 23)
-        ours.call = functools.partial(behaviour, ours.call)
-        comparison = Comparison(ours, theirs)
-        await History(comparison, seed=0).run(steps=40)
+def test_a_short_history_finds_a_planted_bug(jvm, tmp_path, bug, plan, steps, finding):
+    with planted(bug):
+        report = run_history(plan, steps, jvm, tmp_path)
 
-    assert {name for one in comparison.differences for name in one.fields} == expected
-    assert not any(map(row_of, comparison.differences))
+    assert finding in "\n".join(report.failures)
+
+
+def command(*options: object) -> subprocess.CompletedProcess[str]:
+    words = [sys.executable, "-m", "tests.e2e.differential", *map(str, options)]
+    return subprocess.run(words, cwd=ROOT, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.full
+def test_forty_histories_differ_only_as_documented_and_reach_every_method_without_a_reason(java, tmp_path):
+    done = command("--count", 40, "--coverage", tmp_path)
+
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.full
+def test_ten_histories_beside_kafka_3_differ_only_as_documented(java):
+    done = command("--count", 10, "--kafka", VERSIONS[0])
+
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("bug", BUGS)
+def test_drawn_histories_find_a_planted_bug(java, bug):
+    done = command("--count", 6, "--plant", bug)
+
+    assert done.returncode == 1
+    assert "6 histories beside Kafka" in done.stdout, done.stderr

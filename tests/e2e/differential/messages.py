@@ -1,0 +1,107 @@
+"""Knows which replicas are complete, which means that they hold all acknowledged messages, and judges leaders by it.
+
+The law: where Kafka has a complete leader, we have one. It needs equal assignments, no unclean elections, and settled
+sessions. No row of the manual excuses a violation.
+
+Producers write with acks=all after every event. Once the controllers disagree on a partition, its producers and
+followers pause. Both then have the same data to choose from, while brokers and disks go on failing.
+"""
+
+from collections.abc import Collection, Mapping
+from typing import Final
+from uuid import UUID
+
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.ids import UNASSIGNED_DIRECTORY
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.partition import PartitionRegistration
+from tests.e2e.differential.comparison import Comparison, Difference, Event
+from tests.e2e.differential.side import Key
+from tests.e2e.differential.stand_ins import StandIn
+
+MIN_ISR: Final = "min.insync.replicas"
+UNCLEAN: Final = "unclean.leader.election.enable"
+
+
+def topic_config(image: MetadataImage, topic: str, key: str) -> str | None:
+    default = image.configs.of(ResourceType.BROKER, "").get(key)
+    return image.configs.of(ResourceType.TOPIC, topic).get(key, default)
+
+
+class Messages:
+    def __init__(self, comparison: Comparison, brokers: Mapping[int, StandIn]) -> None:
+        self._comparison, self._brokers = comparison, brokers
+        self._complete: dict[Key, set[int]] = {}
+        self.violations: list[str] = []
+        self.verdicts = 0
+        """How often the law was applied to a partition on which the controllers disagree."""
+
+    def lose(self, broker_id: int, keys: Collection[Key]) -> None:
+        for key in self._complete.keys() & keys:
+            self._complete[key].discard(broker_id)
+
+    def lose_disks(self, broker_id: int, disks: Collection[UUID]) -> None:
+        """A replica whose directory was never reported is taken to have been on a lost disk."""
+        lost = {*disks, UNASSIGNED_DIRECTORY}
+        partitions = self._comparison.theirs.partitions.items()
+        self.lose(broker_id, [key for key, one in partitions if one.directory(broker_id) in lost])
+
+    def follow(self, event: Event, *, are_sessions_settled: bool) -> None:
+        partitions = self._comparison.theirs.partitions
+        self._complete = {key: self._complete.get(key, set()) for key in partitions}
+        for key, partition in partitions.items():
+            self._complete[key].intersection_update(partition.replicas)
+            if key not in self._comparison.diverged:
+                self._produce(key, partition)
+            elif self._is_exempt(key, event):
+                self._complete[key].clear()
+            elif are_sessions_settled:
+                self._judge(key, event)
+
+    def _serves(self, broker_id: int, partition: PartitionRegistration) -> bool:
+        broker = self._brokers[broker_id]
+        return broker.is_running and partition.directory(broker_id) in (*broker.online, UNASSIGNED_DIRECTORY)
+
+    def _produce(self, key: Key, partition: PartitionRegistration) -> None:
+        serving = {one for one in partition.isr if self._serves(one, partition)}
+        if partition.leader not in serving:
+            return
+        min_isr = int(topic_config(self._comparison.theirs.image, key.topic, MIN_ISR) or 1)
+        is_acknowledged = len(serving) == len(partition.isr) >= min(min_isr, len(partition.replicas))
+        # If both controllers have elected an incomplete leader, its log counts from now on.
+        if is_acknowledged or partition.leader not in self._complete[key]:
+            self._complete[key].clear()
+        self._complete[key] |= serving
+
+    def _is_exempt(self, key: Key, event: Event) -> bool:
+        ours, theirs = self._comparison.ours, self._comparison.theirs
+        if key not in ours.partitions or ours.partitions[key].replicas != theirs.partitions[key].replicas:
+            return True
+        origin = self._origin(key)
+        if origin is not None and origin.has_outdated_eligible_replicas:
+            return True  # Kafka may elect one of them even after its crash, which is unclean too
+        is_ordered = event.name == "ElectLeaders" and event.request.election_type == 1
+        if is_ordered and event.request.topic_partitions is None:
+            return True
+        return topic_config(ours.image, key.topic, UNCLEAN) == "true"
+
+    def _origin(self, key: Key) -> Difference | None:
+        return next((one for one in reversed(self._comparison.differences) if one.subject == key), None)
+
+    def _judge(self, key: Key, event: Event) -> None:
+        ours, theirs = self._comparison.ours.partitions[key], self._comparison.theirs.partitions[key]
+        complete = self._complete[key]
+        if theirs.leader not in complete or not self._serves(theirs.leader, theirs):
+            return
+        self.verdicts += 1
+        if ours.leader in complete:
+            return
+        lines = [
+            f"only Kafka has a complete leader of {key} after {event}",
+            f"complete: {sorted(complete)}",
+            f"ours: {ours}",
+            f"Kafka's: {theirs}",
+            f"it began with {self._origin(key)}",
+        ]
+        self.violations.append("\n    ".join(lines))
+        complete.clear()

@@ -1,0 +1,28 @@
+"""Bugs that release 0.4.0 had, to put back into our controller. The histories must find each of them."""
+
+import contextlib
+from typing import Any, Final
+from unittest import mock
+
+from quorate.controller.handlers import assignments, isr, registration
+
+_why_no_candidate = assignments._why_no_candidate
+
+
+def _take_all_eligibility(context: Any, restart: Any) -> Any:
+    return isr.remove_unclean_incarnation(context, restart.broker_id)
+
+
+def _leave_out_stopped(broker: Any, **options: Any) -> str | None:
+    return "they have shut down" if broker.in_controlled_shutdown else _why_no_candidate(broker, **options)
+
+
+BUGS: Final = {
+    "retired-disk": mock.patch.object(isr, "remove_missing_replicas", _take_all_eligibility),
+    "overtaking-restart": mock.patch.object(registration, "_check_order_of_silence", return_value=None),
+    "stopped-broker": mock.patch.object(assignments, "_why_no_candidate", _leave_out_stopped),
+}
+
+
+def planted(bug: str | None) -> contextlib.AbstractContextManager[Any]:
+    return contextlib.nullcontext() if bug is None else BUGS[bug]
