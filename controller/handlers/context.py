@@ -123,14 +123,18 @@ class Context:
         """Whether a broker is registered, unfenced and not in controlled shutdown: it may lead and be in an ISR."""
         return self.image.cluster.is_active(broker_id)
 
+    def is_online(self, broker_id: int, directory: UUID) -> bool:
+        """Tells whether the broker has this directory. An unregistered broker may have any."""
+        broker = self.broker(broker_id)
+        return broker is None or broker.has_online_directory(directory)
+
     def has_failed(self, broker_id: int, directory: UUID) -> bool:
         """Tells whether the broker's replicas in this directory have stopped to serve.
 
         A directory that was missing when the broker started has not failed. Its replicas were judged at the
         registration, and are in another directory now. They can catch up before the broker reports that directory.
         """
-        broker = self.broker(broker_id)
-        if broker is None or broker.has_online_directory(directory):
+        if self.is_online(broker_id, directory):
             return False
         return not self.sessions.has_started_without(broker_id, directory)
 

@@ -46,6 +46,7 @@ from quorate.controller.handlers.partition_change import (
     Election,
     PartitionView,
     Target,
+    awaits_any_member,
     change_partition,
     with_directories,
 )
@@ -113,7 +114,11 @@ class Electorate:
     def served_until(self, replica: int, partition: PartitionView) -> int:
         """Returns a number that is higher for a replica which left service later, and so has seen more."""
         directory = partition.directory(replica)
-        return self.served_until_in(replica, LOST_DIRECTORY if directory is None else directory)
+        if directory is None:
+            directory = LOST_DIRECTORY
+        if awaits_any_member(partition) and not self.context.is_online(replica, directory):
+            return NEVER  # this ISR is older than the registration, so the replica has not caught up on another disk
+        return self.served_until_in(replica, directory)
 
     def served_until_in(self, replica: int, directory: UUID) -> int:
         """Returns the number of `served_until` for a replica in this log directory."""
@@ -132,6 +137,8 @@ class _Role(NamedTuple):
 
     may_lead: bool
     """Without it, a replica in sync would be elected before its broker has reported its new directory."""
+    is_online: bool
+    """Without it, a replica of an imported ISR would become eligible although its disk is missing."""
     is_joining: bool
     """Without it, another replica that is out of sync would rejoin the ISR in the position of the unfenced broker."""
     is_leaving: bool
@@ -155,6 +162,7 @@ class _RoleNumbers(dict[tuple[int, bytes], int]):
         directory = uuid_from_bytes(directory_id)
         role = _Role(
             may_lead=self._electorate.admits_in(broker_id, directory),
+            is_online=self._electorate.context.is_online(broker_id, directory),
             is_joining=broker_id == self._electorate.joining,
             is_leaving=broker_id == self._electorate.leaving,
             stopped_uncleanly=broker_id in self._stopped_uncleanly,

@@ -28,6 +28,8 @@ from quorate.metadata.records import NO_LEADER
 
 PREFERRED: Final = 0
 UNCLEAN: Final = 1
+MAX_EXPLAINED: Final = 1_000
+"""Further partitions of a response get only their error code, which takes a tenth of the bytes."""
 
 # --- ElectLeaders -------------------------------------------------------------------------------------------
 
@@ -89,6 +91,7 @@ class _Requested(Decisions):
         rule = _if_preferred_can_lead(electorate) if election is Election.PREFERRED else _if_leaderless
         super().__init__(electorate, rule, election=election)
         self.changes: list[FlatChange] = []
+        self._failures = 0
 
     def elect(self, name: str, partitions: Iterable[int]) -> list[PartitionResult]:
         """Adds the changes of these partitions to `changes`, and returns a result for each partition."""
@@ -102,7 +105,9 @@ class _Requested(Decisions):
                 results.append(PartitionResult(partition_id=index))
             else:
                 code, message = self._why_not(topic, name, index)
-                results.append(PartitionResult(partition_id=index, error_code=code, error_message=message))
+                self._failures += 1
+                text = message if self._failures <= MAX_EXPLAINED else None
+                results.append(PartitionResult(partition_id=index, error_code=code, error_message=text))
         return results
 
     def _why_not(self, topic: TopicImage | None, name: str, index: int) -> tuple[ErrorCode, str]:

@@ -31,7 +31,7 @@ import attrs
 from quorate.controller.handlers import recovery
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Decisions, Electorate
-from quorate.controller.handlers.missing_disks import Restart
+from quorate.controller.handlers.missing_disks import Restart, with_successor
 from quorate.controller.handlers.partition_change import (
     UNCHANGED_TARGET,
     PartitionView,
@@ -172,7 +172,8 @@ def remove_missing_replicas(context: Context, restart: Restart) -> BrokerChange:
 
     The registration erases which disk is missing, so all slices are steps of the operation that writes it.
     """
-    rule = partial(_after_restart, restart)
+    is_awaited = restart.broker_id in context.image.awaited_brokers
+    rule = partial(_after_recovery if is_awaited else _after_restart, restart)
     rows, has_more = _first_in_sync_or_eligible(context, restart.broker_id)
     if not has_more:
         return BrokerChange(rule(context, restart.broker_id, rows))
@@ -188,6 +189,22 @@ def _after_restart(restart: Restart, context: Context, broker_id: int, rows: Sli
         change_kept(context, broker_id, kept),
         _data_lost(context, broker_id, missing, restart.last_known_after_loss),
     )
+
+
+def _after_recovery(restart: Restart, context: Context, broker_id: int, rows: Slice) -> Records:
+    """The recovery has read the broker's disks after its stop, so only a disk that is gone since then costs data."""
+
+    def is_lost(partition: PartitionRegistration) -> bool:
+        if restart.keeps(partition) or partition.directory(broker_id) in (
+            UNASSIGNED_DIRECTORY,
+            MIGRATING_DIRECTORY,
+        ):
+            return False
+        if recovery.depends_on_inspected_disk(context.image, partition, broker_id):
+            return False  # the partition waits for that disk
+        return broker_id in partition.eligible_leader_replicas
+
+    return _data_lost(context, broker_id, _where(context, rows, is_lost))
 
 
 def newly_offline(broker: BrokerRegistration, offline: Iterable[UUID]) -> frozenset[UUID]:
@@ -210,7 +227,7 @@ def lose_directories(context: Context, broker: BrokerRegistration, offline: Iter
 
     def lose_replicas(step: Context, broker_id: int, rows: Slice) -> Records:
         affected = _where(step, rows, lambda partition: partition.directory(broker_id) in lost)
-        return _data_lost(step, broker_id, affected)
+        return _data_lost(step, broker_id, affected, partial(with_successor, broker_id))
 
     remaining = tuple([directory for directory in broker.log_dirs if directory not in lost])
     last = [_registration_change(context, broker, log_dirs=remaining)]
@@ -392,7 +409,8 @@ def remove_offline_replicas(broker_id: int, candidates: Slice, context: Context)
         return directory is not None and context.has_failed(broker_id, directory)
 
     affected = _where(context, candidates, is_offline)
-    return ControllerResult(_data_lost(context, broker_id, affected), None, atomic=False)
+    changes = _data_lost(context, broker_id, affected, partial(with_successor, broker_id))
+    return ControllerResult(changes, None, atomic=False)
 
 
 def _where(context: Context, rows: Slice, wanted: Callable[[PartitionRegistration], bool]) -> Slice:

@@ -1,12 +1,12 @@
-"""What a broker's replicas lose when it registers without one of its log directories.
+"""What a broker's replicas lose with one of its log directories.
 
 A loss of data is judged for each replica. After a clean stop, those on the remaining disks stay eligible. Taking more
 away is not the safe side: without an eligible replica the last leader is elected, whatever it holds.
 
-A replica of the missing disk is *doubtful*, and so is one whose directory was never reported. It is empty, unless its
-folder is on a remaining disk, and no request tells which. So it is not eligible. But Kafka would elect it, and it may
-have the only copy, so a last leader that returns empty must not overwrite it. The partition's list of last known
-replicas prevents that: its first entry is elected as the last resort, and the further ones are its successors.
+A replica of a failed or missing disk is *doubtful*, and so is an unassigned one while a disk is missing. It returns
+empty, unless its folder is on a remaining disk, and no request tells which. So it is not eligible. But Kafka would
+elect it, and it may have the only copy, so a last leader that returns empty must not overwrite it. The list of last
+known replicas prevents that: its first entry is elected as the last resort, and the further ones are its successors.
 """
 
 from uuid import UUID
@@ -14,6 +14,19 @@ from uuid import UUID
 import attrs
 
 from quorate.controller.handlers.partition_change import PartitionView, without
+from quorate.metadata.records import NO_LEADER
+
+
+def with_successor(broker_id: int, partition: PartitionView) -> tuple[int, ...]:
+    """Returns the last known replicas of a partition whose replica on this broker becomes doubtful."""
+    last_known = partition.last_known_elr
+    if broker_id not in partition.isr and broker_id not in partition.eligible_leader_replicas:
+        return last_known
+    if partition.leader != NO_LEADER:
+        return (partition.leader, *without(last_known[1:], broker_id), broker_id)
+    if not last_known or broker_id in last_known:
+        return last_known
+    return (*last_known, broker_id)
 
 
 @attrs.frozen(kw_only=True)
@@ -33,16 +46,14 @@ class Restart:
         """Returns the last known replicas of a partition whose replica the broker has not kept."""
         last_known = partition.last_known_elr
         eligible = partition.eligible_leader_replicas
+        others = without(last_known, self.broker_id)
+        if partition.leader != NO_LEADER or not last_known:
+            return with_successor(self.broker_id, partition) if self.is_clean else last_known
         if not self.is_clean:
-            successors = without(last_known, self.broker_id)
-            return successors if successors else last_known
-        if not last_known:
-            return ()
+            return others if others else last_known
         if last_known[0] == self.broker_id:
-            # The others are listed, so that they leave this doubtful replica first if they become doubtful too.
-            return (*last_known, *without(eligible, *last_known))
-        if self.broker_id in last_known:
-            return last_known
-        if last_known[0] in eligible:
-            return (*last_known, self.broker_id)
+            # Of two doubtful replicas Kafka elects the one that returns first, so the eligible ones queue behind it.
+            return others if others else (self.broker_id, *without(eligible, self.broker_id))
+        if self.broker_id in last_known or last_known[0] in eligible:
+            return with_successor(self.broker_id, partition)
         return ()  # the last leader has lost data already, perhaps all of it, so only the operator can choose

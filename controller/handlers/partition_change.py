@@ -133,9 +133,7 @@ def change_partition(
         isr = (_last_member(partition, target, served_until, stopped_uncleanly),)
     goal = _completed(_goal(partition, target, isr))
     candidates = _eligible(partition, goal, min_isr, stopped_uncleanly)
-    eligible = tuple([replica for replica in candidates if served_until(replica) != NEVER])
-    if eligible:
-        goal = attrs.evolve(goal, eligible=eligible)
+    goal = attrs.evolve(goal, eligible=tuple([one for one in candidates if served_until(one) != NEVER]))
     last_known = partition.last_known_elr if target.last_known is None else target.last_known
     last_resort = last_known[0] if last_known and min_isr is not None else NO_LEADER
     elected = _elect(partition.leader, goal, may_lead, election, last_resort)
@@ -147,6 +145,7 @@ def change_partition(
     if leader is None and not set(partition.replicas) <= set(goal.replicas):
         # A removed replica must not continue to fetch: its leader epoch has to become stale.
         leader = partition.leader
+    last_known = _last_known(partition, last_known, elected, isr, min_isr)
     directories = target.directories
     if goal.replicas != partition.replicas:
         directories = directories_for(goal.replicas, with_directories(partition, target), directory_of)
@@ -162,7 +161,7 @@ def change_partition(
         leader_recovery_state=UNCHANGED if recovery is None else recovery,
         directories=UNCHANGED if directories is None else _if_changed(directories, partition.directories),
         eligible_leader_replicas=_if_changed(eligible, partition.eligible_leader_replicas),
-        last_known_elr=_last_known(partition, last_known, leader, keeps=min_isr is not None),
+        last_known_elr=_if_changed(last_known, partition.last_known_elr),
     )
     return record if changes_anything(record) else None
 
@@ -215,18 +214,19 @@ def _still_in_sync(
     served_until: Callable[[int], int],
 ) -> tuple[int, ...]:
     """Returns the target's ISR without the present members that have left."""
-    is_waiting = awaits_any_member(partition)
 
     def stays(replica: int) -> bool:
         if replica not in partition.isr or may_lead(replica):
             return True
-        return (
-            not is_waiting and served_until(replica) == STILL_SERVING
-        )  # its new directory is not reported yet
+        return served_until(replica) == STILL_SERVING  # its new directory is not reported yet
 
     wanted = partition.isr if target.isr is None else target.isr
     isr = tuple(filter(stays, wanted))
-    return partition.isr if not isr and target.isr is None and is_waiting else isr
+    if any(map(may_lead, isr)):
+        return isr
+    if target.isr is None and awaits_any_member(partition):
+        return partition.isr
+    return isr[:1]  # several members without a leader would look like an imported ISR
 
 
 def _last_member(
@@ -285,14 +285,24 @@ def _eligible(
 
 
 def _last_known(
-    partition: PartitionRegistration, wanted: tuple[int, ...], leader: int | None, *, keeps: bool
-) -> tuple[int, ...] | Unchanged:
-    """Returns the new list of last known replicas. A leaderless partition has its last leader there."""
-    if leader == NO_LEADER and keeps and not partition.last_known_elr and partition.leader != NO_LEADER:
-        return (partition.leader,)
-    if leader not in (None, NO_LEADER) and partition.last_known_elr:
+    partition: PartitionRegistration,
+    wanted: tuple[int, ...],
+    elected: _Elected,
+    isr: tuple[int, ...],
+    min_isr: int | None,
+) -> tuple[int, ...]:
+    """Returns the last known replicas: the last leader of a leaderless partition, and its successors.
+
+    Under a leader the list remains only for the sake of successors (`missing_disks`), and only until commits resume.
+    """
+    if elected.leader == NO_LEADER and partition.leader == NO_LEADER:
+        return wanted
+    if min_isr is None or elected.unclean:
         return ()
-    return _if_changed(wanted, partition.last_known_elr)
+    if elected.leader == NO_LEADER:
+        return (partition.leader, *without(wanted[1:], partition.leader))
+    successors = without(wanted[1:], *isr)
+    return (elected.leader, *successors) if successors and len(isr) < min_isr else ()
 
 
 def _elect(

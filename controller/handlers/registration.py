@@ -149,17 +149,17 @@ def _former_process_removed(
     context: Context, request: BrokerRegistrationRequest, known: BrokerRegistration | None
 ) -> isr.BrokerChange | None:
     """None: the broker stopped uncleanly, and one slice does not find all its partitions."""
-    if request.broker_id in context.image.awaited_brokers:
-        return isr.NO_CHANGE  # its ISRs come from its disks as they were after its stop, clean or not
     is_eligible = context.image.topics.table.count(Trait.ELIGIBLE, request.broker_id) > 0
+    is_clean = known is not None and request.previous_broker_epoch == known.epoch
+    restart = Restart(broker_id=request.broker_id, directories=frozenset(request.log_dirs), is_clean=is_clean)
+    has_data = not _is_lightweight(request)
+    if request.broker_id in context.image.awaited_brokers:
+        return isr.remove_missing_replicas(context, restart) if is_eligible and has_data else isr.NO_CHANGE
     may_be_eligible = context.keeps_eligible_leaders or is_eligible
-    if may_be_eligible and not _is_lightweight(request):
-        directories = frozenset(request.log_dirs)
-        is_clean = known is not None and request.previous_broker_epoch == known.epoch
+    if may_be_eligible and has_data:
         # An unregistration has erased the former directories.
-        may_miss_disk = is_eligible if known is None else not directories.issuperset(known.log_dirs)
+        may_miss_disk = is_eligible if known is None else not restart.directories.issuperset(known.log_dirs)
         if may_miss_disk:
-            restart = Restart(broker_id=request.broker_id, directories=directories, is_clean=is_clean)
             return isr.remove_missing_replicas(context, restart)
         if not is_clean:
             return isr.remove_unclean_incarnation(context, request.broker_id)

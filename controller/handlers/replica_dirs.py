@@ -11,6 +11,7 @@ from uuid import UUID
 from quorate.controller.handlers import recovery
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Decisions, Electorate
+from quorate.controller.handlers.missing_disks import with_successor
 from quorate.controller.handlers.partition_change import Target, awaits_any_member, without
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode
@@ -112,6 +113,7 @@ class _Assignment:
         target = Target(
             directories=_directories_with(partition, self._broker.id, directory),
             isr=None if keeps_data else without(partition.isr, self._broker.id),
+            last_known=None if keeps_data or is_replaced else with_successor(self._broker.id, partition),
         )
         decisions = self._with_data if keeps_data else self._without_data
         change = decisions.decide_alone(topic.key, index, partition, target)

@@ -5,10 +5,16 @@ import pytest
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import brokers, features, topics
-from quorate.metadata.records import NO_LEADER, RECOVERED
+from quorate.metadata.records import NO_LEADER, RECOVERED, PartitionRecord, RecoveryStateRecord
 from quorate.metadata.records.features import ELR_VERSION, LIGHTWEIGHT, METADATA_VERSION
 from tests.controller.cluster_state import SESSION_MS, directory
-from tests.controller.stepped_controller import SteppedController, create, registration, set_config
+from tests.controller.stepped_controller import (
+    SteppedController,
+    create,
+    data_batch,
+    registration,
+    set_config,
+)
 
 KEPT, RETIRED, NEW = range(3)
 
@@ -214,11 +220,95 @@ def test_a_last_leader_that_is_back_empty_does_not_overwrite_a_doubtful_replica(
 
 
 @pytest.mark.parametrize("order", [(1, 2), (2, 1)])
-def test_the_last_leader_leads_if_every_folder_was_moved_by_hand(offline, order):
+def test_of_two_doubtful_replicas_the_first_to_return_leads_as_in_kafka(offline, order):
     for broker_id in order:
         offline.return_on(broker_id, KEPT, cleanly=True)
 
-    assert offline.partition().leader == 1
+    assert offline.partition().leader == order[0]
+
+
+@pytest.mark.parametrize("has_failed", [True, False])
+@pytest.mark.parametrize(("doubtful", "other"), [(1, 2), (2, 1)])
+def test_a_replica_that_becomes_doubtful_under_a_leader_succeeds_that_leader(has_failed, doubtful, other):
+    site = Site(disk=RETIRED)
+    if has_failed:
+        site.beat(doubtful, offline_log_dirs=(directory(doubtful, RETIRED),))
+    site.stop(doubtful)
+    site.wait(SESSION_MS)
+    site.return_on(doubtful, KEPT, cleanly=True)
+
+    site.crash(other)
+    site.return_on(other, NEW)
+
+    assert site.partition().leader == doubtful
+
+
+def test_a_doubtful_replica_is_forgotten_when_commits_resume():
+    site = Site(racks=[None] * 3)
+    site.set_isr(1, 2)
+    site.beat(2, offline_log_dirs=(directory(2, KEPT),))
+    assert site.partition().last_known_elr == (1, 2)
+
+    site.set_isr(1, 3)
+
+    assert site.partition().last_known_elr == ()
+
+
+@pytest.fixture
+def recovered():
+    """A recovery has found three equal replicas, and awaits their brokers."""
+    site = Site(racks=[None] * 3)
+    ids = tuple(site.racks)
+    for broker_id in ids:
+        site.crash(broker_id)
+    partition = PartitionRecord(
+        version=2,
+        topic_id=site.topic().id,
+        partition_id=0,
+        replicas=ids,
+        isr=ids,
+        leader=NO_LEADER,
+        leader_epoch=100,
+        partition_epoch=100,
+        directories=site.partition().directories,
+    )
+    state = RecoveryStateRecord(
+        first_offset=0,
+        former_voters=1,
+        known_at_ms=0,
+        highest_epoch=0,
+        highest_producer_id=0,
+        highest_broker_epoch=0,
+        awaited_brokers=ids,
+        first_epoch=100,
+        is_raised=True,
+    )
+    site.node.lose_leadership()
+    site.node.log.append(data_batch(site.node.log_end, 2, [partition, state]))
+    site.node.lead(epoch=3)
+    return site
+
+
+@pytest.mark.parametrize("order", [(1, 2), (2, 1)])
+def test_an_awaited_broker_that_returns_on_a_new_disk_is_not_eligible(recovered, order):
+    for broker_id in order:
+        recovered.start(broker_id, [NEW if broker_id == 2 else KEPT])
+    recovered.assign(2, NEW)
+
+    assert (recovered.partition().isr, recovered.partition().eligible_leader_replicas) == ((1,), (3,))
+
+
+def test_two_replicas_that_await_their_directories_are_not_taken_for_an_imported_isr():
+    site = Site(racks=[None] * 3, has_elr=False)
+    for broker_id in 2, 3:
+        site.crash(broker_id)
+        site.start(broker_id, [NEW])
+    site.set_isr(1, 2, 3)
+    site.crash(1)
+
+    site.assign(2, NEW)
+
+    assert site.partition().leader == 2
 
 
 @pytest.mark.parametrize("has_elr", [True, False])

@@ -149,6 +149,17 @@ def test_election_of_all_partitions_visits_only_those_that_need_it(
     assert visited == [cluster.topic("t").row(1)]
 
 
+def test_only_the_first_failed_elections_of_a_response_are_explained(cluster: ClusterState) -> None:
+    cluster.add_topic("t", *[(1, 2)] * (elections.MAX_EXPLAINED + 1), leader=2, isr=(2,))
+
+    *first, last = (
+        cluster.run(elect_leaders, ElectLeadersRequest()).replica_election_results[0].partition_result
+    )
+
+    assert all("broker 1" in result.error_message for result in first)
+    assert (last.error_code, last.error_message) == (ErrorCode.preferred_leader_not_available, None)
+
+
 def test_elect_leaders_over_the_record_limit_is_rejected() -> None:
     cluster = ClusterState(config=config(max_records_per_operation=1))
     cluster.add_broker(1)

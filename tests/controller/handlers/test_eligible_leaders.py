@@ -326,10 +326,10 @@ def test_a_replica_whose_directory_went_offline_is_not_eligible() -> None:
     assert state(cluster) == (1, (1, 2), (3,), ())
 
     cluster.replay(isr.lose_directories(cluster.context(), cluster.broker(2), [directory(2)]).records)
-    assert state(cluster) == (1, (1,), (3,), ())
+    assert state(cluster) == (1, (1,), (3,), (1, 2))
     cluster.add_broker(3, directories=2)
     cluster.replay(isr.lose_directories(cluster.context(), cluster.broker(3), [directory(3)]).records)
-    assert state(cluster) == (1, (1,), (), ())
+    assert state(cluster) == (1, (1,), (), (1, 2, 3))
 
 
 # --- reassignments

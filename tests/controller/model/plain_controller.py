@@ -120,7 +120,7 @@ class PlainController:
             broker.directories = broker.directories - offline
             for one in self._replicas_on(id):
                 if one.directories[id] in offline and id in one.isr + one.eligible:
-                    self._lose_data(one, id)
+                    self._lose_data(one, id, last_leader=_with_doubtful(one, id))
         elif broker.fenced:
             broker.fenced = False
             for one in self._replicas_on(id):
@@ -155,6 +155,8 @@ class PlainController:
                     directories = one.directories | {id: directory.id}
                     if cluster.is_online(one, id) and directory.id in cluster.brokers[id].directories:
                         self._change(one, directories=directories)
+                    elif cluster.is_online(one, id):
+                        self._lose_data(one, id, directories=directories, last_leader=_with_doubtful(one, id))
                     else:
                         self._lose_data(one, id, directories=directories)
 
@@ -244,10 +246,14 @@ class PlainController:
             id for id in self._eligible(one, new) if id != incomplete and cluster.is_online(new, id)
         ]
         self._elect(new, cluster.allows_unclean(one.topic) if unclean is None else unclean)
-        if new.leader != one.leader and new.leader != NO_LEADER:
-            new.last_leader = []
-        elif new.leader != one.leader and cluster.has_elr:
-            new.last_leader = one.last_leader or [one.leader]
+        if new.leader != NO_LEADER:
+            doubtful = without(new.last_leader[1:], *new.isr)
+            is_stalled = cluster.has_elr and len(new.isr) < self._min_isr(one)
+            new.last_leader = [new.leader, *doubtful] if doubtful and is_stalled else []
+        elif one.leader != NO_LEADER:
+            new.last_leader = (
+                [one.leader, *without(new.last_leader[1:], one.leader)] if cluster.has_elr else []
+            )
         new.directories = {id: new.directories[id] for id in new.replicas}
         if new != one:
             new.leader_epoch += new.leader != one.leader or bool(without(one.replicas, *new.replicas))
@@ -281,14 +287,26 @@ class PlainController:
         elif last or (unclean and able):
             one.leader = (last or able)[0]
             one.isr, one.eligible, one.is_recovering = [one.leader], [], True
+            one.last_leader = []
         else:
             one.leader = NO_LEADER
+
+
+def _with_doubtful(one: Partition, id: int) -> list[int]:
+    listed = one.last_leader
+    if id not in one.isr + one.eligible:
+        return listed
+    if one.leader != NO_LEADER:
+        return [one.leader, *without(listed[1:], id), id]
+    return [*listed, id] if listed and id not in listed else listed
 
 
 def _last_resorts(one: Partition, id: int, is_clean: bool) -> list[int]:
     """Who leads if nobody is eligible, after broker `id` has returned without the disk of its replica."""
     listed = one.last_leader
-    if not is_clean:
+    if one.leader != NO_LEADER:
+        return _with_doubtful(one, id) if is_clean else listed
+    if not is_clean or (len(listed) > 1 and listed[0] == id):
         return without(listed, id) or listed
     if id in listed:
         return listed + without(one.eligible, *listed) if id == listed[0] else listed

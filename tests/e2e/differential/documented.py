@@ -56,8 +56,11 @@ def _was_offline(one: Difference, replica: int) -> bool:
 
 def _eligible_only_at_kafka(one: Difference) -> set[int]:
     """Empty if anything else differs than these replicas, and the epoch of the record that removes them."""
-    if one.fields <= {_ELIGIBLE, _EPOCH} and one.ours[_ELIGIBLE] <= one.theirs[_ELIGIBLE]:
-        return one.theirs[_ELIGIBLE] - one.ours[_ELIGIBLE]
+    replicas = one.theirs[_ELIGIBLE] - one.ours[_ELIGIBLE]
+    # A replica that has become doubtful is listed as a successor of the last leader.
+    listed = {"last_known_elr"} if replicas <= set(one.ours["last_known_elr"]) else set()
+    if one.fields <= {_ELIGIBLE, _EPOCH, *listed} and one.ours[_ELIGIBLE] <= one.theirs[_ELIGIBLE]:
+        return replicas
     return set()
 
 
