@@ -39,7 +39,10 @@ from quorate.metadata.protocol.table import APIS, reports_not_controller
 CONNECT_MS: Final = 3_000
 """The timeout of one node for the connection and its ApiVersions."""
 READ_MS: Final = 5_000
-"""The timeout of one node for a read, before another node is asked. It does not run while the response arrives."""
+"""The timeout of one node for a read, before another node is asked. It does not run while the response arrives.
+
+It doubles each time that it passes in a call, because every node of a large cluster may need longer to list all topics.
+"""
 FIRST_PAUSE_MS: Final = 50
 LONGEST_PAUSE_MS: Final = 1_000
 MAX_DISCONNECTS: Final = 2
@@ -339,13 +342,16 @@ class ClusterClient:
         reads = APIS[request.api_key].reads
         try:
             return await connection.call(
-                request, attempts.budget_ms(READ_MS if reads else None), longest_ms=attempts.longest_ms
+                request,
+                attempts.budget_ms(attempts.read_ms if reads else None),
+                longest_ms=attempts.longest_ms,
             )
         except CallFailed as error:
             failure = error.failure
         attempts.note(address, _reason_of(request, failure))
         if failure.kind is FailureKind.TIMED_OUT:
             connection.pass_over()
+            attempts.read_ms *= 2
         if failure.kind is FailureKind.UNSUPPORTED_VERSION:
             raise RequestRejected(ErrorCode.unsupported_version, failure.text)
         if failure.written and not reads:
@@ -413,6 +419,7 @@ class _Attempts:
         self._timeout_ms = timeout_ms
         self.deadline = trio.current_time() + timeout_ms / 1000
         self._rng = rng
+        self.read_ms = READ_MS
         self._pause_ms = FIRST_PAUSE_MS
         self._reasons: dict[Address, str] = {}
         self._kinds: dict[Address, Kind] = {}

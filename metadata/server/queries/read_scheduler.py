@@ -66,7 +66,8 @@ def sources_of(request: Any, image: MetadataImage, asked_from: Hashable) -> Sour
         case MetadataRequest():
             return Sources(asked_from=asked_from, parts=(image.topics, image.cluster, image.acls))
         case DescribeConfigsRequest():
-            return Sources(asked_from=asked_from, parts=(image.topics, image.configs, image.acls))
+            parts = (image.topics, image.configs, image.acls, image.cluster.kafka_release)
+            return Sources(asked_from=asked_from, parts=parts)
         case ListConfigResourcesRequest():
             return Sources(asked_from=asked_from, parts=(image.topics, image.configs, image.cluster))
         case DescribeAclsRequest():

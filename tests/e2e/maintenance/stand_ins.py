@@ -36,14 +36,19 @@ class Replication:
         self._lagging = defaultdict[int, dict[tuple[str, int], quorate.Partition]](dict)
         """By follower, the partitions for which no request has succeeded since their last change."""
         self._changed = trio.Event()
+        self._end_offset = 0
         self.expansions = 0
+
+    def is_done(self, end_offset: int) -> bool:
+        """Tells whether it has read the log up to this offset, and no follower lags."""
+        return self._end_offset >= end_offset and not any(self._lagging.values())
 
     async def run(self) -> None:
         feed = quorate.Feed(self._cluster.bootstrap_controllers, timeout=self._cluster.within_s)
         async with feed, trio.open_nursery() as nursery:
             nursery.start_soon(self._expand_forever)
             async for update in feed:
-                self.view = update.view
+                self.view, self._end_offset = update.view, update.offset + 1
                 changed = {place: after for place, (_, after) in update.partitions.changed.items()}
                 for place, partition in {**update.partitions.created, **changed}.items():
                     self._note(place, partition)

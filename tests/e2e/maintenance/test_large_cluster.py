@@ -18,6 +18,19 @@ LAYOUT = Layout(
 )
 
 
+class PatientOperator(Operator):
+    """It lists the lagging partitions only when it expects none, because all of them are 100 MB of JSON."""
+
+    def __init__(self, cluster, replication):
+        super().__init__(cluster, cluster.bootstrap_controllers)
+        self._replication = replication
+
+    async def wait_for_replicas(self):
+        committed = (await self._cluster.report()).high_watermark
+        await self._cluster.until(lambda: self._replication.is_done(committed), "the followers catch up", 900)
+        await super().wait_for_replicas()
+
+
 async def add_broker(cluster, id):
     broker = cluster.new_node(Kind.LIGHTWEIGHT, cluster.new_place(id))
     broker.use_quorate(stand_ins.LAUNCHER)
@@ -49,10 +62,8 @@ async def test_a_large_cluster_is_restarted_and_gives_up_a_broker(tmp_path):
         # A drain moves fifty partitions at a time, so the broker that leaves has only a few thousand.
         leaving = await add_broker(cluster, 103)
         await create(cluster, "late", 50, partitions=100)
-        operator, replication = (
-            Operator(cluster, cluster.bootstrap_controllers),
-            stand_ins.Replication(cluster),
-        )
+        replication = stand_ins.Replication(cluster)
+        operator = PatientOperator(cluster, replication)
         nursery.start_soon(replication.run)
 
         for node in cluster.nodes.values():

@@ -473,3 +473,25 @@ async def test_an_attempt_that_the_deadline_cuts_short_keeps_the_earlier_reason(
             await client.call_controller(WRITE, 1_000)
 
     assert list(raised.value.reasons.values()) == ["nothing listens"]
+
+
+@pytest.mark.parametrize("method", ["call_any", "call_controller"])
+async def test_a_read_that_takes_every_node_long_succeeds_within_the_timeout(
+    cluster: Cluster,
+    autojump_clock: MockClock,
+    nursery: trio.Nursery,
+    monkeypatch: pytest.MonkeyPatch,
+    method: str,
+) -> None:
+    handle = Node.handle
+
+    async def handle_slowly(node: Node, call: Call) -> None:
+        await trio.sleep(12 if call.request.topics is None else 0)
+        handle(node, call)
+
+    monkeypatch.setattr(Node, "handle", lambda node, call: nursery.start_soon(handle_slowly, node, call))
+
+    async with client_of(1, 2, 3) as client:
+        response = await getattr(client, method)(MetadataRequest(topics=None), 30_000)
+
+    assert response.cluster_id == "c"

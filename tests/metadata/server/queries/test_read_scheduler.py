@@ -240,6 +240,18 @@ async def test_an_equal_request_on_the_same_image_is_served_from_the_cache(reads
     assert await client.number_returned(None) == 7
 
 
+async def test_cached_configs_end_with_the_release_of_the_brokers(reads: ReadScheduler) -> None:
+    client, cluster = RepeatingClient(reads), ClusterState()
+    numbers = []
+    for broker_id, level in enumerate((21, 21, 25)):
+        cluster.add_broker(broker_id, features={"metadata.version": (1, level)})
+        numbers.append(
+            await client.number_returned(sources_of(DescribeConfigsRequest(), cluster.image, "here"))
+        )
+
+    assert numbers == [1, 1, 2]
+
+
 async def test_error_responses_are_not_cached(reads: ReadScheduler) -> None:
     client = RepeatingClient(reads)
     here = sources_of(ALL, LARGE.image(), "here")
