@@ -162,9 +162,9 @@ def _toml_settings(content: str, file: str) -> RawSettings:
         text, origin = _toml_text(value), f"{file}:{lines[key]}"
         if text is None:
             why = "The value must be a string, a number, true, false, or a list of these."
-            problems.append(Problem(origin=origin, key=key, value=str(value), why=why))
+            problems.append(Problem(origin=origin, key=key, why=why))
         elif key in texts:
-            problems.append(Problem(origin=origin, key=key, value=text, why="It is given twice."))
+            problems.append(Problem(origin=origin, key=key, why="It is given twice."))
         else:
             texts[key] = Text(text, origin)
     if problems:

@@ -88,7 +88,9 @@ def _replaced(key: str, text: Text, providers: Mapping[str, _Lookup], problems: 
         try:
             value, file = provider(match[2] or "", match[3])
         except ValueError as error:
-            problems.append(Problem(origin=text.origin, key=key, value=text.value, why=f"{error}."))
+            # The text around the placeholder may be a secret.
+            shown = match[0] if match[0] == text.value else f"…{match[0]}…"
+            problems.append(Problem(origin=text.origin, key=key, value=shown, why=f"{error}."))
             return match[0]
         if file is not None:
             files[file] = None

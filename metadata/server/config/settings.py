@@ -35,7 +35,7 @@ OWN_PREFIX: Final = "quorate."
 
 @attrs.frozen(kw_only=True)
 class Problem:
-    """An error that keeps a node from starting. `origin`: the file or variable. `value`: None if it is missing."""
+    """An error that keeps a node from starting. `origin`: the file or variable. `value`: None if none is shown."""
 
     origin: str
     key: str
@@ -283,7 +283,7 @@ def setting(
 def own_setting(
     key: str,
     type: ConfigType,
-    default: str,
+    default: str | None,
     doc: str,
     *,
     allowed: Validator | None = None,
@@ -430,17 +430,13 @@ class Reader:
         self.warn(key, f"a {role} has no such key, so it is ignored{_did_you_mean(meant)}")
 
     def _unknown(self, key: str, meant: str | None, role: str) -> Problem:
-        hide = _MAY_BE_SECRET.search(key.lower()) is not None
-        return self._problem(key, f"A {role} has no such key{_did_you_mean(meant)}", hide)
+        """An unknown key has no type, so its value may be a secret."""
+        return self._problem(key, f"A {role} has no such key{_did_you_mean(meant)}", hide=True)
 
     def check(self) -> None:
         """Raises InvalidSettings if anything was wrong."""
         if self.problems:
             raise InvalidSettings(self.problems)
-
-
-_MAY_BE_SECRET = re.compile(r"^s(sl|asl)\.|pass?w|secret|jaas")
-"""An unknown key has no type, so its name decides whether its value is hidden."""
 
 
 def _normalized_key(name: str) -> str:

@@ -144,9 +144,7 @@ def check_unknown(
     """Checks a key that is not in `known`. `protective`: the keys whose misspelling is an error."""
     meant = _OF_LIBRDKAFKA.get(key) or closest_key(key, known)
     if key.startswith("-"):
-        reader.problem(
-            key, f"It is a command-line option. In a file, write {reader.raw.texts[key].value.strip()}"
-        )
+        reader.problem(key, "It is a command-line option. In a file, write only KEY=VALUE.", hide=True)
     elif key.startswith(OWN_PREFIX):
         reader.unknown(key, meant, role)
     elif _belongs_to_other_program(key, known):

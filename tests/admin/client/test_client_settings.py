@@ -72,7 +72,7 @@ def test_command_config_gives_servers_timeout_and_client_id(
         ("bootstrap.servers=one", "one", "it has no port"),
         ("bootstrap.servers=one:9092 # ours", "one:9092 # ours", "Write only one:9092"),
         ('bootstrap.servers="one:9092"', '"one:9092"', "Write only one:9092"),
-        ("security.protocl=SSL", "SSL", "Did you mean security.protocol?"),
+        ("security.protocl=SSL", "[hidden]", "Did you mean security.protocol?"),
         ("default.api.timeout.ms=0", "0", "an integer (ms), at least 1"),
         ("security.protocol=SSL # safe", "SSL # safe", "Write only SSL"),
         ("sasl.login.class=a.B\n" + SASL, "a.B", "Java classes"),
