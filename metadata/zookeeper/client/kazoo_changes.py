@@ -29,6 +29,7 @@ from quorate.metadata.network.security.kerberos.sasl import KerberosError
 from quorate.metadata.zookeeper.client.kerberos_login import client_key, log_in_by_kerberos
 from quorate.metadata.zookeeper.client.server_addresses import ServerAddresses
 from quorate.metadata.zookeeper.interface import ConnectSettings
+from quorate.metadata.zookeeper.kafka_znodes.paths import TOKENS
 from quorate.metadata.zookeeper.znodes import (
     Check,
     Create,
@@ -58,10 +59,12 @@ class _LoggerWithoutPayloads(logging.LoggerAdapter[logging.Logger]):
 
 
 def _without_payload(argument: object) -> object:
-    """Of a request, a response or bytes, only the type and the path remain."""
+    """Of a request, a response or bytes, only the type and the path remain, without the id of a token."""
     if isinstance(argument, str | int | float | BaseException | None):
         return argument
-    return f"{type(argument).__name__}({getattr(argument, 'path', '…')})"
+    path = str(getattr(argument, "path", "…"))
+    before, tokens, _secret_id = path.partition(f"{TOKENS}/")
+    return f"{type(argument).__name__}({before}{tokens})"
 
 
 class _CallingQueue(queue.Queue[Any]):

@@ -61,7 +61,7 @@ def decode_config(data: bytes | None) -> Mapping[str, str]:
     settings = submap(members, "config")
     for key, value in settings.items():
         if not isinstance(value, str):
-            raise ZnodeFormatError("wrong-type", f"the value of {key!r} is not a string: {value!r}")
+            raise ZnodeFormatError("wrong-type", f"the value of {key!r} is not a string")
     return settings
 
 

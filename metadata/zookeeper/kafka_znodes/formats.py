@@ -12,6 +12,7 @@ INT64_MIN: Final = -(2**63)
 
 _DECIMAL = re.compile(r"-?[0-9]{1,19}")
 _NULL: Final[Mapping[str, Any]] = {}
+_OUTLINES: Final[Mapping[type, str]] = {str: '"…"', list: "[…]", dict: "{…}"}
 
 
 class ZnodeFormatError(Exception):
@@ -39,7 +40,7 @@ def decoded(data: bytes | None) -> Mapping[str, Any]:
             "not-json", f"its data is not valid JSON ({error})" if data else "its data is empty"
         ) from None
     if not isinstance(value, dict):
-        raise ZnodeFormatError("not-json", f"its data is JSON, but not an object: {_shown(value)}")
+        raise ZnodeFormatError("not-json", f"its data is JSON, but not an object: {_outline(value)}")
     if b"\\u" in data and _has_lone_surrogate(value):
         raise ZnodeFormatError("not-json", "a string in its JSON contains a lone surrogate")
     return value
@@ -175,7 +176,12 @@ def raise_wrong_member(name: str, members: Mapping[str, Any], wanted: str) -> No
     """
     if name not in members:
         raise ZnodeFormatError("missing-member", f"it lacks the member {name!r}, which must be {wanted}")
-    raise ZnodeFormatError("wrong-type", f"its member {name!r} is not {wanted}: {_shown(members[name])}")
+    raise ZnodeFormatError("wrong-type", f"its member {name!r} is not {wanted}: {_outline(members[name])}")
+
+
+def _outline(value: object) -> str:
+    """Shows a value without the content of a string, a list or an object, which may be a secret."""
+    return _OUTLINES.get(type(value)) or _shown(value)
 
 
 def _shown(value: object) -> str:

@@ -102,7 +102,7 @@ class SecurityReader:
             try:
                 token_id, token = decode_token(data)
                 if token_id != name:
-                    raise ZnodeFormatError("wrong-value", f"its tokenId is {token_id!r}")
+                    raise ZnodeFormatError("wrong-value", "its tokenId differs from its name")
             except ZnodeFormatError as error:
                 self.issues.undecodable(Category.TOKENS, path, error, "The token is left out")
                 continue
