@@ -65,6 +65,10 @@ class Handshake(NamedTuple):
     timeout_ms: int
     last_zxid: int
 
+    def __repr__(self) -> str:
+        """Leaves the password out."""
+        return f"Handshake(ticket={self.ticket}, session={self.session})"
+
 
 class Writes(NamedTuple):
     """Consecutive requests of one connection, as the client sent them."""

@@ -29,7 +29,7 @@ class _NewEphemeral(NamedTuple):
 @attrs.define
 class LiveSession:
     timeout_ms: int
-    password: bytes
+    password: bytes = attrs.field(repr=False)
     """It is empty if the session was imported or recovered, and so cannot be resumed."""
     attachment: int
     queued_number: int = 0

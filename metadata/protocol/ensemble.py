@@ -15,7 +15,7 @@ class ForwardRequest:
 
     cluster_id: str = ""
     epoch: int = -1
-    data: bytes = b""
+    data: bytes = attrs.field(default=b"", repr=False)
     """See `ensemble.forward`."""
 
 
@@ -26,7 +26,7 @@ class ForwardResponse:
     error_code: ErrorCode = ErrorCode.none
     """With an error the leader has taken nothing."""
     error_message: str | None = None
-    data: bytes = b""
+    data: bytes = attrs.field(default=b"", repr=False)
 
 
 @attrs.frozen(kw_only=True)

@@ -15,7 +15,7 @@ from quorate.metadata.protocol.own_tags import own_tag
 class EnvelopeRequest:
     api_key: ClassVar[int] = 58
 
-    request_data: bytes
+    request_data: bytes = attrs.field(repr=False)
     request_principal: bytes | None = None
     client_host_address: bytes
     broker_id: int = own_tag(10_000, "int32", default=-1)
@@ -34,7 +34,7 @@ class EnvelopeRequest:
 class EnvelopeResponse:
     api_key: ClassVar[int] = 58
 
-    response_data: bytes | None = None
+    response_data: bytes | None = attrs.field(default=None, repr=False)
     error_code: ErrorCode = ErrorCode.none
     required_offset: int = own_tag(10_000, "int64", default=-1)
     """The last offset that the response may depend on; -1: unknown. A broker whose image is older delays the response,

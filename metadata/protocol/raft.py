@@ -280,7 +280,7 @@ class FetchPartitionData:
     snapshot_id: SnapshotId = SnapshotId()
     aborted_transactions: tuple[AbortedTransaction, ...] | None = None
     preferred_read_replica: int = -1
-    records: bytes | None = None
+    records: bytes | None = attrs.field(default=None, repr=False)
 
 
 @attrs.frozen(kw_only=True)
@@ -338,7 +338,7 @@ class FetchSnapshotResponsePartitionSnapshot:
     current_leader: LeaderIdAndEpoch = LeaderIdAndEpoch()
     size: int = 0
     position: int = 0
-    unaligned_records: bytes = b""
+    unaligned_records: bytes = attrs.field(default=b"", repr=False)
 
 
 @attrs.frozen(kw_only=True)

@@ -24,7 +24,7 @@ class CreatableReplicaAssignment:
 @attrs.frozen(kw_only=True)
 class CreatableTopicConfig:
     name: str
-    value: str | None = None
+    value: str | None = attrs.field(default=None, repr=False)
 
 
 @value_class(kw_only=True)
@@ -48,7 +48,7 @@ class CreateTopicsRequest:
 @attrs.frozen(kw_only=True)
 class CreatableTopicConfigs:
     name: str
-    value: str | None = None
+    value: str | None = attrs.field(default=None, repr=False)
     read_only: bool
     config_source: int = -1
     is_sensitive: bool

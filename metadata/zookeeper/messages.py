@@ -111,7 +111,7 @@ class Connect:
     timeout_ms: int
     session: int
     """0: open a new one."""
-    password: bytes
+    password: bytes = attrs.field(repr=False)
     has_read_only: bool
     """Whether the client supports read-only servers (since 3.4): then the response has that field."""
 
@@ -125,7 +125,7 @@ class Read:
 @attrs.frozen
 class Auth:
     scheme: str
-    credential: bytes | None
+    credential: bytes | None = attrs.field(repr=False)
 
 
 @attrs.frozen

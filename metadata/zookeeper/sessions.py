@@ -18,7 +18,7 @@ MAX_TIMEOUT_TICKS: Final = 20
 @attrs.define
 class Session:
     timeout_ms: int
-    password: bytes
+    password: bytes = attrs.field(repr=False)
     """Required to resume the session on another connection."""
     attachment: int = 0
     """The zxid that opened or last resumed it. It names the one connection that may write."""

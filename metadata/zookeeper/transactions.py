@@ -53,7 +53,7 @@ class Checked:
 class SessionOpened:
     session: int
     timeout_ms: int
-    password: bytes
+    password: bytes = attrs.field(repr=False)
 
 
 @attrs.frozen

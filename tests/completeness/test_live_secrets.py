@@ -1,19 +1,31 @@
 """Secrets of each kind pass through running nodes at the level DEBUG, and reach no output and no log."""
 
 import base64
+import contextlib
 import json
 import logging
+import subprocess
 
 import pytest
+from kazoo.security import make_digest_acl_credential
 
 import quorate
+from quorate.admin.clusters.server_process import start_command
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.entry import main
+from quorate.admin.text.config_text import properties_text
 from quorate.controller.config import ControllerConfig
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.security.jaas import DIGEST
 from tests.admin.command import dev_cluster
+from tests.e2e.scraping import ask
+from tests.ensemble.peer_logins import passwords, sasl_keys
+from tests.rigs.commands import call_main
 from tests.rigs.planted_secrets import assert_no_secret, secret
+from tests.rigs.ports import free_port
 from tests.rigs.secured import NODE_PASSWORD, PASSWORD, TOKEN_SECRET, login_entry, secured
 from tests.rigs.waiting import wait_until
+from tests.rigs.zookeeper_servers import ensemble
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
@@ -91,14 +103,28 @@ def _read(operator):
             operator.succeed(line + output, at="bootstrap_controllers")
 
 
+def _metrics(ports) -> str:
+    pages = [ask(Address("127.0.0.1", port))[2] for port in ports]
+    assert all("# TYPE" in page for page in pages)
+    return "".join(pages)
+
+
+def _observed(metrics_port) -> dict[str, str]:
+    return {"quorate.log.level": "debug", "quorate.metrics.listener": f"127.0.0.1:{metrics_port}"}
+
+
 def test_no_output_and_no_log_has_a_secret(tmp_path, capsys, caplog):
     caplog.set_level(logging.DEBUG)
     guard = secured("sasl_ssl", tmp_path / "files")
-    debug = {"quorate.log.level": "debug", "broker.session.timeout.ms": "120000"}
+    ports = [free_port(), free_port()]
+    patient = {"broker.session.timeout.ms": "120000"}
     own_secrets = {name: secret(name) for name, key in ControllerConfig.own_keys().items() if key.sensitive}
     audited = {"quorate.audit.log.file": str(tmp_path / "audit.log")}
     spec = guard.wanted(
-        controllers=1, brokers=1, controller_settings=debug | audited | own_secrets, broker_settings=debug
+        controllers=1,
+        brokers=1,
+        controller_settings=patient | _observed(ports[0]) | audited | own_secrets,
+        broker_settings=patient | _observed(ports[1]),
     )
 
     with dev_cluster(tmp_path / "c", spec, in_process=False) as ready:
@@ -110,6 +136,7 @@ def test_no_output_and_no_log_has_a_secret(tmp_path, capsys, caplog):
             configs = dict(next(iter(feed)).view.configs)
         operator.succeed(f"tokens renew --hmac {token['hmac']}")
         operator.succeed(f"tokens expire --hmac {token['hmac']}")
+        operator.printed["/metrics"] = _metrics(ports)
 
     logs = {path.name: path.read_text() for path in (tmp_path / "audit.log", *tmp_path.glob("c/*.log"))}
     assert "delete_token" in logs["audit.log"]
@@ -123,4 +150,81 @@ def test_no_output_and_no_log_has_a_secret(tmp_path, capsys, caplog):
     assert token["id"] in stored
     others = [*stored, base64.b64decode(token["hmac"]), PASSWORD, NODE_PASSWORD, TOKEN_SECRET]
     for name, text in {**operator.printed, **logs, "the feed": repr(configs), "logging": caplog.text}.items():
+        assert_no_secret(text, f"{name} shows a secret", *others)
+
+
+def _zookeeper_login(password) -> dict[str, str]:
+    return {
+        "quorate.zookeeper.sasl.username": "kafka",
+        "quorate.zookeeper.sasl.password": password,
+        "quorate.zookeeper.digest": f"super:{secret('digest')}",
+    }
+
+
+@contextlib.contextmanager
+def _zookeeper_broker(folder, settings):
+    """Runs broker 101 in ZooKeeper mode, and yields its address."""
+    address = f"127.0.0.1:{free_port()}"
+    own = {
+        "broker.id": "101",
+        "listeners": f"PLAINTEXT://{address}",
+        "inter.broker.listener.name": "PLAINTEXT",
+        "sasl.mechanism.inter.broker.protocol": "PLAIN",
+        "password.encoder.secret": secret("encoder"),
+    }
+    file = folder / "broker.properties"
+    file.write_text(properties_text(settings | own | _zookeeper_login(secret("sasl"))))
+    log = folder / "broker.log"
+    with (
+        log.open("w") as output,
+        subprocess.Popen(
+            start_command("broker", file), stdin=subprocess.PIPE, stdout=output, stderr=output
+        ) as process,
+    ):
+        try:
+            wait_until(lambda: f"PLAINTEXT://{address}" in log.read_text(), log.read_text)
+            yield address
+        finally:
+            process.terminate()
+
+
+def test_an_ensemble_and_a_broker_in_zookeeper_mode_show_no_secret(tmp_path, capsys):
+    """A member's log has only one level."""
+    guard = secured("sasl_ssl", tmp_path / "files")
+    ports = {id: free_port() for id in (1, 2, 3, 101)}
+    jaas = f'{passwords(secret("peer"))}Server {{ {DIGEST} required user_kafka="{secret("sasl")}"; }};'
+    super_digest = make_digest_acl_credential("super", secret("digest"))
+    keys = sasl_keys(tmp_path, jaas) | {
+        "DigestAuthenticationProvider.superDigest": super_digest,
+        "metricsProvider.httpHost": "127.0.0.1",
+    }
+    wrong = tmp_path / "wrong.properties"
+    wrong.write_text(properties_text(_zookeeper_login(secret("wrong-sasl"))))
+
+    with ensemble(tmp_path, settings=lambda id: keys | {"metricsProvider.httpPort": ports[id]}) as members:
+        follower = next(member for member in members if member.mode() == "follower")
+        settings = guard.node_settings | _observed(ports[101]) | {"zookeeper.connect": follower.address}
+        with _zookeeper_broker(tmp_path, settings) as address:
+            operator = Operator({"bootstrap": address}, guard.client_settings, tmp_path, capsys)
+            token = _plant(operator)
+            _log_in(operator, token)
+            operator.succeed("configs describe --broker 101 --all")
+            shown = {word: follower.ask(word) for word in ("conf", "cons", "dump", "envi", "mntr", "wchp")}
+            operator.succeed(f"tokens expire --hmac {token['hmac']}")
+            refused = call_main(
+                "zookeeper", "ls", "/", "--zookeeper", follower.address, "--command-config", wrong
+            )
+            shown |= {"a refused login": refused.checked(1).output, "/metrics": _metrics(ports.values())}
+
+    logs = {path: path.read_text() for path in (tmp_path / "broker.log", *(one.log for one in members))}
+    assert "SCRAM-SHA-512" in logs[tmp_path / "broker.log"]
+    others = [
+        token["id"],
+        base64.b64decode(token["hmac"]),
+        super_digest,
+        PASSWORD,
+        NODE_PASSWORD,
+        TOKEN_SECRET,
+    ]
+    for name, text in (operator.printed | shown | logs).items():
         assert_no_secret(text, f"{name} shows a secret", *others)
