@@ -3,6 +3,7 @@
 import importlib
 import pkgutil
 
+from quorate.admin.directories.earlier_releases import RELEASES
 from quorate.controller.audit.changes import changes_of
 from quorate.metadata import records as r
 from quorate.metadata.image.writer import image_records
@@ -40,6 +41,8 @@ AT_EVERY_LEVEL = {
     # `storage downgrade` refuses a directory that has it.
     r.RecoveryStateRecord,
 }
+NEWEST_OF_OURS = r.RecoveryStateRecord
+LAST_RELEASE_WITHOUT_IT = "0.3.0"
 
 
 def _names(record_classes) -> list[str]:
@@ -103,6 +106,17 @@ def test_no_record_reaches_a_release_that_cannot_replay_it():
 
     assert not unguarded, (
         f"an earlier release would stop at {unguarded}. Give a record of Kafka its metadata.version in "
-        "_VERSIONS_SINCE of metadata/records/features.py. For one of ours, let `storage downgrade` refuse it, like "
-        "has_raised_counters in admin/directories/earlier_releases.py, and add it to AT_EVERY_LEVEL in this file"
+        "_VERSIONS_SINCE of metadata/records/features.py. For one of ours, let `storage downgrade` refuse it in the "
+        "log and in snapshots (admin/directories/earlier_releases.py), and add it to AT_EVERY_LEVEL in this file"
+    )
+
+
+def test_downgrade_examines_a_directory_for_each_release_that_lacks_a_record():
+    newest = r.DATA_RECORDS[max(r.DATA_RECORDS)]
+    titles = [release.title for release in RELEASES.values() if not release.needs_conversion]
+
+    assert newest is NEWEST_OF_OURS, "update NEWEST_OF_OURS and LAST_RELEASE_WITHOUT_IT in this file"
+    assert LAST_RELEASE_WITHOUT_IT not in titles, (
+        f"`storage downgrade` checks nothing for {titles}, which would stop at a {newest.__name__}: "
+        "remove needs_conversion=False in admin/directories/earlier_releases.py"
     )
