@@ -45,7 +45,7 @@ async def settings(tmp_path):
 
 
 async def test_the_table_has_every_replaced_method():
-    client = Client(Handler(ConnectSettings(hosts=""), None))
+    client = Client(Handler(ConnectSettings(hosts=""), None), on_tls_refusal=lambda: None)
 
     assert {name for name in vars(client._connection) if hasattr(ConnectionHandler, name)} == REPLACED.keys()
 
