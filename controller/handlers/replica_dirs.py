@@ -29,6 +29,7 @@ from quorate.metadata.protocol.brokers import (
     AssignReplicasToDirsResponsePartitionData,
     AssignReplicasToDirsResponseTopicData,
 )
+from quorate.metadata.records import NO_LEADER
 from quorate.metadata.records.features import DIRECTORIES_SINCE, describe_level
 
 
@@ -127,6 +128,12 @@ class _Assignment:
         if awaits_any_member(partition) or recovery.awaits_first_leader(self._context.image, partition):
             # These lists are older than the broker's registration, which has left them alone.
             return not self._broker.has_online_directory(old_directory)
+        is_follower_in_sync = self._broker.id in partition.isr and partition.leader not in (
+            NO_LEADER,
+            self._broker.id,
+        )
+        if is_follower_in_sync and self._broker.is_active:
+            return False  # its leader vouches for it, also before a new controller has heard which disks have failed
         return self._context.has_failed(self._broker.id, old_directory)
 
 

@@ -320,6 +320,7 @@ def test_a_replica_that_catches_up_before_its_new_directory_is_known_stays_in_sy
     site.set_isr(1, 2)
 
     if reports_first:
+        site.node.lead(epoch=2)  # the report also precedes the first heartbeat at a new controller
         site.assign(2, NEW)
     site.crash(1)
     site.assign(2, NEW)
