@@ -6,7 +6,21 @@ from quorate.metadata.explained import ExplainedError, Kind
 
 
 class Error(ExplainedError):
-    """The base of Quorate's exceptions."""
+    """The base of Quorate's exceptions. Like Python's own, it takes any arguments, since programs raise it too."""
+
+    def __init__(
+        self,
+        *args: object,
+        where: str | None = None,
+        why: str | None = None,
+        remedy: str | None = None,
+        kind: Kind | None = None,
+    ) -> None:
+        builtin = super(ExplainedError, self)
+        builtin.__init__(*args)
+        super().__init__(builtin.__str__(), where=where, why=why, remedy=remedy, kind=kind)
+        if not (where or why or remedy):
+            self.args = args
 
 
 class InvalidArgument(Error, ValueError):
