@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from quorate.admin.directories.log_format import Piece, UnreadableTail
-from quorate.admin.kafka_disks.meta_properties import node_id_key, read_meta_values
+from quorate.admin.kafka_disks.meta_properties import node_id_key, salvage_meta_values
 from quorate.metadata import system
 from quorate.metadata.ids import (
     LOG_START,
@@ -239,7 +239,7 @@ def running_on(directory: Path) -> str | None:
 def read_identity(directory: Path) -> MetaProperties:
     path = node_directory(directory) / META_PROPERTIES
     try:
-        values = read_meta_values(path.parent)
+        values = salvage_meta_values(path.parent)
         return MetaProperties(
             cluster_id=values["cluster.id"],
             node_id=NodeId(int(values[node_id_key(values)])),

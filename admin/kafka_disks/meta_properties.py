@@ -3,6 +3,8 @@
 Kafka reads the file with java.util.Properties, so quotation marks and a `#` are parts of a value.
 """
 
+import codecs
+import contextlib
 import pathlib
 import re
 from collections.abc import Mapping
@@ -17,6 +19,7 @@ from quorate.metadata.server.config.settings import InvalidSettings
 
 META: Final = "meta.properties"
 
+_SALVAGED_BYTES: Final = 64 * 1024
 _NUMBER: Final = re.compile(r"[0-9]{1,10}")
 
 
@@ -40,6 +43,30 @@ def read_meta_values(directory: pathlib.Path) -> dict[str, str]:
     if not path.exists():
         return {}
     return {key: text.value.strip() for key, text in config_files.read_properties(path).items()}
+
+
+def salvage_meta_values(directory: pathlib.Path) -> dict[str, str]:
+    """As `read_meta_values`, but it skips damaged lines if the cluster and the node are still named.
+
+    Kafka starts with such a file, for example with zeros at its end after a crash.
+    """
+    try:
+        return read_meta_values(directory)
+    except InvalidSettings:
+        values = _intact_pairs(directory / META)
+        if not {"cluster.id", node_id_key(values)} <= values.keys():
+            raise
+        return values
+
+
+def _intact_pairs(path: pathlib.Path) -> dict[str, str]:
+    values: dict[str, str] = {}
+    with contextlib.suppress(OSError), path.open("rb") as file:
+        for line in file.read(_SALVAGED_BYTES).removeprefix(codecs.BOM_UTF8).splitlines():
+            with contextlib.suppress(InvalidSettings):
+                texts = config_files.parse_properties(line.decode("latin-1"), str(path)).texts
+                values |= {key: text.value.strip() for key, text in texts.items()}
+    return values
 
 
 def node_id_key(values: Mapping[str, str]) -> str:

@@ -43,6 +43,21 @@ def test_reading_and_formatting_find_the_same_identity(tmp_path, meta, cluster_i
     assert uuid_to_text(identity.directory_id) == broker.directories[0].id == DISK
 
 
+DAMAGE = {
+    "zeros": bytes(4096),
+    "not UTF-8": b"owner=J\xfcrgen\n\xff\xfe\xa0\n",
+    "space after a backslash": b"note=a\\ \n",
+    "escape": b"path=C:\\users\n",
+}
+
+
+@pytest.mark.parametrize("damage", DAMAGE.values(), ids=DAMAGE)
+def test_damage_in_other_lines_does_not_hide_whose_log_it_is(tmp_path, damage):
+    identity = read_identity(log_with(tmp_path, PLAIN.encode() + damage))
+
+    assert (identity.cluster_id, identity.node_id, uuid_to_text(identity.directory_id)) == ("orders", 7, DISK)
+
+
 @pytest.mark.parametrize("other", [b"", b"node.id=7\n"])
 def test_version_0_names_its_node_by_broker_id(tmp_path, other):
     assert read_identity(log_with(tmp_path, b"version=0\ncluster.id=c\nbroker.id=3\n" + other)).node_id == 3
