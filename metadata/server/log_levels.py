@@ -4,7 +4,7 @@
 `admin/logs.py` sets up logging and reads the levels here.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 from typing import Final
 
@@ -14,14 +14,25 @@ LEVELS: Final[Mapping[str, int]] = MappingProxyType(
     {"TRACE": 5, "DEBUG": 10, "INFO": 20, "WARN": 30, "ERROR": 40, "FATAL": 50}
 )
 """Kafka's names of the levels, and their severities."""
+LOGGERS: Final = (
+    *("authorizer", "broker", "controller", "migration", "node"),
+    *("process", "quorum", "raft", "tls", "zookeeper"),
+    "quorate.metadata.network.call",
+    "quorate.metadata.network.listener",
+    "quorate.metadata.raft.peers",
+    "quorate.metadata.server.metrics.endpoint",
+    "quorate.metadata.server.metrics.serving",
+    "quorate.metadata.server.queries.read_scheduler",
+)
+"""structlog creates a logger at its first line, and an operator sets the level before that."""
 
 
 class LogLevels:
     """The levels of one process; its nodes share them."""
 
-    def __init__(self) -> None:
+    def __init__(self, loggers: Iterable[str] = ()) -> None:
         self._levels = {ROOT: "INFO"}
-        self._loggers: set[str] = set()
+        self._loggers = set(loggers)
 
     def reset(self, level: str) -> None:
         """Sets all loggers to this level."""
@@ -47,5 +58,5 @@ class LogLevels:
         return severity >= LEVELS[self._levels.get(name) or self._levels[ROOT]]
 
 
-LOG_LEVELS: Final = LogLevels()
+LOG_LEVELS: Final = LogLevels(LOGGERS)
 """Global, because the process has one log."""

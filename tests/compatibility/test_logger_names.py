@@ -4,6 +4,7 @@ import functools
 import io
 import json
 import re
+import runpy
 from typing import Final
 
 import pytest
@@ -83,6 +84,12 @@ def test_a_released_name_still_sets_the_level_of_its_logger(written, monkeypatch
     assert LOG_LEVELS.all()[name] == "DEBUG"
     assert (change["logger"], change["new_level"]) == (name, "DEBUG")
     assert line["event"] == "after"
+
+
+def test_every_logger_is_listed_before_its_first_line():
+    unused = runpy.run_path(str(ROOT / "metadata/server/log_levels.py"))["LOG_LEVELS"]
+
+    assert unused.all().keys() == {"root", *declared_names()}, "update LOGGERS in log_levels.py"
 
 
 def test_the_library_logs_under_the_name_of_the_package():
