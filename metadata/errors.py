@@ -9,7 +9,7 @@
 
 import enum
 
-from quorate.metadata.explained import ExplainedError
+from quorate.metadata.explained import ExplainedError, one_line
 
 __all__ = [
     "ErrorCode",
@@ -172,6 +172,9 @@ class FatalError(ExplainedError):
 
 class InvariantViolated(FatalError):
     """An invariant does not hold. The process ends."""
+
+    def __init__(self, what: str = "", *, why: str | None = None, remedy: str | None = None) -> None:
+        super().__init__(what, why=why, remedy=remedy, brief=one_line(what, why, remedy))
 
 
 class CannotReplay(InvariantViolated):

@@ -5,7 +5,7 @@ exception all follow from them. Every command imports this module, so it imports
 """
 
 import enum
-from typing import Any, ClassVar, Self
+from typing import Any, Self
 
 
 class Kind(enum.StrEnum):
@@ -33,7 +33,7 @@ class ExplainedError(Exception):
     """
 
     kind: Kind = Kind.REFUSED
-    library_remedy: ClassVar[str | None] = None
+    library_remedy: str | None = None
     """The remedy for a caller of the library, if the usual one names the command's options."""
 
     def __init__(
@@ -85,3 +85,9 @@ def error_text(
     parts = {"where": where, "why": why, "what to do": remedy}
     lines = [f"\n  {label}: " + text.replace("\n", "\n    ") for label, text in parts.items() if text]
     return f"{what}{''.join(lines)}"
+
+
+def one_line(what: str, why: str | None, remedy: str | None) -> str:
+    """Returns the parts of a failure as they stand in a log, or in a list of nodes."""
+    reason = what if why is None else f"{what}: {why}"
+    return reason if remedy is None else f"{reason}. {remedy}"

@@ -150,9 +150,9 @@ class CommittedImage:
             yield from self.replay(batch, () if batch.is_control else records_and_runs(batch))
         except (ReplayError, MalformedRecord) as error:
             raise CannotReplay(
-                f"the committed batch at offset {batch.base_offset}, epoch {batch.epoch}, cannot be replayed: "
-                f"{error}. A newer release wrote it, or this node's disk is damaged. Upgrade the node, "
-                "or give it a new directory so that it fetches the log again."
+                f"the committed batch at offset {batch.base_offset}, epoch {batch.epoch}, cannot be replayed",
+                why=f"{error}. A newer release wrote it, or this node's disk is damaged",
+                remedy="Upgrade the node, or give it a new directory so that it fetches the log again.",
             ) from error
 
     def replay(self, batch: Batch, records: Sequence[AnyRecord | Run]) -> Iterator[CommittedStep]:

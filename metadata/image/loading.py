@@ -121,8 +121,9 @@ class SnapshotLoad:
                 self._packed.finish()
         except (MalformedRecord, ReplayError) as problem:
             raise CannotReplay(
-                f"snapshot {self._id} cannot be replayed: {problem}. A newer release wrote it, or it is "
-                "damaged. Start the release that wrote it"
+                f"snapshot {self._id} cannot be replayed",
+                why=f"{problem}. A newer release wrote it, or it is damaged",
+                remedy="Start the release that wrote it",
             ) from problem
 
     def image(self) -> MetadataImage:

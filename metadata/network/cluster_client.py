@@ -32,7 +32,7 @@ from quorate.metadata.network.connection import (
     FailureKind,
     connect,
 )
-from quorate.metadata.network.failures import LoginRefused
+from quorate.metadata.network.failures import LoginFailed
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest
 from quorate.metadata.protocol.table import APIS, reports_not_controller
 
@@ -96,6 +96,7 @@ class NoResponse(ExplainedError):
         remedy = "check that these nodes are running, or name others with --bootstrap"
         if kind is Kind.REFUSED:
             remedy = "use client settings that fit these nodes too (--command-config)"
+            self.library_remedy = "pass client settings that fit these nodes too as `config`"
         super().__init__(
             f"{summary}.",
             where=", ".join(map(str, reasons)) or None,
@@ -379,7 +380,7 @@ class ClusterClient:
                     attempts.note(address, error.failure.text, is_refusal=is_refusal)
                     # A discovered node may need other credentials than the bootstrap servers.
                     if attempts.is_final(address, error.failure) and address in self._bootstrap:
-                        raise LoginRefused(address, error) from None
+                        raise LoginFailed(address, error) from None
                     return None
                 self._connections[address] = made
                 self._nursery.start_soon(made.run)

@@ -12,7 +12,6 @@ the other side. Only an unwritten request may be retried blindly.
 import heapq
 import itertools
 import math
-import ssl
 from collections import deque
 from collections.abc import Awaitable, Callable
 from functools import cached_property
@@ -22,13 +21,13 @@ import attrs
 import trio
 
 from quorate.metadata.errors import RemoteProtocolError
-from quorate.metadata.explained import ExplainedError
+from quorate.metadata.explained import ExplainedError, one_line
 from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.arrival import Arrival
 from quorate.metadata.network.direct_socket import DirectSocket
-from quorate.metadata.network.failures import CallFailed, ConnectFailed, Failure, FailureKind, one_line
-from quorate.metadata.network.handshakes import explain_handshake
+from quorate.metadata.network.failures import CallFailed, ConnectFailed, Failure, FailureKind
+from quorate.metadata.network.handshakes import explain_handshake, is_tls_refusal
 from quorate.metadata.network.hosts import Route, dial
 from quorate.metadata.network.versions import common_versions, learn_versions
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
@@ -181,7 +180,7 @@ async def negotiate(
         ) from None
     except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
         await trio.aclose_forcefully(stream)
-        if isinstance(error.__cause__, ssl.SSLError):  # TLS 1.3 rejects a client's certificate late
+        if is_tls_refusal(error):  # TLS 1.3 rejects a client's certificate late
             raise ConnectFailed(
                 FailureKind.AUTHENTICATION_FAILED,
                 f"{address} ended the connection",

@@ -6,7 +6,7 @@ from typing import Final
 
 import attrs
 
-from quorate.metadata.explained import ExplainedError, Kind
+from quorate.metadata.explained import ExplainedError, Kind, one_line
 from quorate.metadata.network.addresses import Address
 
 
@@ -79,19 +79,12 @@ class CallFailed(ExplainedError):
         self.failure = failure
 
 
-class LoginRefused(CallFailed):
-    """A call was given up, because a node and this client do not accept each other's login or certificate."""
+class LoginFailed(CallFailed):
+    """A call was given up at the login or the TLS handshake. A node that only disconnects may be full or restarting."""
 
     def __init__(self, address: Address, cause: ConnectFailed) -> None:
         super().__init__(cause.failure)
-        self.kind = Kind.REFUSED
         self.what, self.where, self.why, self.remedy = cause.what, str(address), cause.why, cause.remedy
-
-
-def one_line(what: str, why: str | None, remedy: str | None) -> str:
-    """Returns the parts of a failure as they stand in a log, or in a list of nodes."""
-    reason = what if why is None else f"{what}: {why}"
-    return reason if remedy is None else f"{reason}. {remedy}"
 
 
 _KINDS: Final = {

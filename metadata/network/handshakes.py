@@ -7,19 +7,33 @@ WRONG_HOST: Final = 62
 """OpenSSL's X509_V_ERR_HOSTNAME_MISMATCH."""
 _UNKNOWN_ISSUER: Final = (2, 18, 19, 20, 21)
 """OpenSSL's codes for a chain that reaches no trusted certificate."""
+_PASSING_ALERTS: Final = ("TLSV1_ALERT_INTERNAL_ERROR", "TLSV1_ALERT_USER_CANCELLED")
+"""Their sender is short of something or is stopping. They say nothing about this side (RFC 8446, section 6)."""
 
 
 def closed_without_alert(error: BaseException) -> bool:
     """Whether the other side closed the connection without a TLS alert."""
+    cause = _tls_cause(error)
+    return cause is None or _is_end(cause)
+
+
+def is_tls_refusal(error: BaseException) -> bool:
+    """Whether one side does not accept the other, so that the same handshake would fail again."""
+    cause = _tls_cause(error)
+    return cause is not None and not _is_end(cause) and cause.reason not in _PASSING_ALERTS
+
+
+def _tls_cause(error: BaseException) -> ssl.SSLError | None:
     cause: BaseException | None = error
     while cause is not None and not isinstance(cause, ssl.SSLError):
         cause = cause.__cause__
-    return cause is None or _is_end(cause)
+    return cause
 
 
 def _is_end(cause: ssl.SSLError) -> bool:
     """Python 3.11.2 reports the end of a connection by another class, without a reason."""
-    return isinstance(cause, ssl.SSLEOFError | ssl.SSLZeroReturnError) or cause.reason == _END
+    ends = (ssl.SSLEOFError, ssl.SSLZeroReturnError, ssl.SSLSyscallError)
+    return isinstance(cause, ends) or cause.reason == _END
 
 
 def is_wrong_host(error: BaseException | None) -> bool:
@@ -29,9 +43,7 @@ def is_wrong_host(error: BaseException | None) -> bool:
 
 def explain_handshake(error: BaseException) -> str:
     """Why a handshake failed, for logs and operators."""
-    cause: BaseException | None = error
-    while cause is not None and not isinstance(cause, ssl.SSLError):
-        cause = cause.__cause__
+    cause = _tls_cause(error)
     if cause is None:
         return "the other side closed the connection during the TLS handshake"
     if _is_end(cause):

@@ -281,8 +281,9 @@ def test_a_record_that_cannot_be_read_ends_the_process() -> None:
         epoch=good.epoch,
         append_time_ms=0,
     )
-    with pytest.raises(InvariantViolated, match="Upgrade the node"):
+    with pytest.raises(InvariantViolated, match="Upgrade the node") as caught:
         MetadataLoader().take([good, bad], Offset(2))
+    assert caught.value.document()["what_to_do"].startswith("Upgrade the node")
 
 
 def test_a_gap_in_the_log_ends_the_process() -> None:

@@ -345,6 +345,19 @@ async def test_a_new_key_of_the_member_costs_a_client_one_login(realm, tmp_path,
         await log_in()
 
 
+async def test_a_kdc_that_is_down_has_refused_nothing(realm, secured, tmp_path, monkeypatch):
+    keys = login(realm, "while-down")
+    with socket.socket() as down:
+        down.bind(("127.0.0.1", 0))
+        text = realm.krb5_conf.read_text().replace(f":{realm.port}", f":{down.getsockname()[1]}")
+        (tmp_path / "krb5.conf").write_text(text)
+        monkeypatch.setenv("KRB5_CONFIG", str(tmp_path / "krb5.conf"))
+        with pytest.raises(CannotConnect, match="check that the KDC runs") as caught:
+            async with session(secured.hosts, keys):
+                pass
+    assert caught.value.kind is Kind.NO_ANSWER
+
+
 async def test_a_silent_kdc_is_not_taken_for_a_silent_server(
     realm, secured, tmp_path, monkeypatch, mock_clock
 ):

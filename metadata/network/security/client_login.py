@@ -15,7 +15,7 @@ import trio
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import CLIENT_ID, AuthenticationFailed, Disconnected, SecuredStream
-from quorate.metadata.network.handshakes import closed_without_alert, explain_handshake, is_wrong_host
+from quorate.metadata.network.handshakes import explain_handshake, is_tls_refusal, is_wrong_host
 from quorate.metadata.network.security.sasl_mechanisms import (
     ClientMechanism,
     SaslAuthenticationError,
@@ -137,7 +137,7 @@ async def _secure(stream: trio.abc.Stream, tls: TlsContexts, address: Address) -
     try:
         await secured.do_handshake()
     except trio.BrokenResourceError as error:
-        failure = Disconnected if closed_without_alert(error) else AuthenticationFailed
+        failure = AuthenticationFailed if is_tls_refusal(error) else Disconnected
         remedy = "Check the port, security.protocol, and ssl.truststore.location"
         if is_wrong_host(error.__cause__):
             remedy = "Connect to a host that it names, or add this one to its subject alternative names"
@@ -150,7 +150,7 @@ async def _secure(stream: trio.abc.Stream, tls: TlsContexts, address: Address) -
 
 def _broken(error: BaseException, address: Address, advice: LoginAdvice) -> AuthenticationFailed:
     what = f"{address} closed the connection during authentication"
-    if not closed_without_alert(error):  # TLS 1.3 rejects a client's certificate late
+    if is_tls_refusal(error):  # TLS 1.3 rejects a client's certificate late
         return AuthenticationFailed(what, why=explain_handshake(error), remedy="Check this side's keystore")
     why = None if error.__cause__ is None else explain_handshake(error)
     return Disconnected(what, why=why, remedy=advice.closed)

@@ -24,7 +24,7 @@ from kazoo.security import ACL
 
 from quorate.metadata import system
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.handshakes import closed_without_alert, explain_handshake
+from quorate.metadata.network.handshakes import explain_handshake, is_tls_refusal
 from quorate.metadata.network.security.kerberos.sasl import KerberosError
 from quorate.metadata.zookeeper.client.kerberos_login import client_key, log_in_by_kerberos
 from quorate.metadata.zookeeper.client.server_addresses import ServerAddresses
@@ -178,10 +178,11 @@ class Client(KazooClient):  # type: ignore[misc]
         """The address of the latest attempt."""
         self._last_xid = 0
         self._has_logged_in = False
+        self._was_login_cut = False
         self.is_logging_in = False
         """A server has answered, and the login by SASL is under way."""
         self.kerberos_key: Final = client_key(options.get("sasl_options"))
-        self.kerberos_problem: str | None = None
+        self.kerberos_problem: KerberosError | None = None
         """Why the latest login by Kerberos has failed on this side."""
         self._last_sent_s = math.inf
         self.silence_ended_s = -math.inf
@@ -221,9 +222,8 @@ class Client(KazooClient):  # type: ignore[misc]
         self.silence_ended_s = -math.inf
         try:
             read_ms, connect_ms = connect(host, hostip, port)
-        except (
-            ConnectionDropped
-        ) as dropped:  # TLS 1.3 refuses a client's certificate only after its handshake
+        except ConnectionDropped as dropped:
+            # TLS 1.3 refuses a client's certificate only after its handshake
             if isinstance(dropped.__context__, ssl.SSLError):
                 self._note_tls_failure(host, hostip, port, dropped.__context__)
             raise
@@ -235,7 +235,7 @@ class Client(KazooClient):  # type: ignore[misc]
     def _note_tls_failure(self, host: str, hostip: str, port: int, error: ssl.SSLError) -> None:
         """A connection that only ends is no refusal: a server that is full or has no quorum ends it too."""
         self.tls_problem = f"{Address(host, port)}: {explain_handshake(error)}"
-        if not closed_without_alert(error):
+        if is_tls_refusal(error):
             self.tls_refusals = self.tls_refusals | {(host, hostip, port): self.tls_problem}
             self._on_tls_refusal()
 
@@ -243,6 +243,12 @@ class Client(KazooClient):  # type: ignore[misc]
     def is_tls_refused_everywhere(self) -> bool:
         """Whether no address is left to try. A name that has not resolved may still bring one."""
         return not self.servers.problems and 0 < len(self.tls_refusals) == self._own_handler.address_count
+
+    @property
+    def is_tls_refused_by_half(self) -> bool:
+        """Fewer refusals are the fault of single servers: the others are a majority, and may be back soon."""
+        refusing = {(host, port) for host, _, port in self.tls_refusals}
+        return 2 * len(refusing) >= len(set(self.hosts or ()))
 
     def _invoke_in_time(
         self, invoke: Callable[..., Any], timeout: float, request: Any, xid: int | None = None
@@ -253,6 +259,7 @@ class Client(KazooClient):  # type: ignore[misc]
     def _log_in(self, log_in: Callable[..., None], *arguments: Any) -> None:
         """Some servers refuse a login by closing the connection. But so does a network, and kazoo gives up for good.
 
+        A login that has never worked counts as refused when it is cut for the second time.
         A login that has worked before is also tried again if there is no ticket: the KDC may be back soon.
         """
         self.kerberos_problem = None
@@ -263,10 +270,12 @@ class Client(KazooClient):  # type: ignore[misc]
             raise AuthFailedError(str(error)) from error
         except AuthFailedError as error:
             if isinstance(error.__cause__, KerberosError):
-                self.kerberos_problem = str(error.__cause__)
+                self.kerberos_problem = error.__cause__
                 if self._has_logged_in:
-                    raise ConnectionDropped(self.kerberos_problem) from None
-            if self._has_logged_in and isinstance(error.__cause__, ConnectionDropped):
+                    raise ConnectionDropped(str(self.kerberos_problem)) from None
+            may_pass = self._has_logged_in or not self._was_login_cut
+            if may_pass and isinstance(error.__cause__, ConnectionDropped):
+                self._was_login_cut = True
                 raise error.__cause__ from None
             raise
         finally:

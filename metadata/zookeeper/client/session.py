@@ -28,7 +28,7 @@ from kazoo.security import ACL, Id
 
 from quorate.metadata.explained import ExplainedError, Kind
 from quorate.metadata.network.security.kerberos.library import ClientKey
-from quorate.metadata.network.security.kerberos.sasl import KerberosError
+from quorate.metadata.network.security.kerberos.sasl import KdcUnreachable, KerberosError
 from quorate.metadata.network.workers import run_blocking
 from quorate.metadata.zookeeper import lease_probe
 from quorate.metadata.zookeeper.acls import OPEN, Acl
@@ -162,13 +162,15 @@ class KazooZooKeeper:
             await self._authenticated()
             await self._detect_multi_reads()
             return
-        if self._client.tls_refusals:
+        if self._client.is_tls_refused_by_half:
             raise self._refused_tls()
         problems = [
             f"no response within {self._settings.connect_timeout_ms} ms",
             *self._client.servers.problems,
         ]
-        if self._client.tls_problem is not None:
+        if self._client.tls_refusals:
+            problems += sorted(set(self._client.tls_refusals.values()))
+        elif self._client.tls_problem is not None:
             problems.append(self._client.tls_problem)
         if self._client.kerberos_key is not None and self._client.is_logging_in:
             problems.append("a server has answered, but the login by Kerberos waits, usually for the KDC")
@@ -191,14 +193,17 @@ class KazooZooKeeper:
             ) from None
 
     def _failed_login(self) -> CannotConnect:
-        remedy = "check user, password and mechanism"
-        if self._client.kerberos_key is not None:
+        problem = self._client.kerberos_problem
+        kind, remedy = Kind.REFUSED, "check user, password and mechanism"
+        if isinstance(problem, KdcUnreachable):
+            kind, remedy = Kind.NO_ANSWER, "check that the KDC runs, and its address in krb5.conf"
+        elif self._client.kerberos_key is not None:
             remedy = "check the keytab or run kinit, and check the server's principal and its log"
         return CannotConnect(
             f"No ZooKeeper session at {self._settings.hosts}.",
-            why=self._client.kerberos_problem or "authentication failed",
+            why=str(problem or "authentication failed"),
             remedy=remedy,
-            kind=Kind.REFUSED,
+            kind=kind,
         )
 
     def _refused_tls(self) -> CannotConnect:

@@ -433,6 +433,7 @@ async def test_authentication_failure_at_a_discovered_node_is_not_final(
         with pytest.raises(NoResponse, match="does not take this login") as caught:
             await client.call_controller(DescribeQuorumRequest(), 5_000)
     assert caught.value.kind is Kind.REFUSED
+    assert "`config`" in (caught.value.library_remedy or "")
 
 
 @pytest.mark.parametrize("kind", [FailureKind.DISCONNECTED, FailureKind.AUTHENTICATION_FAILED])
@@ -456,7 +457,7 @@ async def test_disconnect_during_authentication_is_retried_a_limited_number_of_t
         else:
             with pytest.raises(CallFailed, match="ended the connection") as caught:
                 await client.call_any(READ, 30_000)
-            assert caught.value.kind is Kind.REFUSED
+            assert caught.value.kind is (Kind.NO_ANSWER if kind is FailureKind.DISCONNECTED else Kind.REFUSED)
 
 
 async def test_an_attempt_that_the_deadline_cuts_short_keeps_the_earlier_reason(

@@ -15,12 +15,13 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.metadata.network.security.kerberos.sasl import KerberosError, SecurityContext
+from quorate.metadata.network.security.kerberos.sasl import KdcUnreachable, KerberosError, SecurityContext
 
 _HOST_PATTERN: Final = "_HOST"
 _SERVICE: Final = "zookeeper"
 _FILE_PREFIX: Final = re.compile(r"\AFILE:", re.IGNORECASE)
 """Java and MIT's tools both take a keytab's name with it."""
+_KRB5_KDC_UNREACH: Final = 0x96C73A9C
 _NOT_INSTALLED: Final = (
     "Kerberos needs the package gssapi, which cannot be imported ({error}). Install Quorate with its extra "
     "[kerberos], or run: pip install gssapi. On Linux that needs a C compiler, and the headers of Python and of "
@@ -50,7 +51,8 @@ def _explained(what: str) -> Iterator[None]:
             reasons = error.get_all_statuses(error.maj_code, True)
         if reasons == [os.strerror(0)]:  # The library says "Success" of a token that is cut short.
             reasons = ["the token is malformed"]
-        raise KerberosError(f"{what}: {'; '.join(reasons):.300}") from None
+        failure = KdcUnreachable if error.min_code == _KRB5_KDC_UNREACH else KerberosError
+        raise failure(f"{what}: {'; '.join(reasons):.300}") from None
 
 
 def _principal_name(principal: str) -> Any:

@@ -26,6 +26,10 @@ class KerberosError(Exception):
     """A login has failed, or cannot be set up. The text says why, and has no secret."""
 
 
+class KdcUnreachable(KerberosError):
+    """No KDC has answered, so a later attempt may succeed."""
+
+
 class SecurityContext(Protocol):
     """One side of one login. Each method raises KerberosError."""
 
