@@ -16,11 +16,10 @@ class Error(ExplainedError):
         remedy: str | None = None,
         kind: Kind | None = None,
     ) -> None:
-        builtin = super(ExplainedError, self)
-        builtin.__init__(*args)
-        super().__init__(builtin.__str__(), where=where, why=why, remedy=remedy, kind=kind)
+        builtin = OSError if isinstance(self, OSError) else Exception
+        super().__init__(str(builtin(*args)), where=where, why=why, remedy=remedy, kind=kind)
         if not (where or why or remedy):
-            self.args = args
+            super(ExplainedError, self).__init__(*args)  # sets `args`, and an OSError's `errno`
 
 
 class InvalidArgument(Error, ValueError):
