@@ -8,13 +8,14 @@ followers pause. Both then have the same data to choose from, while brokers and 
 """
 
 from collections.abc import Collection, Mapping
-from typing import Final
+from typing import Any, Final
 from uuid import UUID
 
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.ids import UNASSIGNED_DIRECTORY
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.records import NO_LEADER, RECOVERING
 from tests.e2e.differential.comparison import Comparison, Difference, Event
 from tests.e2e.differential.side import Key
 from tests.e2e.differential.stand_ins import StandIn
@@ -28,10 +29,20 @@ def topic_config(image: MetadataImage, topic: str, key: str) -> str | None:
     return image.configs.of(ResourceType.TOPIC, topic).get(key, default)
 
 
+def _is_unclean_election(before: PartitionRegistration, after: PartitionRegistration) -> bool:
+    """That of the last known leader is one too, although it needs no permission."""
+    clean = NO_LEADER, *before.isr, *before.eligible_leader_replicas
+    return after.leader_recovery_state == RECOVERING and after.leader not in clean
+
+
 class Messages:
     def __init__(self, comparison: Comparison, brokers: Mapping[int, StandIn]) -> None:
         self._comparison, self._brokers = comparison, brokers
         self._complete: dict[Key, set[int]] = {}
+        self._trails: dict[Key, dict[tuple[Any, ...], Event]] = {}
+        """The pairs of states that a partition has had since it diverged, and what led to each."""
+        self._before: Mapping[Key, PartitionRegistration] = {}
+        """Kafka's partitions at the previous event."""
         self.violations: list[str] = []
         self.verdicts = 0
         """How often the law was applied to a partition on which the controllers disagree."""
@@ -52,11 +63,17 @@ class Messages:
         for key, partition in partitions.items():
             self._complete[key].intersection_update(partition.replicas)
             if key not in self._comparison.diverged:
+                self._trails.pop(key, None)
                 self._produce(key, partition)
-            elif self._is_exempt(key, event):
+                continue
+            states = self._comparison.ours.partitions.get(key), partition
+            self._trails.setdefault(key, {}).setdefault(states, event)
+            self._complete[key] -= self._left_behind(key)
+            if self._is_exempt(key, event):
                 self._complete[key].clear()
             elif are_sessions_settled:
                 self._judge(key, event)
+        self._before = partitions
 
     def _serves(self, broker_id: int, partition: PartitionRegistration) -> bool:
         broker = self._brokers[broker_id]
@@ -66,16 +83,36 @@ class Messages:
         serving = {one for one in partition.isr if self._serves(one, partition)}
         if partition.leader not in serving:
             return
-        min_isr = int(topic_config(self._comparison.theirs.image, key.topic, MIN_ISR) or 1)
-        is_acknowledged = len(serving) == len(partition.isr) >= min(min_isr, len(partition.replicas))
         # If both controllers have elected an incomplete leader, its log counts from now on.
-        if is_acknowledged or partition.leader not in self._complete[key]:
+        if self._acknowledges(key, partition) or partition.leader not in self._complete[key]:
             self._complete[key].clear()
         self._complete[key] |= serving
+
+    def _left_behind(self, key: Key) -> set[int]:
+        """Returns the followers on failed disks that only Kafka has in sync.
+
+        Kafka leaves their removal to the leader, which does not get to it here, because the partition has paused.
+        If that disk returned, Kafka would seem right to have preferred it to the leader's healthy one.
+        """
+        ours, theirs = self._comparison.ours.partitions.get(key), self._comparison.theirs.partitions[key]
+        if ours is None or ours.leader == NO_LEADER:
+            return set()
+        removed = set(theirs.isr).difference(ours.isr)
+        return {one for one in removed if theirs.directory(one) in self._brokers[one].failed}
+
+    def _acknowledges(self, key: Key, partition: PartitionRegistration) -> bool:
+        if partition.leader not in partition.isr or not all(
+            self._serves(one, partition) for one in partition.isr
+        ):
+            return False
+        min_isr = int(topic_config(self._comparison.theirs.image, key.topic, MIN_ISR) or 1)
+        return len(partition.isr) >= min(min_isr, len(partition.replicas))
 
     def _is_exempt(self, key: Key, event: Event) -> bool:
         ours, theirs = self._comparison.ours, self._comparison.theirs
         if key not in ours.partitions or ours.partitions[key].replicas != theirs.partitions[key].replicas:
+            return True
+        if key in self._before and _is_unclean_election(self._before[key], theirs.partitions[key]):
             return True
         origin = self._origin(key)
         if origin is not None and origin.has_outdated_eligible_replicas:
@@ -99,9 +136,9 @@ class Messages:
         lines = [
             f"only Kafka has a complete leader of {key} after {event}",
             f"complete: {sorted(complete)}",
-            f"ours: {ours}",
-            f"Kafka's: {theirs}",
             f"it began with {self._origin(key)}",
         ]
+        for (our_state, their_state), cause in self._trails[key].items():
+            lines += [f"after {cause}", f"  ours:    {our_state}", f"  Kafka's: {their_state}"]
         self.violations.append("\n    ".join(lines))
         complete.clear()

@@ -8,10 +8,16 @@ from typing import Any, Final
 
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.protocol import configs, features
-from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, ELR_VERSION, METADATA_VERSION
+from quorate.metadata.records.features import (
+    CORDONED_DIRECTORIES_SINCE,
+    DEFAULT_METADATA_VERSION,
+    ELR_VERSION,
+    METADATA_VERSION,
+)
 from tests.e2e.differential.controllers import FORBIDDEN
 from tests.e2e.differential.messages import MIN_ISR, UNCLEAN
-from tests.e2e.differential.plan import NEWEST_LEVEL
+from tests.e2e.differential.plan import CONTROLLER_ID, NEWEST_LEVEL
+from tests.e2e.differential.wire import Route
 from tests.e2e.differential.world import TIMEOUT_MS, UNKNOWN_BROKER, NotNow, World
 
 Choices = Mapping[str, Sequence[str | None]]
@@ -20,6 +26,7 @@ Values = dict[str, str | None]
 NO_BROKER_ID: Final = "first"
 _SET, _DELETE, _APPEND, _SUBTRACT = range(4)
 _UPGRADE, _SAFE_DOWNGRADE, _UNSAFE_DOWNGRADE = 1, 2, 3
+_CORDONED: Final = "cordoned.log.dirs"
 _OF_TOPICS: Final[Choices] = {
     "retention.ms": ("-1", "86400000", "86400000", "-2", "soon", FORBIDDEN, None),
     "cleanup.policy": ("compact", "delete", "compact,delete", "shred"),
@@ -33,6 +40,7 @@ _RARE_OF_TOPICS: Final[Choices] = {
     "message.timestamp.difference.max.ms": ("60000",),
     "message.format.version": ("3.0",),
     "no.such.key": ("1",),
+    _CORDONED: ("/a",),
 }
 _OF_BROKERS: Final[Choices] = {
     "log.retention.ms": ("3600000", "-1"),
@@ -40,7 +48,7 @@ _OF_BROKERS: Final[Choices] = {
     "message.max.bytes": ("2000000",),
     MIN_ISR: ("1", "2"),
 }
-_CORDONS: Final[Choices] = {"cordoned.log.dirs": ("/a", "/a,/b", "")}
+_CORDONS: Final[Choices] = {_CORDONED: ("/a", "/a,/b", "")}
 _OF_CLIENT_METRICS: Final[Choices] = {
     "metrics": ("org.apache.kafka.producer.", "a,b"),
     "interval.ms": ("1000", "60000", "1"),
@@ -77,14 +85,15 @@ def _some_resource(world: World) -> tuple[ResourceType, str, Values]:
     ]
     if not world.plan.is_kafka_3:
         candidates.append((ResourceType.GROUP, world.usually("readers", ""), _some_values(world, _OF_GROUPS)))
+        candidates.append((ResourceType.BROKER, str(CONTROLLER_ID), {"message.max.bytes": "3000000"}))
         candidates.append((ResourceType.BROKER, broker, _some_values(world, _CORDONS)))
     return world.rng.choice(candidates)
 
 
-async def _send(world: World, request: Any) -> None:
+async def _send(world: World, request: Any, route: Route | None = None) -> None:
     theirs = world.comparison.theirs
     with_eligible = [key for key, one in theirs.partitions.items() if one.eligible_leader_replicas]
-    await world.send(request)
+    await world.send(request, route)
     world.undeletable |= {
         key.topic for key in with_eligible if not theirs.partitions[key].eligible_leader_replicas
     }
@@ -125,7 +134,7 @@ async def alter_incrementally(world: World) -> None:
         kind, name, values = _some_resource(world)
         changes = tuple(
             configs.IncrementalAlterableConfig(
-                name=key, config_operation=_some_operation(world, kind, value), value=value
+                name=key, config_operation=_some_operation(world, kind, key, value), value=value
             )
             for key, value in values.items()
         )
@@ -138,9 +147,11 @@ async def alter_incrementally(world: World) -> None:
     await _send(world, request)
 
 
-def _some_operation(world: World, kind: ResourceType, value: str | None) -> int:
+def _some_operation(world: World, kind: ResourceType, key: str, value: str | None) -> int:
     if value is None:
         return _DELETE
+    if key == _CORDONED and world.image.features.metadata_version < CORDONED_DIRECTORIES_SINCE:
+        return _SET  # only ours deletes it then, as the manual says
     if kind is ResourceType.CLIENT_METRICS:  # only ours can change their lists, as the manual says
         return world.usually(_SET, _DELETE)
     return world.rng.choices((_SET, _DELETE, _APPEND, _SUBTRACT), (6, 1, 1, 1))[0]
@@ -174,10 +185,60 @@ async def update_feature(world: World) -> None:
         validate_only=keeps_level or world.chance(0.1),
         timeout_ms=TIMEOUT_MS,
     )
-    await _send(world, request)
+    # Kafka refuses all downgrades in version 0, as the manual says.
+    await _send(world, request, None if kind == _UPGRADE else Route(version=rng.randint(1, 2)))
+
+
+async def _set(
+    world: World, kind: ResourceType, name: str, key: str, value: str | None, user: str | None = None
+) -> None:
+    operation = _DELETE if value is None else _SET
+    change = configs.IncrementalAlterableConfig(name=key, config_operation=operation, value=value)
+    resource = configs.IncrementalAlterConfigsResource(
+        resource_type=kind, resource_name=name, configs=(change,)
+    )
+    await _send(
+        world, configs.IncrementalAlterConfigsRequest(resources=(resource,)), Route(version=1, user=user)
+    )
+
+
+async def enable_eligible_replicas(world: World) -> None:
+    """That gives the cluster a min.insync.replicas, and takes away those of single brokers."""
+    if world.plan.level == DEFAULT_METADATA_VERSION or world.image.features.level(ELR_VERSION):
+        raise NotNow
+    await _set(world, ResourceType.BROKER, "", MIN_ISR, None)
+    await _set(world, ResourceType.BROKER, str(max(world.brokers)), MIN_ISR, "2")
+    update = features.FeatureUpdateKey(feature=ELR_VERSION, max_version_level=1)
+    await _send(world, features.UpdateFeaturesRequest(feature_updates=(update,), timeout_ms=TIMEOUT_MS))
+
+
+async def narrow_cordon(world: World) -> None:
+    """Only the broker may add a directory to its cordon. A controller may remove one."""
+    if world.plan.is_kafka_3:
+        raise NotNow
+    broker = str(min(world.brokers))
+    await _set(world, ResourceType.BROKER, broker, _CORDONED, "/a,/b", user="admin")
+    await _set(world, ResourceType.BROKER, broker, _CORDONED, world.rng.choice(("/a", "/c")))
+
+
+async def append_too_much(world: World) -> None:
+    """Each half fits into a request, but their sum fits into no record."""
+    if world.plan.is_kafka_3:
+        raise NotNow  # it has no such check
+    name, key = world.some_topic(), "follower.replication.throttled.replicas"
+    first, second = (",".join(f"{10**9 + index}:{10**9 + id}" for index in range(800)) for id in (1, 2))
+    await _set(world, ResourceType.TOPIC, name, key, first)
+    change = configs.IncrementalAlterableConfig(name=key, config_operation=_APPEND, value=second)
+    resource = configs.IncrementalAlterConfigsResource(
+        resource_type=ResourceType.TOPIC, resource_name=name, configs=(change,)
+    )
+    await _send(world, configs.IncrementalAlterConfigsRequest(resources=(resource,)))
 
 
 STEPS: Final = {
+    enable_eligible_replicas: 2,
+    narrow_cordon: 0.5,
+    append_too_much: 0.3,
     set_min_isr: 1.5,
     switch_unclean_elections: 1.5,
     alter_incrementally: 10,

@@ -27,6 +27,8 @@ async def start(world: World, broker: StandIn) -> None:
     # Mostly it recovers its logs until both controllers have accepted it, so that their states can be compared.
     broker.wants_fence = world.chance(0.9)
     await _register(world, broker)
+    if broker.wants_fence and world.chance(0.1):  # the response was lost, so it asks again
+        await world.send(broker.registration, broker=broker.id)
     if broker.wants_fence:
         broker.wants_fence, broker.lags = False, world.chance(0.1)
     reports_first = world.chance(0.5)
@@ -91,7 +93,7 @@ async def _shut_down(world: World, broker: StandIn) -> None:
     comparison = world.comparison
     await world.settle()  # a silent broker would delay the shutdown
     broker.wants_shutdown = True
-    broker.wants_fence |= world.chance(0.05)
+    broker.wants_fence |= world.chance(0.1)
     sides = comparison.ours, comparison.theirs
     leads = {any(one.leader == broker.id for one in side.partitions.values()) for side in sides}
     # The first responses differ if it leads only on one side, or if one slice cannot tell that it leads nothing.
