@@ -4,7 +4,7 @@ from typing import Final
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.records import NO_LEADER, RECOVERING
-from quorate.metadata.records.features import METADATA_VERSION
+from quorate.metadata.records.features import ELR_SINCE, METADATA_VERSION
 from tests.e2e.differential.comparison import Difference
 from tests.e2e.differential.outcomes import RESPONSE, Fields
 from tests.e2e.differential.steps.configs import NO_BROKER_ID
@@ -17,6 +17,7 @@ from tests.e2e.differential.steps.lifecycle import (
 from tests.e2e.differential.steps.placement import TOO_MANY
 
 _ELIGIBLE: Final = "eligible_leader_replicas"
+_REGISTRATIONS: Final = (REGISTRATION, EARLY_REGISTRATION, EARLY_RETURN)
 _EPOCH: Final = "partition_epoch"
 _ERROR: Final = "response.error_code"
 
@@ -103,6 +104,14 @@ def _registration_takes_two_records(one: Difference) -> bool:
     return one.fields == {_EPOCH} and one.theirs[_EPOCH] == one.ours[_EPOCH] + 1
 
 
+def _unregistration_takes_two_records(one: Difference) -> bool:
+    if one.event.name != "UnregisterBroker" or one.event.request.broker_id not in one.before.isr:
+        return False
+    if one.plan.level < ELR_SINCE or not one.fields <= {_EPOCH, "leader_epoch"}:
+        return False
+    return one.theirs[_EPOCH] == one.before.partition_epoch + 2 == one.ours[_EPOCH] + 1
+
+
 def _preferred_election_elects_another(one: Difference) -> bool:
     is_refused = one.ours.get(_ERROR) is ErrorCode.preferred_leader_not_available
     return (
@@ -173,7 +182,7 @@ def _new_directory_ends_outage(one: Difference) -> bool:
 
 
 def _doubtful_replica_stays_eligible(one: Difference) -> bool:
-    if one.event.name not in (REGISTRATION, EARLY_REGISTRATION, EARLY_RETURN):
+    if one.event.name not in _REGISTRATIONS:
         return False
     former, broker = (image.cluster.broker(one.event.broker) for image in (one.image_before, one.image))
     has_all_disks = former is not None and set(former.log_dirs) <= set(broker.log_dirs)
@@ -194,6 +203,12 @@ def _online_partition_drops_list(one: Difference) -> bool:
     return one.fields <= {_ELIGIBLE, _EPOCH} or one.theirs["leader"] in one.before.eligible_leader_replicas
 
 
+def _last_member_becomes_eligible(one: Difference) -> bool:
+    if one.before.leader != NO_LEADER or one.fields != {"isr", _ELIGIBLE, _EPOCH}:
+        return False
+    return all({*side["isr"], *side[_ELIGIBLE]} == set(one.before.isr) for side in (one.ours, one.theirs))
+
+
 def _is_reassigning(partition: Fields) -> bool:
     return bool(partition["adding_replicas"] or partition["removing_replicas"])
 
@@ -211,6 +226,10 @@ def _ends_at_another_event(one: Difference) -> bool:
         return False
     # An election from outside the ISR leaves the leader alone in it.
     alone = [isr[0] for isr in (one.before.isr, waiting[0]["isr"]) if len(isr) == 1]
+    if one.event.name in _REGISTRATIONS and waiting[0]["leader_recovery_state"] == RECOVERING:
+        # Several sessions may end meanwhile, so the new replica may have been elected and fenced.
+        were_active = filter(one.image_before.cluster.is_active, one.before.adding_replicas)
+        alone += [id for id in were_active if not one.image.cluster.is_active(id)]
     return any(
         set(one.before.adding_replicas) <= {id} and id not in one.before.removing_replicas for id in alone
     )
@@ -233,6 +252,8 @@ _OF_PARTITIONS: Final = {
     "eligible leader replica whose directory fails": _offline_replica_stays_eligible,
     "eligible leader replicas of an offline partition when the feature is disabled": _offline_partition_keeps_list,
     "eligible leader replicas of an online partition when the feature is disabled": _online_partition_drops_list,
+    "last ISR member of an offline partition when the feature is enabled": _last_member_becomes_eligible,
+    "ISR member that is unregistered, with eligible leader replicas": _unregistration_takes_two_records,
     "reassignment that drops a replica which is still being added": _waits_for_dropped_replica,
     "reassignment that an election has completed": _ends_at_another_event,
     "end of a reassignment": _kafka_3_waits_for_more_replicas,
