@@ -352,7 +352,8 @@ class ClusterClient:
         attempts.note(address, _reason_of(request, failure))
         if failure.kind is FailureKind.TIMED_OUT:
             connection.pass_over()
-            attempts.read_ms *= 2
+            if request is attempts.request:  # the search for the controller is short in any cluster
+                attempts.read_ms *= 2
         if failure.kind is FailureKind.UNSUPPORTED_VERSION:
             raise RequestRejected(ErrorCode.unsupported_version, failure.text)
         if failure.written and not reads:
@@ -420,6 +421,7 @@ class _Attempts:
         self._timeout_ms = timeout_ms
         self.deadline = trio.current_time() + timeout_ms / 1000
         self._rng = rng
+        self.request = request
         self.read_ms = READ_MS
         self._pause_ms = FIRST_PAUSE_MS
         self._reasons: dict[Address, str] = {}

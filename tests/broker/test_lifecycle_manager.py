@@ -184,7 +184,9 @@ async def test_another_brokers_controlled_shutdown_triggers_a_heartbeat(
     running(manager, wire)
     for broker_id, beats in ((BROKER, []), (NodeId(6), [20])):
         delta = MetadataDelta(MetadataImage.EMPTY)
-        delta.replay(attrs.evolve(registered(7), broker_id=broker_id, in_controlled_shutdown=True))
+        delta.replay(
+            attrs.evolve(registered(7), broker_id=broker_id, fenced=False, in_controlled_shutdown=True)
+        )
         if broker_id != BROKER:
             delta.replay(registered(7))
         image = delta.apply(Provenance(offset=20, epoch=1, append_time_ms=0))

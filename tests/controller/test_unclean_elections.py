@@ -105,6 +105,8 @@ def test_the_loss_of_the_last_in_sync_replica_is_reported(cause: str) -> None:
     node = with_stale_replica(unclean=True)
     if cause == "restart":
         node.call(node.heartbeat(1), connected=lambda: False)
+        for other in 2, 3, 4:
+            node.call(node.heartbeat(other))
     node.call({
         "fence": node.heartbeat(1, want_fence=True),
         "shutdown": node.heartbeat(1, want_shut_down=True),

@@ -306,10 +306,10 @@ class Administrators(RuleBasedStateMachine):
     def quota_is_good(entity: list[tuple[str, str | None]], key: str, value: float, remove: bool) -> bool:
         kinds = sorted(kind for kind, _ in entity)
         if kinds == ["ip"]:
-            if entity[0][1] not in (None, "10.0.0.1") or key != "connection_creation_rate":
+            if entity[0][1] not in (None, "10.0.0.1") or (key != "connection_creation_rate" and not remove):
                 return False
         elif kinds in (["user"], ["client-id"], ["client-id", "user"]):
-            if key not in ("producer_byte_rate", "request_percentage"):
+            if key not in ("producer_byte_rate", "request_percentage") and not remove:
                 return False
         else:
             return False

@@ -15,8 +15,6 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from quorate.admin.clusters.cluster import QUORATE
-
 if TYPE_CHECKING:
     from playwright.sync_api import Browser, Page
 
@@ -67,6 +65,7 @@ def served_site(site: Site) -> Iterator[Served]:
 @contextlib.contextmanager
 def served_command(*words: str) -> Iterator[Served]:
     """Runs `quorate WORDS --no-browser` as a process, which must end with code 0 at SIGTERM."""
+    from quorate.admin.clusters.cluster import QUORATE
     from quorate.admin.web.server import Served
 
     command = [*QUORATE, *words, "--no-browser"]

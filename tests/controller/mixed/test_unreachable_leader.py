@@ -7,6 +7,8 @@ import trio
 
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.mixed.unreachable_leader import hand_over_if_unreachable
+from quorate.metadata.ids import ZERO_UUID
+from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.server.voter_kinds import Fetchers
@@ -25,7 +27,11 @@ async def resignations(*, kafkas=(2,), fetching=(2, 3), brokers=(7, 8), heard=()
 
     sessions = BrokerSessions(SESSION_MS)
     sessions.restart(
-        [SimpleNamespace(id=one, epoch=5, fenced=False, in_controlled_shutdown=False) for one in brokers], 0
+        [
+            BrokerRegistration(id=one, epoch=5, incarnation_id=ZERO_UUID, listeners=(), fenced=False)
+            for one in brokers
+        ],
+        0,
     )
     for broker_id in heard:
         sessions.touch(broker_id, 5, 0, 0)

@@ -34,7 +34,7 @@ def partitions(data: bytes, _: Path) -> None:
     general = outcome(lambda: _image(batch.records()), *_ERRORS)
     if general in _ERRORS:
         assert fast is general
-        raise general
+        _image(batch.records())  # raises that error, by which the input counts as rejected
     assert isinstance(fast, MetadataImage)
     written = [
         one.data if isinstance(one, EncodedRecords) else encode_records([one])
