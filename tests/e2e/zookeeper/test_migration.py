@@ -77,7 +77,8 @@ if full():  # it takes minutes
                 await deployment.steer(migration.RUN)
                 await deployment.until("DUAL_WRITE", within_s=WITHIN_S)
                 await client.more_changes()
-                assert (await deployment.compare_metadata()).is_equal
+                async with client.paused():  # a write during the comparison would make the sides differ
+                    assert (await deployment.compare_metadata()).is_equal
                 holder = await deployment.controller_znode()
                 assert holder is not None
                 assert holder[0] >= parts.FIRST_CONTROLLER
