@@ -15,6 +15,7 @@ from tests.e2e.commands import directory_id, put_new_disk
 from tests.e2e.conftest import WITHIN_S, MakeCluster
 from tests.e2e.progress import caught_up, progress
 from tests.e2e.voters import quorum, registered, voters
+from tests.rigs.commands import quorate_async
 from tests.rigs.ports import free_port
 
 pytestmark = pytest.mark.e2e
@@ -127,8 +128,9 @@ async def test_unregister_controller_accepts_only_a_stopped_non_voter(
             assert (await refused("1"))["error"]["what"] == "Controller 1 is a voter."
             assert (await refused(gone))["error"]["what"] == f"Controller {gone} is running."
             await forget(cluster, int(gone))
-            code, document = await commands.quorate(cluster, "features", "upgrade", "--metadata", level)
-            assert code == 0, document
+            where = commands.reach(cluster.files, cluster.files.bootstrap_controllers)
+            ran = await quorate_async("features", "upgrade", "--metadata", level, *where, "--timeout", 30)
+            assert ran.code == 0, ran.err
 
             document = await quorum(cluster, "unregister-controller", "--id", gone)
 
