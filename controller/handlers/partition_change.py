@@ -129,7 +129,7 @@ def change_partition(
     `served_until`: orders the replicas by the time at which they left; `NEVER` for a failed directory.
     """
     isr = _still_in_sync(partition, target, may_lead, served_until)
-    if not isr and partition.isr and min_isr is None:
+    if not isr and partition.isr and _keeps_member(partition, target, may_lead, min_isr, stopped_uncleanly):
         isr = (_last_member(partition, target, served_until, stopped_uncleanly),)
     goal = _completed(_goal(partition, target, isr))
     candidates = _eligible(partition, goal, min_isr, stopped_uncleanly)
@@ -229,6 +229,24 @@ def _still_in_sync(
     return isr[:1]  # several members without a leader would look like an imported ISR
 
 
+def _keeps_member(
+    partition: PartitionRegistration,
+    target: Target,
+    may_lead: Callable[[int], bool],
+    min_isr: int | None,
+    stopped_uncleanly: Collection[int],
+) -> bool:
+    """Tells whether an ISR keeps one member although all have left."""
+    replicas = without(target.replicas if target.replicas else partition.replicas, *stopped_uncleanly)
+    if min_isr is None:
+        # A replica that became eligible before the feature was disabled takes over, if it can.
+        return not any(may_lead(one) for one in partition.eligible_leader_replicas if one in replicas)
+    if partition.leader != NO_LEADER or partition.eligible_leader_replicas or partition.last_known_elr:
+        return False
+    # The partition went offline before the feature was enabled, so only the ISR remembers its last leader.
+    return len(partition.isr) == 1 and partition.isr[0] in replicas
+
+
 def _last_member(
     partition: PartitionRegistration,
     target: Target,
@@ -276,7 +294,10 @@ def _eligible(
     """Returns the replicas outside the ISR that have every committed write, ordered by id as Kafka writes them."""
     if min_isr is None:
         # The feature is disabled. While the ISR is empty, only these replicas have every committed write.
-        held = () if goal.isr else without(partition.eligible_leader_replicas, *stopped_uncleanly)
+        held = without(partition.eligible_leader_replicas, *stopped_uncleanly)
+        only_loses_one = goal.isr == partition.isr and held != partition.eligible_leader_replicas
+        if goal.isr and not only_loses_one:
+            return ()
         return tuple([replica for replica in held if replica in goal.replicas])
     if len(goal.isr) >= min_isr:
         return ()

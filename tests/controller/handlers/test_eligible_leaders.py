@@ -494,6 +494,36 @@ def test_a_broker_that_stopped_uncleanly_leaves_the_elr_that_outlasts_the_featur
     assert state(cluster)[:3] == (NO_LEADER, (), (1,))
 
 
+@pytest.mark.parametrize(("crashed", "leader"), [((), 2), ((2,), 3), ((2, 3), NO_LEADER)])
+def test_an_intact_replica_of_the_elr_that_outlasts_the_feature_succeeds_the_leader(crashed, leader) -> None:
+    cluster = cluster_with(3)
+    fence(cluster, 3, 2)
+    disable(cluster)
+    rows = [cluster.topic("t").row(0)]
+    for broker_id in crashed:
+        cluster.replay(isr.remove_unclean_replicas(cluster.context(), broker_id, rows).records)
+    unfence(cluster, 2)
+    unfence(cluster, 3)
+
+    fence(cluster, 1)
+
+    assert state(cluster) == (leader, (1 if leader == NO_LEADER else leader,), (), ())
+
+
+def test_a_partition_that_went_offline_without_the_feature_remembers_its_last_leader() -> None:
+    cluster = cluster_with(2)
+    disable(cluster)
+    fence(cluster, 3, 2, 1)
+    cluster.replay([FeatureLevelRecord(name=ELR_VERSION, feature_level=1)])
+    unfence(cluster, 3)
+    cluster.replay(isr.continue_change(cluster.context(), 1, [cluster.topic("t").row(0)]).records)
+    cluster.replay([ClearElrRecord(topic_name="t")])
+
+    unfence(cluster, 1)
+
+    assert state(cluster) == (1, (1,), (), ())
+
+
 def test_a_replica_that_moves_from_a_failed_directory_is_not_eligible() -> None:
     """A failover and a restart have come between the directory's failure and the slice with this partition."""
     cluster = cluster_with(2, (1, 2))

@@ -59,7 +59,7 @@ class PlainController:
                 raise AssertionError(f"the model does not know {request}")
 
     def fail_over(self) -> None:
-        """The last member of an ISR becomes eligible if the feature was enabled after it left."""
+        """A new controller checks every ISR that has an inactive member."""
         for one in self.cluster.partitions.values():
             if not all(map(self.cluster.is_active, one.isr)):
                 self._change(one)
@@ -239,11 +239,13 @@ class PlainController:
         """Gives the partition the `wanted` values and a leader. `incomplete`: a replica that may have lost messages."""
         cluster, new = self.cluster, attrs.evolve(one, **wanted)
         new.isr = [id for id in new.isr if id not in one.isr or cluster.may_lead(new, id)]
-        if not new.isr and not cluster.has_elr:
+        if not new.isr and self._keeps_isr(one, new, incomplete):
             new.isr = one.isr  # nobody else is known to have every message
         _end_reassignment_if_in_sync(new)
         new.eligible = [
-            id for id in self._eligible(one, new) if id != incomplete and cluster.is_online(new, id)
+            id
+            for id in self._eligible(one, new, incomplete)
+            if id != incomplete and cluster.is_online(new, id)
         ]
         self._elect(new, cluster.allows_unclean(one.topic) if unclean is None else unclean)
         if new.leader != NO_LEADER:
@@ -263,11 +265,19 @@ class PlainController:
     def _min_isr(self, one: Partition) -> int:
         return min(self.cluster.min_isr(one.topic), len(self.cluster.partitions[one.topic, 0].replicas))
 
-    def _eligible(self, old: Partition, new: Partition) -> list[int]:
+    def _keeps_isr(self, old: Partition, new: Partition, incomplete: int | None) -> bool:
+        intact = without(new.replicas, incomplete)
+        if not self.cluster.has_elr:
+            return not any(id in intact and self.cluster.may_lead(new, id) for id in old.eligible)
+        predates_feature = old.leader == NO_LEADER and not old.eligible and not old.last_leader
+        return predates_feature and set(old.isr) <= set(intact)
+
+    def _eligible(self, old: Partition, new: Partition, incomplete: int | None) -> list[int]:
         """No message is committed while the ISR is too small, so whoever leaves it then has them all."""
         cluster = self.cluster
         if not cluster.has_elr:
-            return [] if new.isr else [id for id in old.eligible if id in new.replicas]
+            keeps_list = not new.isr or (new.isr == old.isr and incomplete in old.eligible)
+            return [id for id in old.eligible if id in new.replicas and keeps_list]
         if len(new.isr) >= self._min_isr(old):
             return []
         return sorted(id for id in without(new.replicas, *new.isr) if id in old.isr + old.eligible)

@@ -4,7 +4,7 @@ from typing import Final
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.records import NO_LEADER, RECOVERING
-from quorate.metadata.records.features import ELR_SINCE, METADATA_VERSION
+from quorate.metadata.records.features import ELR_SINCE, ELR_VERSION, METADATA_VERSION
 from tests.e2e.differential.comparison import Difference
 from tests.e2e.differential.outcomes import RESPONSE, Fields
 from tests.e2e.differential.steps.configs import NO_BROKER_ID
@@ -200,13 +200,30 @@ def _offline_partition_keeps_list(one: Difference) -> bool:
 def _online_partition_drops_list(one: Difference) -> bool:
     if not one.has_outdated_eligible_replicas or one.before.leader == NO_LEADER:
         return False
-    return one.fields <= {_ELIGIBLE, _EPOCH} or one.theirs["leader"] in one.before.eligible_leader_replicas
+    return one.fields <= {_ELIGIBLE, _EPOCH, "last_known_elr"}
+
+
+def _last_known_leader_stays(one: Difference) -> bool:
+    if one.image.features.level(ELR_VERSION) or one.fields != {"last_known_elr"}:
+        return False
+    return one.ours["leader"] != NO_LEADER and not one.ours["last_known_elr"]
+
+
+def _last_member_leaves(one: Difference) -> bool:
+    return _last_member_becomes_eligible(one) or _last_member_takes_two_records(one)
+
+
+def _last_member_takes_two_records(one: Difference) -> bool:
+    if one.event.name != REGISTRATION or one.before.isr != (one.event.broker,) or one.ours["isr"]:
+        return False
+    is_one_more = one.fields == {_EPOCH} and one.theirs[_EPOCH] == one.ours[_EPOCH] + 1
+    return one.before.leader == NO_LEADER and is_one_more
 
 
 def _last_member_becomes_eligible(one: Difference) -> bool:
     if one.before.leader != NO_LEADER or one.fields != {"isr", _ELIGIBLE, _EPOCH}:
         return False
-    return all({*side["isr"], *side[_ELIGIBLE]} == set(one.before.isr) for side in (one.ours, one.theirs))
+    return set(one.ours["isr"]) == one.theirs[_ELIGIBLE] == set(one.before.isr)
 
 
 def _is_reassigning(partition: Fields) -> bool:
@@ -252,7 +269,8 @@ _OF_PARTITIONS: Final = {
     "eligible leader replica whose directory fails": _offline_replica_stays_eligible,
     "eligible leader replicas of an offline partition when the feature is disabled": _offline_partition_keeps_list,
     "eligible leader replicas of an online partition when the feature is disabled": _online_partition_drops_list,
-    "last ISR member of an offline partition when the feature is enabled": _last_member_becomes_eligible,
+    "last ISR member of an offline partition when the feature is enabled": _last_member_leaves,
+    "last known leader after an election while the feature is disabled": _last_known_leader_stays,
     "ISR member that is unregistered, with eligible leader replicas": _unregistration_takes_two_records,
     "reassignment that drops a replica which is still being added": _waits_for_dropped_replica,
     "reassignment that an election has completed": _ends_at_another_event,

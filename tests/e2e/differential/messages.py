@@ -43,6 +43,8 @@ class Messages:
         """The pairs of states that a partition has had since it diverged, and what led to each."""
         self._before: Mapping[Key, PartitionRegistration] = {}
         """Kafka's partitions at the previous event."""
+        self._crashed: set[tuple[Key, int]] = set()
+        """The replicas that Kafka has kept eligible since an unclean stop."""
         self.violations: list[str] = []
         self.verdicts = 0
         """How often the law was applied to a partition on which the controllers disagree."""
@@ -74,6 +76,13 @@ class Messages:
             elif are_sessions_settled:
                 self._judge(key, event)
         self._before = partitions
+        self._crashed = {(key, id) for key, id in self._crashed if self._was_eligible(key, id)}
+
+    def restart_uncleanly(self, broker_id: int) -> None:
+        self._crashed |= {(key, broker_id) for key in self._before if self._was_eligible(key, broker_id)}
+
+    def _was_eligible(self, key: Key, broker_id: int) -> bool:
+        return key in self._before and broker_id in self._before[key].eligible_leader_replicas
 
     def _serves(self, broker_id: int, partition: PartitionRegistration) -> bool:
         broker = self._brokers[broker_id]
@@ -114,9 +123,8 @@ class Messages:
             return True
         if key in self._before and _is_unclean_election(self._before[key], theirs.partitions[key]):
             return True
-        origin = self._origin(key)
-        if origin is not None and origin.has_outdated_eligible_replicas:
-            return True  # Kafka may elect one of them even after its crash, which is unclean too
+        if (key, theirs.partitions[key].leader) in self._crashed:
+            return True  # with the feature disabled, Kafka elects it despite its crash, which is unclean too
         is_ordered = event.name == "ElectLeaders" and event.request.election_type == 1
         if is_ordered and event.request.topic_partitions is None:
             return True

@@ -22,6 +22,8 @@ async def start(world: World, broker: StandIn) -> None:
     (broker.incarnation,) = world.new_ids(1)
     if broker.online != broker.disks:  # a disk that had failed has no proof of the clean stop
         broker.has_stopped_cleanly = False
+    if not broker.has_stopped_cleanly:
+        world.messages.restart_uncleanly(broker.id)
     broker.failed, broker.cordoned = [], None
     broker.wants_shutdown, broker.lags = False, False
     # Mostly it recovers its logs until both controllers have accepted it, so that their states can be compared.
