@@ -66,7 +66,10 @@ class OurController:
         self._node.kill()
         await self._node.wait()
 
-    async def tick(self) -> None:
+    def jumps_of_tick(self) -> tuple[int, ...]:
+        return (TICK_MS,)
+
+    async def jump(self, ms: int) -> None:
         """The event loop's clock has jumped already."""
 
     async def finish_work(self) -> None:
@@ -159,8 +162,12 @@ class KafkaController:
     async def stop(self) -> None:
         await self._jvm.run("stop")
 
-    async def tick(self) -> None:
-        await self._jvm.run("jump", TICK_MS)
+    def jumps_of_tick(self) -> tuple[int, ...]:
+        """Kafka ends one session every 10 ms, and those of unregistered or stopped brokers may come first."""
+        return (TICK_MS, 10, 10, 10)
+
+    async def jump(self, ms: int) -> None:
+        await self._jvm.run("jump", ms)
 
     async def finish_work(self) -> None:
         """Kafka responds to a write only when all earlier work is committed."""

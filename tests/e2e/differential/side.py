@@ -100,8 +100,9 @@ class Side:
             await self.controller.publish(self.image.offset)
 
     async def tick(self) -> None:
-        await self.controller.tick()
-        assert await self._accepts_writes()  # Kafka looks at its timers before it takes a request
+        for ms in self.controller.jumps_of_tick():
+            await self.controller.jump(ms)
+            assert await self._accepts_writes()  # Kafka looks at its timers before it takes a request
 
     async def restart(self) -> None:
         await self.hang_up_all()
