@@ -153,8 +153,13 @@ class Quorate:
 
     async def _format_one(self, files: ServerFiles, options: Sequence[str]) -> None:
         formatter = ServerProcess(files, [*self.command, "storage", "format", str(files.config), *options])
-        await formatter.start()
-        if await formatter.wait():
+        try:
+            await formatter.start()
+            code = await formatter.wait()
+        finally:
+            with trio.CancelScope(shield=True):  # another node's failure cancels this one
+                await formatter.stop()
+        if code:
             raise LoadFailed("\n".join([f"{files.name} could not be formatted:", *formatter.lines()]))
 
 

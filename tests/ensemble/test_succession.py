@@ -82,7 +82,6 @@ async def test_returning_majority_stands_down_and_the_check_fails_until_all_have
         await m.kill(1, 2, 3)
         await succeed(m, how, lines)
         await m.start_all(lines, 1)
-        client = await m.client(1)
         assert "Member 2 does not respond" in await problems_at(m, 1)
         code, status = await m.quorum(1, "status")
         assert (code, "only 1 of the 3 listed participants" in str(status["warnings"])) == (0, True)
@@ -96,7 +95,7 @@ async def test_returning_majority_stands_down_and_the_check_fails_until_all_have
             assert REPLACED in await problems_at(m, one, "--timeout", "3")
             await until_found(m, 1, f"members 1 and {one} belong to different ensembles")
         assert "Member 3 has the log of ensemble" in await problems_at(m, 1)
-        await client.do(create("/new"))
+        await (await m.client(1)).do(create("/new"))
         await m.kill(2, 3)
         assert [stored_files(move_aside(m.directory(one))) for one in (2, 3)] == before
 

@@ -36,7 +36,7 @@ def quorate(config: pathlib.Path, properties: Mapping[str, object]) -> list[str]
 
 def apache(config: pathlib.Path, properties: Mapping[str, object], jars: str | None = None) -> list[str]:
     """By default it runs the release that Curator's tests bring."""
-    properties = {**properties, "zookeeper.admin.enableServer": False}
+    properties = {**properties, "zookeeper.admin.enableServer": "false"}
     options = [*QUICK_START, "-Xmx256m", *(f"-D{key}={value}" for key, value in properties.items())]
     return ["java", *options, "-cp", jars or class_path(CURATOR, CURATOR_POM), ZOOKEEPER_CLASS, str(config)]
 

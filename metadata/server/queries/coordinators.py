@@ -3,7 +3,7 @@
 A lightweight broker is never a coordinator, but clients send this request to any broker. Once a broker with data has
 created the internal topic, the image has its leaders. Until then the response names any broker with data. That broker
 responds that it is not the coordinator, and creates the topic when the client sends FindCoordinator to it. librdkafka
-picks that broker at random, so it may take long (docs/kafka-brokers.md). With COORDINATOR_NOT_AVAILABLE instead, it
+may keep asking this broker, and then times out (docs/kafka-brokers.md). With COORDINATOR_NOT_AVAILABLE instead, it
 would retry for ever at the only broker that it is connected to.
 """
 
