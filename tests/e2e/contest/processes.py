@@ -50,15 +50,18 @@ class Contenders:
     def wait_for(self, condition: Callable[[], Any], within_s: float) -> Any:
         """Returns the first true result of the condition, or None after that time. Fails if a contender has ended."""
         ends_at = contender.now() + within_s
+        result = None
 
         def is_over() -> bool:
+            nonlocal result
             self._read_journal()
             for kind, process in self.processes.items():
                 assert process.poll() is None, f"{kind} has ended:\n{self._log(kind).read_text()[-3000:]}"
-            return bool(condition()) or contender.now() >= ends_at
+            result = condition()
+            return bool(result) or contender.now() >= ends_at
 
         wait_until(is_over, within_s=within_s + WITHIN_S)
-        return condition() or None
+        return result or None
 
     def wait_until_all(self, what: str) -> None:
         wanted = {(process.pid, what) for process in self.processes.values()}
