@@ -15,7 +15,7 @@ from quorate.testing.isolation import call
 T = TypeVar("T")
 
 
-class ClusterError(ExplainedError):
+class ClusterError(Exception):
     """The cluster could not do what the test asked for; the text says why."""
 
 
@@ -24,7 +24,7 @@ def as_cluster_error() -> Iterator[None]:
     try:
         yield
     except ExplainedError as error:
-        raise ClusterError.like(error) from None
+        raise ClusterError(error.text()) from None
 
 
 def call_cluster(
