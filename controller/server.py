@@ -23,7 +23,7 @@ from quorate.controller.loggers import alter_log_levels, is_about_loggers
 from quorate.controller.mixed.denied_voters import DeniedVoters
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.configs.codes import ResourceType
-from quorate.metadata.errors import ErrorCode
+from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.call import Call, handle_envelope, respond_to_read
@@ -51,6 +51,7 @@ from quorate.metadata.server.shared_ids import (
     observed,
     shared_ids,
 )
+from quorate.metadata.server.voter_kinds import of_kafka, voter_kinds
 
 if TYPE_CHECKING:
     from quorate.controller.migration.requests import MigrationRequests
@@ -202,12 +203,9 @@ class ControllerServer:
 
     def _add_voter(self, call: Call, request: raft.AddRaftVoterRequest) -> None:
         """Passes the request to Raft, which knows neither brokers nor what Kafka's controllers cannot do."""
-        conflict = self._voter_id_conflict(request.voter_id)
-        if conflict is not None:
-            call.reject(ErrorCode.invalid_request, conflict)
-            return
         voter = ReplicaKey(NodeId(request.voter_id), request.voter_directory_id)
-        rejection = self._machine.on_add_voter(voter, max(request.timeout_ms, self._request_timeout_ms))
+        wait_ms = max(request.timeout_ms, self._request_timeout_ms)
+        rejection = self._voter_id_conflict(voter) or self._machine.on_add_voter(voter, wait_ms)
         if rejection is None:
             self._change_voters(call)
         else:
@@ -227,19 +225,31 @@ class ControllerServer:
         one that they register."""
         return self._node.live_observers() - self._kafka.replicas
 
-    def _voter_id_conflict(self, node_id: int) -> str | None:
-        """Why a controller with this id may not become a voter. The Raft core does not know brokers.
+    def _voter_id_conflict(self, voter: ReplicaKey) -> RequestRejected | None:
+        """Rejects a new voter of Quorate that has a live broker's id. The Raft core does not know brokers.
 
-        A former voter with a new disk is accepted: without it the quorum would have a voter less.
+        A former voter of Quorate with a new disk is accepted: without it the quorum would have a voter less.
         """
-        broker = self._machine.image.cluster.broker(node_id)
-        if broker is None or broker.fenced or not self._node.leads:
+        cluster = self._machine.image.cluster
+        broker = cluster.broker(voter.id)
+        if broker is None or broker.fenced or not self._node.leads or voter in self._kafka.replicas:
             return None
-        has_voted = any(node_id in voters.voters for _, voters in self._node.voters.sets)
-        return None if has_voted else describe_id_taken_by_broker(node_id, broker)
+        registered = cluster.registered_controllers.get(voter.id)
+        was_combined = registered is not None and not registered.is_quorate and not broker.is_lightweight
+        if was_combined and voter not in self._observers():
+            # Only its first Fetch shows that it is still Kafka's.
+            return RequestRejected(
+                ErrorCode.request_timed_out, f"{voter} has not fetched from this leader yet."
+            )
+        has_voted = any(voter.id in voters.voters for _, voters in self._node.voters.sets)
+        if has_voted and not was_combined:
+            return None
+        return RequestRejected(ErrorCode.invalid_request, describe_id_taken_by_broker(voter.id, broker))
 
     def _shared_ids(self) -> dict[int, str]:
-        return shared_ids(self._machine.image.cluster, self._node.voters.last, self._observers())
+        cluster, voters = self._machine.image.cluster, self._node.voters.last
+        kinds = voter_kinds(self._node.id, voters, cluster, self._machine.fetchers())
+        return shared_ids(cluster, voters, self._observers(), of_kafka(kinds))
 
     def _observed(self) -> dict[str, str]:
         """This node's observations: the speed of its disk and, on the leader, ids that two processes try to use."""

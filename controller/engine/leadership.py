@@ -68,7 +68,8 @@ class Leadership(Operations[UncommittedState]):
         deltas = self.uncommitted.add(result.records, atomic=result.atomic, wall_ms=outcome.wall_ms)
         self._follow(result, deltas, outcome)
         self.activated = True
-        outcome.warnings += shared_ids(self.uncommitted.image.cluster, self.voters.last, ()).values()
+        cluster = self.uncommitted.image.cluster
+        outcome.warnings += shared_ids(cluster, self.voters.last, (), context.kafkas_voters()).values()
 
     def _handle(self, context: Context, request: Any) -> Handled:
         if isinstance(request, OwnOperation):

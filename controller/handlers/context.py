@@ -26,7 +26,14 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.raft.core.voters import NO_VOTERS, VoterHistory
 from quorate.metadata.records import AnyDataRecord, DataRecord, features
-from quorate.metadata.server.voter_kinds import NO_FETCHERS, Fetchers, VoterKind, is_mixed, voter_kinds
+from quorate.metadata.server.voter_kinds import (
+    NO_FETCHERS,
+    Fetchers,
+    VoterKind,
+    is_mixed,
+    of_kafka,
+    voter_kinds,
+)
 from quorate.metadata.values import value_class
 
 NEWEST_API_VERSION: Final = 32767
@@ -140,7 +147,7 @@ class Context:
 
     def kafkas_voters(self) -> list[NodeId]:
         """Returns the voters that are known to be Apache Kafka's, with those that are being added."""
-        return sorted(voter_id for voter_id, kind in self._voter_kinds().items() if kind is VoterKind.KAFKA)
+        return of_kafka(self._voter_kinds())
 
     def _voter_kinds(self) -> dict[NodeId, VoterKind]:
         return voter_kinds(self.config.node_id, self.voters.last, self.image.cluster, self.fetchers())

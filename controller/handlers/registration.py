@@ -10,7 +10,7 @@ the brokers that fell silent before it (`_check_order_of_silence`).
 
 Controllers and brokers share one id space (`shared_ids`). A new broker with a controller's id is rejected. A
 registered broker with data is accepted with a warning: its id is in its directories and in every partition, so the
-controller has to change its own. A voter is never rejected.
+controller has to change its own. A voter is never rejected, and neither is a node of Kafka that has both roles.
 
 If the previous process is not fenced yet, the broker is first removed from its ISRs, as if that one had been fenced.
 The controller does not know whether the previous process shut down cleanly. Since metadata.version 23 a broker proves
@@ -59,6 +59,7 @@ from quorate.metadata.records.features import (
     ELR_SINCE,
     LIGHTWEIGHT,
     METADATA_VERSION,
+    SNAPSHOT_FORMAT,
     SUPPORTED,
     UNREGISTERED,
     UNREGISTERED_CONTROLLERS_SINCE,
@@ -281,6 +282,7 @@ def _check_controllers(
         context.image.cluster,
         context.voters.last,
         context.observers(),
+        context.kafkas_voters(),
     )
     if controller is None:
         return None
@@ -417,13 +419,14 @@ def register_controller(
     """Registers a controller with its listeners and supported features. Always writes a record, as in Kafka.
 
     Raises:
-        RequestRejected: DUPLICATE_BROKER_REGISTRATION; it is not a voter, and a live broker has its id.
+        RequestRejected: DUPLICATE_BROKER_REGISTRATION; it is not a voter, and another node, a live broker, has its id.
             INVALID_REGISTRATION; its id is negative.
     """
     _check_id(request.controller_id)
     broker = context.broker(request.controller_id)
     if (
         broker is not None
+        and not _may_be_one_process(request, broker)
         and request.controller_id not in context.voters.last.voters
         and context.sessions.is_alive(broker.id, broker.epoch, context.now_ms)
     ):
@@ -440,6 +443,12 @@ def register_controller(
         features=_features(request.features),
     )
     return ControllerResult([record], ControllerRegistrationResponse())
+
+
+def _may_be_one_process(controller: ControllerRegistrationRequest, broker: BrokerRegistration) -> bool:
+    """Tells whether both are Kafka's, as in its combined mode."""
+    is_quorates = any(feature.name == SNAPSHOT_FORMAT for feature in controller.features)
+    return not is_quorates and not broker.is_lightweight
 
 
 def unregister_controller(

@@ -6,6 +6,9 @@ leader that has its own id. While that controller leads, the broker is fenced an
 A registration alone does not make a controller: an imported log still has those of Kafka's controllers. A node counts
 as a controller if it is a voter, or if it is registered as one and currently fetches with a directory that is not the
 broker's.
+
+A process of Apache Kafka in combined mode is one node: its controller and its broker have one id and one replica of the
+log. So only a controller of Quorate can never share its id with a broker.
 """
 
 import json
@@ -34,8 +37,11 @@ def controller_with(
     cluster: ClusterImage,
     voters: VoterSet,
     observers: Collection[ReplicaKey],
+    kafkas_voters: Collection[int],
 ) -> str | None:
-    """Names the controller that has the same id as the broker with these directories; None if there is none."""
+    """Names the controller of Quorate that has the id of the broker with these directories; None if there is none."""
+    if node_id in kafkas_voters:
+        return None
     if node_id in voters.voters:
         return f"voter {node_id} at {voters.endpoint(NodeId(node_id))}"
     if node_id not in cluster.controllers:
@@ -47,11 +53,13 @@ def controller_with(
     return f"controller {node_id} at {first_address(registered.listeners)}"
 
 
-def shared_ids(cluster: ClusterImage, voters: VoterSet, observers: Collection[ReplicaKey]) -> dict[int, str]:
+def shared_ids(
+    cluster: ClusterImage, voters: VoterSet, observers: Collection[ReplicaKey], kafkas_voters: Collection[int]
+) -> dict[int, str]:
     """The problem and its remedy for each shared node id."""
     found: dict[int, str] = {}
     for broker_id, broker in sorted(cluster.brokers.items()):
-        controller = controller_with(broker_id, broker.log_dirs, cluster, voters, observers)
+        controller = controller_with(broker_id, broker.log_dirs, cluster, voters, observers, kafkas_voters)
         if controller is not None:
             found[broker_id] = describe_shared_id(broker, controller)
     return found

@@ -73,6 +73,11 @@ def unmarked_voters(cluster: ClusterImage, voters: VoterSet) -> list[NodeId]:
     return sorted(node_id for node_id in unmarked if node_id in voters.ids)
 
 
+def of_kafka(kinds: Mapping[NodeId, VoterKind]) -> list[NodeId]:
+    """Returns the voters that are known to be Kafka's."""
+    return sorted(voter_id for voter_id, kind in kinds.items() if kind is VoterKind.KAFKA)
+
+
 def is_mixed(kinds: Mapping[NodeId, VoterKind]) -> bool:
     """Tells whether the next leader may be Kafka's. An unknown voter counts, because caution only costs speed."""
     return any(kind is not VoterKind.QUORATE for kind in kinds.values())

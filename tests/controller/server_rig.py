@@ -18,6 +18,7 @@ from quorate.metadata.raft.core import messages
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
+from quorate.metadata.server.voter_kinds import Fetchers
 from tests.controller.cluster_state import config
 from tests.metadata.raft.node_rig import ReplicaQueries
 from tests.paper.rig import CoreRig
@@ -56,6 +57,9 @@ class FakeBackend(ReplicaQueries):
 
     def on_add_voter(self, voter: ReplicaKey, timeout_ms: int) -> RequestRejected | None:
         return None
+
+    def fetchers(self) -> Fetchers:
+        return Fetchers()
 
     def confirm_read(self, tell: Callable[[bool], None]) -> None:
         self.reads.append(tell)

@@ -6,6 +6,7 @@ from typing import Any
 import attrs
 import pytest
 
+from quorate.controller.handlers.registration import register_controller
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import brokers, configs, raft
 from quorate.metadata.raft.core.voters import VoterSet
@@ -14,7 +15,7 @@ from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from quorate.metadata.server.shared_ids import OBSERVED_REFUSED_BROKERS, OBSERVED_SHARED_IDS, read_observed
 from tests.controller.cluster_state import ClusterState, directory, incarnation
 from tests.controller.server_rig import CLUSTER, FakeBackend, Sent, leads, serving
-from tests.metadata.server.kafka_brokers.fetch_rig import asking
+from tests.metadata.server.kafka_brokers.fetch_rig import BROKER, asking
 from tests.paper.rig import KEYS
 
 CANDIDATE = 7
@@ -60,6 +61,56 @@ def test_former_voter_is_added_again_although_a_broker_has_its_id() -> None:
     serving(backend).handle(Sent(attrs.evolve(ADD, voter_id=2)).call)
 
     assert len(backend.received) == 1
+
+
+def with_combined_node(node_id: int) -> FakeBackend:
+    backend, cluster = FakeBackend(), ClusterState()
+    cluster.add_broker(node_id)
+    request = brokers.ControllerRegistrationRequest(
+        controller_id=node_id, incarnation_id=incarnation(node_id)
+    )
+    cluster.run(register_controller, request)
+    backend.image = cluster.image
+    return backend
+
+
+def test_a_node_in_combined_mode_gets_a_vote_once_it_has_fetched() -> None:
+    backend = with_combined_node(BROKER.id)
+    leads(backend)
+    server = serving(backend)
+    request = attrs.evolve(ADD, voter_id=BROKER.id, voter_directory_id=BROKER.directory_id)
+    early = Sent(request)
+
+    server.handle(early.call)
+    server.handle(Sent(asking()).call)
+    backend.received.clear()
+    server.handle(Sent(request).call)
+
+    assert early.response.error_code is ErrorCode.request_timed_out
+    assert len(backend.received) == 1
+
+
+def test_a_controller_of_quorate_gets_no_vote_under_the_id_of_a_node_in_combined_mode() -> None:
+    backend = with_combined_node(4)
+    rig = leads(backend)
+    backend.now_ms = lambda: rig.now_ms  # type: ignore[method-assign]
+    rig.fetch(4)
+    sent = Sent(attrs.evolve(ADD, voter_id=4, voter_directory_id=KEYS[4].directory_id))
+
+    serving(backend).handle(sent.call)
+
+    assert "has the node.id of broker 4" in sent.response.error_message
+
+
+def test_a_voter_in_combined_mode_is_not_reported_as_a_shared_id() -> None:
+    backend, asked = with_combined_node(2), Sent(DESCRIBE_QUORUM)
+    leads(backend)
+
+    serving(backend).handle(asked.call)
+    for tell in backend.reads:
+        tell(True)
+
+    assert asked.response.remarks == ""
 
 
 def test_observers_exclude_voters_kafka_brokers_and_silent_replicas() -> None:
