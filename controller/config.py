@@ -133,6 +133,14 @@ class ControllerConfig(NodeConfig):
         allowed=at_least(1),
     )
 
+    accepted_differences: str = own_setting(
+        "accepted.differences",
+        ConfigType.STRING,
+        "",
+        "The keys, separated by commas, in which this controller differs on purpose from the nodes that it joins or "
+        "succeeds. Such a difference only warns (docs/mixed-quorum.md#the-check).",
+    )
+
     audit_log_file: pathlib.Path | None = own_setting(  # noqa: RUF009  it is attrs.field()
         "audit.log.file",
         ConfigType.STRING,

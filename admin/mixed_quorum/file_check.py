@@ -55,8 +55,7 @@ class ControllerFile:
 
     @property
     def settings(self) -> ComparedSettings:
-        texts = {key: text.value for key, text in self.config.source.raw.texts.items()}
-        return ComparedSettings.of(self.config.node_id, texts)
+        return ComparedSettings.of_config(self.config)
 
     @property
     def address(self) -> Address:

@@ -11,9 +11,16 @@ from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text.config_text import properties_text, toml_text
 from quorate.admin.text.wording import printable
 from quorate.controller.config import ControllerConfig
-from quorate.controller.mixed.compared_settings import AUTO_JOIN, Texts
+from quorate.controller.mixed.compared_settings import (
+    AUTO_JOIN,
+    CLIENT_AUTH,
+    OWN_LIMITS,
+    ComparedSettings,
+    Texts,
+)
 from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.network.addresses import Address, servers_of_voters
+from quorate.metadata.network.security.settings import listener_prefix
 from quorate.metadata.server.config import providers
 from quorate.metadata.server.config.files import read_as_kafka
 from quorate.metadata.server.config.settings import InvalidSettings, RawSettings, Reader, settings_of
@@ -157,11 +164,13 @@ def write_from(kafka: KafkaFile, path: pathlib.Path, place: Place) -> WrittenFil
         WrongUsage: `place` does not fit.
     """
     own = _own_keys(kafka, place)
+    own |= _equivalent_keys(kafka)
     dropped = {key: why for key, why in _REPLACED_BECAUSE.items() if key in kafka.written}
     if "advertised.listeners" in kafka.written and "advertised.listeners" not in own:
         dropped["advertised.listeners"] = "listeners has the controller's address"
     values = own | {key: text for key, text in kafka.written.items() if key not in own and key not in dropped}
     dropped |= _without_effect(values)
+    dropped |= {key: f"{ours} has its value" for key, ours in OWN_LIMITS.items() if ours in own}
     kept = {key: text for key, text in values.items() if key not in dropped}
     as_text = toml_text if path.suffix.lower() == ".toml" else properties_text
     comment = (
@@ -227,6 +236,18 @@ def _new_directory(kafka: KafkaFile, node_id: int) -> str:
     directories = kafka.listed(_DIRECTORY) or kafka.listed("log.dirs") or kafka.listed("log.dir")
     kafkas = directories[0] if directories else _DEFAULT_DIRECTORY
     return f"{kafkas.rstrip('/')}-quorate-{node_id}"
+
+
+def _equivalent_keys(kafka: KafkaFile) -> dict[str, str]:
+    """Returns the keys that Quorate needs in order to do what Kafka does, where it reads the same file differently."""
+    kafkas = ComparedSettings.of(kafka.node_id, kafka.texts)
+    copied = ComparedSettings.of(kafka.node_id, kafka.texts, is_kafka=False)
+    keys = {own: kafkas.values[key] for key, own in OWN_LIMITS.items() if not kafkas.has_default(key)}
+    for name, listener in kafkas.listeners.items():
+        client_auth = listener.values.get(CLIENT_AUTH)
+        if client_auth != copied.listeners[name].values.get(CLIENT_AUTH):
+            keys[listener_prefix(name) + CLIENT_AUTH] = client_auth
+    return {key: value for key, value in keys.items() if value}
 
 
 def _without_effect(values: Mapping[str, str]) -> dict[str, str]:

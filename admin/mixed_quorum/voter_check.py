@@ -104,7 +104,7 @@ async def check_new_voter(
             # A refusal comes first: it may be the reason why the controller never catches up.
             findings = worst_first(_findings(survey)) if _wrong_process(survey) is None else []
             _refuse(step.key.id, findings)
-            obstacle = _wrong_process(survey) or _not_caught_up(survey)
+            obstacle = _wrong_process(survey) or _undescribed(survey) or _not_caught_up(survey)
         else:
             findings = [_unknown_kinds()] if survey.is_blind else []
             obstacle = _obstacle_to_removal(survey) if guards_removal else None
@@ -166,6 +166,13 @@ def _denials(survey: _Survey) -> Iterator[MixedFinding]:
         yield denied_voters(joining.node_id, "Kafka's voters")
     elif joining.is_denied and any(kafka.texts is not None for kafka in survey.of_kind(Kind.KAFKA)):
         yield denied_voters(joining.node_id, "this client, which Kafka's controllers admit")
+
+
+def _undescribed(survey: _Survey) -> str | None:
+    """Says why the new controller cannot be asked. A denial is an answer, which `_denials` judges."""
+    if survey.joining.error is None or survey.joining.is_denied:
+        return None
+    return f"it does not describe its settings, so it may refuse the other nodes too: {survey.joining.error}"
 
 
 def _findings(survey: _Survey) -> Iterator[MixedFinding]:

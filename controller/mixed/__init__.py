@@ -2,7 +2,8 @@
 
 findings.py             what the log rules out; read it first
 compared_settings.py    the settings by which a controller of either kind decides
-settings_check.py       which of them must be equal
+protections.py          which differences in them block
+settings_check.py       their comparison, which the import and the migrations use too
 denied_voters.py        notices that Kafka's voters lack a permission here
 peer_watch.py           applies these rules while the controller runs, and reports the result
 voter_admission.py      whether one of Kafka's controllers may become a voter now

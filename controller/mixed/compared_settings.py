@@ -1,27 +1,38 @@
-"""The settings by which a controller of either kind decides, in one form whatever their source (pure).
+"""What the settings of a controller of either kind do, in one form whatever their source (pure).
 
 They come from a file, from the DescribeConfigs of Kafka's controller, or from the report of Quorate's. Kafka hides the
 value of every key that its broker does not define, so `super.users` is as invisible from outside as a password.
 """
 
+import functools
 import json
 from collections.abc import Mapping
 from typing import Final
 
 import attrs
 
+from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.findings import MixedFinding
+from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.configs.effective import NodeConfigs, topic_defaults
-from quorate.metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigKey, InvalidConfigValue
+from quorate.metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigKey, InvalidConfigValue, base_name
 from quorate.metadata.network.addresses import SecurityProtocol, parse_protocol_map
 from quorate.metadata.network.security.jaas import parse_login
-from quorate.metadata.network.security.settings import SASL_PROTOCOLS, TLS_PROTOCOLS, listener_prefix
+from quorate.metadata.network.security.principals import parse_rules
+from quorate.metadata.network.security.settings import (
+    SASL_PROTOCOLS,
+    STORE_KEYS,
+    TLS_PROTOCOLS,
+    listener_prefix,
+)
 from quorate.metadata.protocol.configs import (
     DescribeConfigsRequest,
     DescribeConfigsResource,
     DescribeConfigsResult,
 )
+from quorate.metadata.server.config.node import NodeConfig
+from quorate.metadata.server.config.unused_keys import BUILT_IN_CLASSES
 
 Texts = Mapping[str, str | None]
 """The values of the keys that are set. None: the key is set, but its value cannot be seen."""
@@ -37,14 +48,54 @@ MECHANISMS: Final = "sasl.enabled.mechanisms"
 LOGIN_HANDLER: Final = "sasl.server.callback.handler.class"
 PLAIN_USERS: Final = "sasl.jaas.config"
 SECRETS: Final = (TOKEN_SECRET, PLAIN_USERS)
-DECISIVE: Final = (
-    "auto.leader.rebalance.enable", "broker.session.timeout.ms", "controller.quorum.election.timeout.ms",
-    "controller.quorum.fetch.timeout.ms", "controller.quota.window.num", "controller.quota.window.size.seconds",
+CLIENT_AUTH: Final = "ssl.client.auth"
+MAPPING_RULES: Final = "ssl.principal.mapping.rules"
+FORMER_SPELLING: Final = FORMER_SPELLING_KEY
+TLS_VERSIONS: Final = "ssl.enabled.protocols"
+HOST_CHECK: Final = "ssl.endpoint.identification.algorithm"
+AUTHORITIES: Final = "ssl.truststore"
+"""The trusted authorities, one in a line. They are hidden until a command has read the store."""
+JAVA_TLS: Final = ("ssl.cipher.suites", "ssl.provider")
+TLS_ENGINE: Final = "ssl.engine.factory.class"
+REAUTHENTICATION: Final = "connections.max.reauth.ms"
+FAILURE_DELAY: Final = "connection.failed.authentication.delay.ms"
+SASL_BYTES: Final = "sasl.server.max.receive.size"
+QUOTA_CALLBACK: Final = "client.quota.callback.class"
+PLUGINS: Final = (AUTHORIZER, *POLICIES, PRINCIPAL_BUILDER, LOGIN_HANDLER, TLS_ENGINE, QUOTA_CALLBACK)
+PER_ADDRESS: Final = "max.connections.per.ip"
+ADDRESS_OVERRIDES: Final = "max.connections.per.ip.overrides"
+CREATION_RATE: Final = "max.connection.creation.rate"
+OWN_LIMITS: Final = {
+    "max.connections": "quorate.max.connections",
+    "socket.request.max.bytes": "quorate.max.frame.bytes",
+}
+"""Kafka's limits for which Quorate has keys of its own, with lower defaults."""
+CONNECTION_LIMITS: Final = (
+    PER_ADDRESS,
+    ADDRESS_OVERRIDES,
+    CREATION_RATE,
+    "connections.max.idle.ms",
+    *OWN_LIMITS,
+)
+LISTENER_LIMITS: Final = ("max.connections", CREATION_RATE)
+"""Kafka has these for each listener too."""
+FOR_CLIENTS: Final = (
+    "auto.leader.rebalance.enable", "controller.quota.window.num", "controller.quota.window.size.seconds",
     "default.replication.factor", "delegation.token.expiry.check.interval.ms", "delegation.token.expiry.time.ms",
     "delegation.token.max.lifetime.ms", "delete.topic.enable", "leader.imbalance.check.interval.seconds",
-    "num.partitions", "remote.log.storage.system.enable", "unclean.leader.election.interval.ms",
+    "num.partitions", "remote.log.storage.system.enable",
 )  # fmt: skip
-"""Plain values by which the leader decides, besides the defaults of topics."""
+"""Plain values by which a controller decides, in ZooKeeper mode too, besides the defaults of topics."""
+OF_THE_QUORUM: Final = (
+    "broker.session.timeout.ms", "controller.quorum.election.timeout.ms", "controller.quorum.fetch.timeout.ms",
+    "unclean.leader.election.interval.ms",
+)  # fmt: skip
+MOVING: Final = (*FOR_CLIENTS, AUTHORIZER, *POLICIES, SUPER_USERS, ALLOW_EVERYONE, TOKEN_SECRET)
+"""The keys that a migration moves from the brokers to the controllers, besides the defaults of topics."""
+ACCEPTED: Final = "quorate.accepted.differences"
+_DYNAMIC: Final = "dynamic "
+"""In `Texts`, the prefix of a dynamic config."""
+_TLS_IN_USE: Final = ("TLSv1.2", "TLSv1.3")
 OBSERVED_REPORT: Final = "quorate.observed.mixed.quorum"
 """The config under which a controller of Quorate describes its `NodeReport`."""
 
@@ -67,21 +118,47 @@ class ComparedSettings:
     """By the topic's key; only those that differ from Kafka's defaults."""
     listeners: Mapping[str, ListenerView]
     """In the order of controller.listener.names. The voters use the first among themselves."""
+    is_kafka: bool = False
+    dynamic: tuple[str, ...] = ()
+    """The node's keys, and the keys of topics, for which a dynamic config overrides the file."""
 
     @classmethod
-    def of(cls, node_id: int, texts: Texts) -> "ComparedSettings":
-        keys = (*DECISIVE, AUTHORIZER, *POLICIES, SUPER_USERS, ALLOW_EVERYONE, TOKEN_SECRET, AUTO_JOIN)
+    def of(cls, node_id: int, texts: Texts, *, is_kafka: bool = True) -> "ComparedSettings":
+        """Returns what the texts do on a node of Kafka, or of Quorate."""
+        dynamic = _overridden(texts)
+        texts = in_effect(texts, is_kafka=is_kafka)
+        keys = (*MOVING, *OF_THE_QUORUM, *CONNECTION_LIMITS, QUOTA_CALLBACK, AUTO_JOIN, ACCEPTED)
         visible = {key: text for key, text in texts.items() if text is not None}
         inherited = topic_defaults(NodeConfigs(static=visible))
         names = [name.strip().upper() for name in visible.get("controller.listener.names", "").split(",")]
         return cls(
             node_id=node_id,
-            values={key: _canonical(key, texts.get(key, _default(key))) for key in keys},
+            values={key: _first(texts, key, "") for key in keys},
             topic_defaults={
                 key: _parsed_text(TOPIC_KEYS.by_name, key, text) for key, text in inherited.items()
             },
-            listeners={name: _listener(name, texts) for name in names if name},
+            listeners={
+                name: _listener(name, texts, is_kafka=is_kafka, connects=name == names[0])
+                for name in names
+                if name
+            },
+            is_kafka=is_kafka,
+            dynamic=dynamic,
         )
+
+    @classmethod
+    def of_config(cls, config: NodeConfig) -> "ComparedSettings":
+        """Returns the settings of a node of Quorate."""
+        return cls.of(config.node_id, file_texts(config), is_kafka=False)
+
+    @property
+    def accepted(self) -> frozenset[str]:
+        """The keys in which this controller differs on purpose."""
+        return members(self.values.get(ACCEPTED) or "", ",")
+
+    def has_default(self, limit: str) -> bool:
+        """Tells whether one of `OWN_LIMITS` has the default of this kind of node."""
+        return self.values.get(limit) == (_default(limit) if self.is_kafka else _own_default(limit))
 
     def without_secrets(self) -> "ComparedSettings":
         """Returns the same settings, in which a secret is only known to be set."""
@@ -136,39 +213,108 @@ def settings_request(node_id: int, keys: tuple[str, ...] | None = None) -> Descr
     return DescribeConfigsRequest(resources=(resource,), include_synonyms=True)
 
 
+def file_texts(config: NodeConfig) -> dict[str, str]:
+    return {key: text.value for key, text in config.source.raw.texts.items()}
+
+
 def described_texts(result: DescribeConfigsResult) -> Texts:
-    """Returns what a node's file sets. Dynamic configs are left out: they are in the log, so all nodes have them."""
-    return {
-        synonym.name: synonym.value
-        for config in result.configs
-        for synonym in config.synonyms
-        if synonym.source == ConfigSource.STATIC_BROKER
-    }
+    """Returns what a node's file sets, with the dynamic configs."""
+    levels: dict[int, dict[str, str | None]] = {source: {} for source in ConfigSource}
+    for config in result.configs:
+        for synonym in config.synonyms:
+            levels.setdefault(synonym.source, {})[synonym.name] = synonym.value
+    return with_dynamic(
+        levels[ConfigSource.STATIC_BROKER],
+        of_cluster=levels[ConfigSource.DYNAMIC_DEFAULT_BROKER],
+        of_node=levels[ConfigSource.DYNAMIC_BROKER],
+    )
 
 
-def _listener(name: str, texts: Texts) -> ListenerView:
+def with_dynamic(file: Texts, *, of_cluster: Texts, of_node: Texts) -> Texts:
+    """Returns the texts of a file together with the dynamic configs that bear on a comparison."""
+    own = {key: text for key, text in of_node.items() if is_applied_by_kafka_alone(key)}
+    return {**file, **{_DYNAMIC + key: text for key, text in {**of_cluster, **own}.items()}}
+
+
+def is_applied_by_kafka_alone(key: str) -> bool:
+    """Tells whether a dynamic config changes a controller of Kafka, but not one of Quorate."""
+    return base_name(key) in (*STORE_KEYS, *LISTENER_LIMITS, PER_ADDRESS, ADDRESS_OVERRIDES)
+
+
+def in_effect(texts: Texts, *, is_kafka: bool) -> Texts:
+    """Returns the texts that this kind of node uses, under Kafka's keys."""
+    file = {key: text for key, text in texts.items() if not key.startswith(_DYNAMIC)}
+    if is_kafka:
+        applied = {key: text for key, text in _dynamic(texts).items() if is_applied_by_kafka_alone(key)}
+        return {key: text for key, text in (file | applied).items() if not key.startswith("quorate.")}
+    used = {key: text for key, text in file.items() if base_name(key) not in (*JAVA_TLS, QUOTA_CALLBACK)}
+    return used | {key: file.get(own, _own_default(key)) for key, own in OWN_LIMITS.items()}
+
+
+def members(text: str, separator: str) -> frozenset[str]:
+    return frozenset(part.strip() for part in text.split(separator)) - {""}
+
+
+def _dynamic(texts: Texts) -> Texts:
+    return {key.removeprefix(_DYNAMIC): text for key, text in texts.items() if key.startswith(_DYNAMIC)}
+
+
+def _overridden(texts: Texts) -> tuple[str, ...]:
+    dynamic = _dynamic(texts)
+    of_topics = [name for name, key in TOPIC_KEYS.items() if any(one.name in dynamic for one in key.synonyms)]
+    return tuple(sorted({*dynamic, *of_topics}))
+
+
+def _first(texts: Texts, key: str, *prefixes: str) -> str | None:
+    """Returns the value under the first of the prefixes that has the key, or else the default."""
+    return _canonical(
+        key, next((texts[prefix + key] for prefix in prefixes if prefix + key in texts), _default(key))
+    )
+
+
+def _listener(name: str, texts: Texts, *, is_kafka: bool, connects: bool) -> ListenerView:
+    """`connects`: the controller reaches the other voters with this listener's settings."""
     prefix = listener_prefix(name)
-
-    def value(key: str, mechanism: str = "") -> str | None:
-        spellings = [prefix + key, key]
-        if mechanism:
-            spellings.insert(0, f"{prefix}{mechanism.lower()}.{key}")
-        text = next((texts[spelling] for spelling in spellings if spelling in texts), _default(key))
-        return _canonical(key, text)
-
     protocol = _protocol(name, texts)
-    keys = [PRINCIPAL_BUILDER]
+    values = {PRINCIPAL_BUILDER: _first(texts, PRINCIPAL_BUILDER, prefix, "")}
+    if is_kafka:
+        values |= {key: _first(texts, key, prefix) for key in LISTENER_LIMITS if prefix + key in texts}
     if protocol in TLS_PROTOCOLS:
-        keys += ["ssl.client.auth", "ssl.principal.mapping.rules"]
+        values |= {
+            key: _first(texts, key, prefix, "") for key in (CLIENT_AUTH, TLS_VERSIONS, TLS_ENGINE, *JAVA_TLS)
+        }
+        if is_kafka and protocol is SecurityProtocol.SASL_SSL:
+            values[CLIENT_AUTH] = _first(texts, CLIENT_AUTH, prefix)
+        if connects:
+            values[HOST_CHECK] = _first(texts, HOST_CHECK, prefix, "")
+        if connects or values[CLIENT_AUTH] != "none":
+            values[AUTHORITIES] = None
+    if protocol is SecurityProtocol.SSL and values[CLIENT_AUTH] != "none":
+        values[MAPPING_RULES] = _first(texts, MAPPING_RULES, prefix, "")
+        values[FORMER_SPELLING] = _first(texts, FORMER_SPELLING, "")
     if protocol in SASL_PROTOCOLS:
-        keys.append(MECHANISMS)
-    values = {key: value(key) for key in keys}
-    for mechanism in filter(None, (values.get(MECHANISMS) or "").split(",")):
-        if values.get(LOGIN_HANDLER, "") == "":
-            values[LOGIN_HANDLER] = value(LOGIN_HANDLER, mechanism)
-        if mechanism == "PLAIN":
-            values[PLAIN_USERS] = value(PLAIN_USERS, mechanism)
+        values |= _sasl_values(prefix, texts, is_kafka=is_kafka)
     return ListenerView(protocol=protocol.name, values=values)
+
+
+def _sasl_values(prefix: str, texts: Texts, *, is_kafka: bool) -> Texts:
+    values = {
+        MECHANISMS: _first(texts, MECHANISMS, prefix, ""),
+        FAILURE_DELAY: _first(texts, FAILURE_DELAY, ""),
+        SASL_BYTES: _first(texts, SASL_BYTES, prefix if is_kafka else "", ""),
+        LOGIN_HANDLER: "",
+    }
+    for mechanism in sorted(members((values[MECHANISMS] or "").lower(), ",")):
+        own_prefix = f"{prefix}{mechanism}."
+        values[f"{mechanism}.{REAUTHENTICATION}"] = _first(texts, REAUTHENTICATION, own_prefix, prefix, "")
+        if values[LOGIN_HANDLER] == "":
+            values[LOGIN_HANDLER] = _first(texts, LOGIN_HANDLER, own_prefix)
+        if mechanism == "plain" and is_kafka:
+            # Without the mechanism in the key, Kafka reads the users from the JAAS file of its JVM.
+            values[PLAIN_USERS] = _first(texts, PLAIN_USERS, own_prefix) or None
+        elif mechanism == "plain":
+            values[PLAIN_USERS] = _first(texts, PLAIN_USERS, own_prefix, prefix, "")
+    return values
 
 
 def _protocol(name: str, texts: Texts) -> SecurityProtocol:
@@ -185,22 +331,41 @@ def _default(key: str) -> str:
     return "" if definition is None else definition.default or ""
 
 
+@functools.cache
+def _own_default(limit: str) -> str:
+    return ControllerConfig.own_keys()[OWN_LIMITS[limit]].default or ""
+
+
 def _canonical(key: str, text: str | None) -> str | None:
     if text is None:
         return None
+    text = text.strip()
     if key == SUPER_USERS:
-        return _sorted_list(text, ";")
-    if key == MECHANISMS:
-        return _sorted_list(text, ",")
-    if key == ALLOW_EVERYONE:
-        return str(text.strip().lower() == "true").lower()
+        return ";".join(sorted(members(text, ";")))
+    if key in (MECHANISMS, ADDRESS_OVERRIDES):
+        return ",".join(sorted(members(text.replace(" ", ""), ",")))
+    if key == TLS_VERSIONS:
+        return ",".join([one for one in _TLS_IN_USE if one in members(text, ",")] or _TLS_IN_USE)
+    if key in (ALLOW_EVERYONE, FORMER_SPELLING):
+        return str(text.lower() == "true").lower()
+    if key in (CLIENT_AUTH, HOST_CHECK):
+        return text.lower()
+    if key in PLUGINS:
+        return "" if text in BUILT_IN_CLASSES else text
     if key == PLAIN_USERS:
         return _users(text)
-    return _parsed_text(BROKER_KEYS.by_name, key, text)
+    if key == MAPPING_RULES:
+        return _mapping_rules(text)
+    parsed = _parsed_text(BROKER_KEYS.by_name, key, text)
+    is_unlimited = key == REAUTHENTICATION and parsed.startswith(("0", "-"))
+    return "" if is_unlimited else parsed
 
 
-def _sorted_list(text: str, separator: str) -> str:
-    return separator.join(sorted({part.strip() for part in text.split(separator)} - {""}))
+def _mapping_rules(text: str) -> str:
+    try:
+        return ",".join(rule.text for rule in parse_rules(text).rules)
+    except ValueError:
+        return text
 
 
 def _users(login: str) -> str:

@@ -43,6 +43,8 @@ class MixedFinding:
     what: str
     why: str = attrs.field(kw_only=True)
     remedy: str = attrs.field(kw_only=True)
+    allows_more: bool = attrs.field(kw_only=True, default=False, eq=False)
+    """The controller may allow what the other one denies. It is not in the document."""
 
     def document(self) -> dict[str, Any]:
         return {

@@ -87,8 +87,7 @@ class MixedQuorumWatch:
 
     @functools.cached_property
     def _settings(self) -> ComparedSettings:
-        texts = {key: text.value for key, text in self._config.source.raw.texts.items()}
-        return ComparedSettings.of(self._config.node_id, texts)
+        return ComparedSettings.of_config(self._config)
 
     def observed(self) -> dict[str, str]:
         """Returns the report for the commands that add a voter. A quorum that is not mixed yet needs it too."""

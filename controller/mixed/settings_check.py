@@ -1,243 +1,329 @@
-"""Compares the settings of a controller of Quorate with those of Apache Kafka's controllers (pure).
+"""Compares the settings of a controller with those of the nodes whose decisions it takes over (pure).
 
-Either kind may lead, and the leader decides by its own file. A difference in who may do what rules out a vote. Other
-differences are warnings, as they would be between two of Kafka's controllers.
+This is the comparison of every handover: a mixed quorum, an import, and both migrations. `compared_settings` says what
+a setting does on each kind of node, and `protections` which differences block.
 """
 
-from collections.abc import Iterator, Sequence
+import enum
+from collections.abc import Collection, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from quorate.controller.mixed.compared_settings import (
-    ALLOW_EVERYONE,
-    AUTHORIZER,
-    DECISIVE,
-    LOGIN_HANDLER,
-    MECHANISMS,
-    PLAIN_USERS,
-    POLICIES,
-    PRINCIPAL_BUILDER,
-    SECRETS,
-    SUPER_USERS,
-    TOKEN_SECRET,
-    ComparedSettings,
-    ListenerView,
-)
+import attrs
+
+from quorate.controller.mixed import compared_settings as keys
+from quorate.controller.mixed.compared_settings import ComparedSettings, ListenerView, members
 from quorate.controller.mixed.findings import MixedFinding, Severity
+from quorate.controller.mixed.protections import ADMISSION, DEPENDS_ON_LEADER, has_further_user, rule_of
 from quorate.controller.wording import listed, one_line
 from quorate.metadata.configs.keys import TOPIC_KEYS
-from quorate.metadata.records import mechanism_names
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
-from quorate.metadata.server.config.unused_keys import BUILT_IN_CLASSES
 
-_KAFKAS: Final = "\0"
-"""Stands for Kafka's controllers in a finding's text, until all that have this finding are known."""
-_DEPENDS_ON_LEADER: Final = "what a client may do would depend on which kind of controller leads"
-_MAKE_EQUAL: Final = "give it the same value in both files"
-_PRINCIPAL_KEYS: Final = ("ssl.client.auth", "ssl.principal.mapping.rules", PLAIN_USERS)
-_WHY: Final = {
-    SUPER_USERS: "each controller admits the other nodes, and the administrators, by its own list",
-    ALLOW_EVERYONE: _DEPENDS_ON_LEADER,
-    TOKEN_SECRET: "a delegation token that one kind has issued would be invalid at the other",
-    PLAIN_USERS: "a node or a client could log in at one kind of controller only",
-    "ssl.client.auth": "a client could be admitted at one kind of controller only",
-    "ssl.principal.mapping.rules": "a certificate could have another principal at each kind of controller",
-    "broker.session.timeout.ms": "how soon a silent broker is fenced would depend on the leader",
-    "controller.quorum.fetch.timeout.ms": "the voter with the shorter timeout gives up on a leader first",
-    "controller.quorum.election.timeout.ms": "the voter with the shorter timeout wins most elections",
-}
+_OLD: Final = "\0"
+"""Stands for the predecessors in a finding's text, until all that have this finding are known."""
+_NAMES: Final = "controller.listener.names"
+_PROTOCOLS: Final = "listener.security.protocol.map"
+_REPLACEABLE: Final = (keys.AUTHORIZER, *keys.POLICIES)
+"""The plug-ins that can be written in Python."""
+_LISTED_AUTHORITIES: Final = 3
 
 
-class _Pair(NamedTuple):
-    """One setting on both kinds of controller. A value of None is set, but hidden."""
+class Handover(enum.Enum):
+    """How the controller comes to decide."""
+
+    MIXED_QUORUM = enum.auto()
+    """It takes turns with the other voters."""
+    IMPORT = enum.auto()
+    """It succeeds Kafka's controllers, which have stopped."""
+    MIGRATION = enum.auto()
+    """It succeeds brokers in ZooKeeper mode. They keep their listeners, so only decisions are compared."""
+
+
+class Difference(NamedTuple):
+    """One setting that is not known to do the same on both sides. A value of None is hidden."""
 
     key: str
-    quorate: str | None
-    kafka: str | None
-    listener: str = ""
+    new: str | None
+    old: str | None
+    name: str
+    """The key, and its listener."""
 
     @property
-    def name(self) -> str:
-        return f"{self.key} of the listener {self.listener}" if self.listener else self.key
-
-    @property
-    def is_comparable(self) -> bool:
+    def is_certain(self) -> bool:
         """A hidden value is still known to differ from one that is not set."""
-        return None not in (self.quorate, self.kafka) or "" in (self.quorate, self.kafka)
+        return None not in (self.new, self.old) or "" in (self.new, self.old)
+
+    @property
+    def texts(self) -> tuple[str, str]:
+        """Both values, with a word for a hidden one."""
+        return ("set" if self.new is None else self.new, "set" if self.old is None else self.old)
+
+    def blocks(self, handover: Handover) -> bool:
+        if not self.is_certain:
+            return False
+        new, old = self.texts
+        if self.key == keys.SUPER_USERS and handover is Handover.MIGRATION:
+            # The controllers are new nodes, whose own principals have to be added.
+            return has_further_user(old, new)
+        if self.key == keys.TOKEN_SECRET and handover is not Handover.MIXED_QUORUM:
+            return bool(old)
+        return rule_of(self.key).blocks(new, old)
 
 
-def settings_findings(quorate: ComparedSettings, kafkas: Sequence[ComparedSettings]) -> list[MixedFinding]:
-    """Compares one controller of Quorate with each of Kafka's. A finding names all of them that it holds for."""
-    holders: dict[MixedFinding, list[int]] = {}
-    for kafka in kafkas:
-        for finding in _compare(quorate, kafka):
-            holders.setdefault(finding, []).append(kafka.node_id)
-    findings = [*_python_plugins(quorate)] if kafkas else []
-    for finding, ids in holders.items():
-        named = f"Kafka's controller{'s' if len(ids) > 1 else ''} {listed(sorted(ids))}"
-        what = finding.what.replace(_KAFKAS, named)
-        findings.append(
-            MixedFinding(finding.code, finding.severity, what, why=finding.why, remedy=finding.remedy)
-        )
+def settings_findings(
+    successor: ComparedSettings,
+    predecessors: Sequence[ComparedSettings],
+    handover: Handover = Handover.MIXED_QUORUM,
+    accepted: Collection[str] = (),
+) -> list[MixedFinding]:
+    """Compares a controller with each predecessor. A finding names all of them that it holds for.
+
+    A difference only warns if its key is in `accepted`, or is accepted by the controller's file.
+    """
+    holders: dict[tuple[MixedFinding, str], list[int]] = {}
+    for old in predecessors:
+        noun = "broker" if handover is Handover.MIGRATION else _noun(old)
+        for key, finding in _compare(successor, old, handover):
+            judged = unless_accepted(finding, key, {*accepted, *successor.accepted})
+            holders.setdefault((judged, noun), []).append(old.node_id)
+    findings = []
+    for (finding, noun), ids in holders.items():
+        named = f"{noun}{'s' if len(ids) > 1 else ''} {listed(sorted(ids))}"
+        findings.append(attrs.evolve(finding, what=finding.what.replace(_OLD, named)))
     return findings
 
 
-def _compare(quorate: ComparedSettings, kafka: ComparedSettings) -> Iterator[MixedFinding]:
-    yield from _java_plugins(kafka)
-    yield from _listeners(quorate, kafka)
-    pairs = list(_pairs(quorate, kafka))
-    for pair in pairs:
-        if pair.is_comparable and pair.quorate != pair.kafka:
-            yield _difference(quorate.node_id, pair)
-    hidden = [pair.name for pair in pairs if not pair.is_comparable]
-    if hidden:
-        yield MixedFinding(
-            "hidden-settings",
-            Severity.UNKNOWN,
-            f"These settings were not compared with {_KAFKAS}: {', '.join(hidden)}.",
-            why="they must be equal, and a controller does not show their values",
-            remedy="give each controller's file to `quorate quorum check-controller` with --kafka-config",
-        )
+def unless_accepted(finding: MixedFinding, key: str, accepted: Collection[str]) -> MixedFinding:
+    """Returns a blocking finding about a key as a warning if that is accepted, and otherwise says how to accept it."""
+    if finding.severity is not Severity.NO_VOTE:
+        return finding
+    if key in accepted:
+        return attrs.evolve(finding, severity=Severity.WARNING, what=f"{finding.what} This is accepted.")
+    how = f"If it is intended, add {key} to {keys.ACCEPTED} in the controller's file"
+    return attrs.evolve(finding, remedy=f"{finding.remedy}. {how}")
 
 
-def _pairs(quorate: ComparedSettings, kafka: ComparedSettings) -> Iterator[_Pair]:
-    keys = [TOKEN_SECRET, *DECISIVE]
-    authorizers = {quorate.values[AUTHORIZER], kafka.values[AUTHORIZER]}
-    if authorizers == {STANDARD_AUTHORIZER}:
-        keys += [SUPER_USERS, ALLOW_EVERYONE]
-    elif authorizers == {STANDARD_AUTHORIZER, ""}:
-        keys.append(AUTHORIZER)
-    for key in keys:
-        yield _Pair(key, quorate.values[key], kafka.values[key])
-    for key in sorted({*quorate.topic_defaults, *kafka.topic_defaults}):
-        default = TOPIC_KEYS.by_name[key].default or ""
-        values = [side.topic_defaults.get(key, default) for side in (quorate, kafka)]
-        yield _Pair(f"The default of the topic config {key}", values[0], values[1])
-    for name, theirs in kafka.listeners.items():
-        ours = quorate.listeners.get(name)
-        if ours is None or ours.protocol != theirs.protocol:
+def differences(new: ComparedSettings, old: ComparedSettings, handover: Handover) -> Iterator[Difference]:
+    """Yields the values that differ or are hidden."""
+    for pair in _pairs(new, old, handover):
+        # A Java class and a Python class differ even if they have one name.
+        is_class = pair.key in keys.PLUGINS and pair.new not in ("", STANDARD_AUTHORIZER)
+        if pair.new is None or pair.new != pair.old or (is_class and new.is_kafka != old.is_kafka):
+            yield pair
+
+
+def _pairs(new: ComparedSettings, old: ComparedSettings, handover: Handover) -> Iterator[Difference]:
+    compared = [keys.TOKEN_SECRET, *keys.FOR_CLIENTS, *_REPLACEABLE]
+    if "" not in (new.values[keys.AUTHORIZER], old.values[keys.AUTHORIZER]):
+        compared += [keys.SUPER_USERS, keys.ALLOW_EVERYONE]
+    if handover is not Handover.MIGRATION:
+        compared += [*keys.OF_THE_QUORUM, *keys.CONNECTION_LIMITS, keys.QUOTA_CALLBACK]
+    for key in compared:
+        if key in keys.OWN_LIMITS and not old.is_kafka:
+            continue  # Quorate's controllers may differ in size
+        if key in keys.OWN_LIMITS and new.has_default(key) and old.has_default(key):
             continue
-        for key in _PRINCIPAL_KEYS:
-            if key not in ours.values or key not in theirs.values:
-                continue
-            # Kafka reads the users from a JAAS file of the JVM if this key is missing, so its absence says nothing.
-            is_elsewhere = key == PLAIN_USERS and theirs.values[key] == ""
-            yield _Pair(key, ours.values[key], None if is_elsewhere else theirs.values[key], name)
+        if key in new.values and key in old.values:
+            yield Difference(key, new.values[key], old.values[key], key)
+        else:  # a report of release 0.4.0 lacks it
+            yield Difference(key, None, None, key)
+    for key in sorted({*new.topic_defaults, *old.topic_defaults} - {*new.dynamic, *old.dynamic}):
+        default = TOPIC_KEYS.by_name[key].default or ""
+        values = [side.topic_defaults.get(key, default) for side in (new, old)]
+        yield Difference(key, values[0], values[1], f"The default of the topic config {key}")
+    for name, own, theirs in _listener_pairs(new, old, handover):
+        if own is not None and own.protocol == theirs.protocol:
+            yield from _listener_values(name, own, theirs, new)
 
 
-def _difference(node_id: int, pair: _Pair) -> MixedFinding:
-    ours = f"Quorate's controller {node_id}"
-    if pair.key == PLAIN_USERS:
-        what = f"The users in {pair.name}, or their passwords, differ between {ours} and {_KAFKAS}."
-    elif pair.key in SECRETS and pair.quorate and pair.kafka:
-        what = f"{pair.name} differs between {ours} and {_KAFKAS}."
-    else:
-        own, kafkas = (_shown(pair.key, value) for value in (pair.quorate, pair.kafka))
-        what = f"{pair.name} is {own} on {ours}, and {kafkas} on {_KAFKAS}."
-    if pair.key == AUTHORIZER:
-        return MixedFinding("authorizer", Severity.NO_VOTE, what, why=_DEPENDS_ON_LEADER, remedy=_MAKE_EQUAL)
-    why = _WHY.get(
-        pair.key, "the leader decides by its own value, so the result would change with an election"
-    )
-    if pair.key == SUPER_USERS and _lacks_super_user(pair):
-        return MixedFinding("super-users", Severity.NO_VOTE, what, why=why, remedy=_MAKE_EQUAL)
-    if pair.key == ALLOW_EVERYONE and pair.quorate == "true":
-        return MixedFinding("authorizer", Severity.NO_VOTE, what, why=why, remedy=_MAKE_EQUAL)
-    if pair.key == TOKEN_SECRET:
-        return MixedFinding("token-secret", Severity.NO_VOTE, what, why=why, remedy=_MAKE_EQUAL)
-    return MixedFinding("setting-differs", Severity.WARNING, what, why=why, remedy=_MAKE_EQUAL)
+def _listener_pairs(
+    new: ComparedSettings, old: ComparedSettings, handover: Handover
+) -> Iterator[tuple[str, ListenerView | None, ListenerView]]:
+    """Yields each listener of the predecessor with the successor's. After an import, the first may have a new name."""
+    if handover is Handover.MIGRATION:
+        return
+    for position, (name, theirs) in enumerate(old.listeners.items()):
+        own = new.listeners.get(name)
+        if own is None and position == 0 and handover is Handover.IMPORT:
+            own = next(iter(new.listeners.values()), None)
+        yield name, own, theirs
 
 
-def _lacks_super_user(pair: _Pair) -> bool:
-    """Tells whether Kafka's list names a principal that Quorate's does not. It may be that of a node."""
-    if pair.quorate is None or pair.kafka is None:
-        return pair.quorate == ""
-    return bool(set(pair.kafka.split(";")) - {"", *pair.quorate.split(";")})
+def _listener_values(
+    name: str, own: ListenerView, theirs: ListenerView, new: ComparedSettings
+) -> Iterator[Difference]:
+    for spelling, value in theirs.values.items():
+        key = keys.REAUTHENTICATION if spelling.endswith(keys.REAUTHENTICATION) else spelling
+        named = f"{spelling} of the listener {one_line(name)}"
+        if spelling in own.values:
+            yield Difference(key, own.values[spelling], value, named)
+        elif key in keys.LISTENER_LIMITS:
+            yield Difference(key, new.values.get(key), value, named)
 
 
-def _shown(key: str, value: str | None) -> str:
+def _compare(
+    new: ComparedSettings, old: ComparedSettings, handover: Handover
+) -> Iterator[tuple[str, MixedFinding]]:
+    """Yields each finding with the key that accepts it."""
+    who = f"{_noun(new)} {new.node_id}"
+    if handover is not Handover.MIGRATION:
+        yield from _listeners(who, new, old, handover)
+    hidden = []
+    for difference in differences(new, old, handover):
+        is_plugin = difference.key in keys.PLUGINS and new.is_kafka != old.is_kafka
+        if not difference.is_certain:
+            hidden.append(difference.name)
+        elif is_plugin and not {difference.new, difference.old} <= {"", STANDARD_AUTHORIZER}:
+            yield difference.key, _plugin(who, difference, handover)
+        else:
+            yield difference.key, _finding(who, difference, handover)
+    if hidden:
+        yield "", _hidden(hidden, handover)
+    only_kafkas = [key for key in old.dynamic if keys.is_applied_by_kafka_alone(key)]
+    if only_kafkas and handover is not Handover.MIGRATION:
+        yield "", _dynamic(only_kafkas)
+
+
+def _noun(settings: ComparedSettings) -> str:
+    return "Kafka's controller" if settings.is_kafka else "Quorate's controller"
+
+
+def _finding(who: str, difference: Difference, handover: Handover) -> MixedFinding:
+    rule = rule_of(difference.key)
+    what = _what(who, difference)
+    if difference.blocks(handover):
+        allows_more = rule.allows_more(*difference.texts)
+        return MixedFinding(
+            rule.code, Severity.NO_VOTE, what, why=rule.why, remedy=rule.remedy, allows_more=allows_more
+        )
+    return MixedFinding("setting-differs", Severity.WARNING, what, why=rule.why, remedy=rule.remedy)
+
+
+def _what(who: str, difference: Difference) -> str:
+    key, new, old, name = difference
+    if key == keys.PLAIN_USERS:
+        return f"The users in {name}, or their passwords, differ between {who} and {_OLD}."
+    if key == keys.AUTHORITIES and new and old:
+        return (
+            f"The authorities in {name} differ.{_only_trusted(_OLD, old, new)}{_only_trusted(who, new, old)}"
+        )
+    if key in keys.SECRETS and new and old:
+        return f"{name} differs between {who} and {_OLD}."
+    return f"{name} is {shown(key, new)} on {who}, and {shown(key, old)} on {_OLD}."
+
+
+def _only_trusted(who: str, own: str, other: str) -> str:
+    only = sorted(members(own, "\n") - members(other, "\n"))
+    names = [one_line(name) for name in only[:_LISTED_AUTHORITIES]]
+    if len(only) > len(names):
+        names.append(f"{len(only) - len(names)} more")
+    return f" Trusted only by {who}: {'; '.join(names)}." if only else ""
+
+
+def shown(key: str, value: str | None) -> str:
+    """Returns a value for a message; never a secret."""
     if value == "":
         return "not set"
-    return "set" if value is None or key in SECRETS else one_line(value)
+    return "set" if value is None or key in keys.SECRETS else one_line(value)
 
 
-def _python_plugins(quorate: ComparedSettings) -> Iterator[MixedFinding]:
-    for key in (AUTHORIZER, *POLICIES):
-        name = quorate.values[key]
-        if name and name != STANDARD_AUTHORIZER:
-            yield MixedFinding(
-                "python-plugin",
-                Severity.NO_VOTE,
-                f"{key} is {one_line(name)} on Quorate's controller {quorate.node_id}.",
-                why=f"Kafka cannot run a Python class, so {_DEPENDS_ON_LEADER}",
-                remedy="do without it while any voter is Kafka's",
-            )
-
-
-def _java_plugins(kafka: ComparedSettings) -> Iterator[MixedFinding]:
-    classes = {key: kafka.values[key] for key in (AUTHORIZER, *POLICIES)}
-    for name, listener in kafka.listeners.items():
-        for key in (PRINCIPAL_BUILDER, LOGIN_HANDLER):
-            classes[f"{key} of the listener {name}"] = listener.values.get(key, "")
-    for key, value in classes.items():
-        if value not in ("", STANDARD_AUTHORIZER, *BUILT_IN_CLASSES):
-            yield MixedFinding(
-                "java-plugin",
-                Severity.NO_VOTE,
-                f"{key} is {_shown(key, value)} on {_KAFKAS}.",
-                why=f"Quorate cannot run a Java class, so {_DEPENDS_ON_LEADER}",
-                remedy="do without it on Kafka's controllers, or keep Quorate's controller a standby",
-            )
-
-
-def _listeners(quorate: ComparedSettings, kafka: ComparedSettings) -> Iterator[MixedFinding]:
-    ours = f"Quorate's controller {quorate.node_id}"
-    first_of_quorate = next(iter(quorate.listeners), "")
-    first_of_kafka = next(iter(kafka.listeners), "")
-    if first_of_quorate != first_of_kafka:
-        yield MixedFinding(
-            "listener-name",
-            Severity.REFUSED,
-            f"controller.listener.names begins with {one_line(first_of_quorate)} on {ours}, and with "
-            f"{one_line(first_of_kafka)} on {_KAFKAS}.",
-            why="the controllers look up each other's addresses by that name",
-            remedy="use the same names, in the same order, also in listeners and listener.security.protocol.map",
+def _plugin(who: str, difference: Difference, handover: Handover) -> MixedFinding:
+    what = _what(who, difference)
+    is_python = difference.new not in ("", STANDARD_AUTHORIZER)
+    if is_python and handover is Handover.MIXED_QUORUM:
+        why = f"Kafka cannot run a Python class, so {DEPENDS_ON_LEADER}"
+        return MixedFinding(
+            "python-plugin",
+            Severity.NO_VOTE,
+            what,
+            why=why,
+            remedy="do without it while any voter is Kafka's",
         )
-        return
-    for name, theirs in kafka.listeners.items():
-        own = quorate.listeners.get(name)
+    if is_python:
+        why = "what two classes decide cannot be compared"
+        return MixedFinding("python-plugin", Severity.UNKNOWN, what, why=why, remedy="test the Python class")
+    if handover is Handover.MIXED_QUORUM:
+        remedy = "do without it on Kafka's controllers, or keep Quorate's controller a standby"
+    elif difference.key in _REPLACEABLE:
+        remedy = "name a Python class that does the same"
+    else:
+        remedy = "keep Kafka's controllers"
+    why = f"Quorate cannot run a Java class, so {DEPENDS_ON_LEADER}"
+    return MixedFinding("java-plugin", Severity.NO_VOTE, what, why=why, remedy=remedy, allows_more=True)
+
+
+def _hidden(names: Sequence[str], handover: Handover) -> MixedFinding:
+    remedies = {
+        Handover.MIXED_QUORUM: "give each controller's file to `quorate quorum check-controller` with --kafka-config, "
+        "on a host that has its truststores and secrets. Compare a JAAS file of the JVM by hand",
+        Handover.IMPORT: "compare them by hand before you start the controller",
+        Handover.MIGRATION: "run `quorate migrate plan` with --server-properties and --controller-config",
+    }
+    return MixedFinding(
+        "hidden-settings",
+        Severity.UNKNOWN,
+        f"These settings were not compared with {_OLD}: {', '.join(names)}.",
+        why="they must be equal, and their values are not visible from here",
+        remedy=remedies[handover],
+    )
+
+
+def _dynamic(names: Sequence[str]) -> MixedFinding:
+    return MixedFinding(
+        "dynamic-configs",
+        Severity.UNKNOWN,
+        f"Dynamic configs override the file of {_OLD}: {one_line(', '.join(names))}.",
+        why="Quorate takes these keys only from its file, and does not follow their changes",
+        remedy="keep the same values in the file of Quorate's controller",
+    )
+
+
+def _listeners(
+    who: str, new: ComparedSettings, old: ComparedSettings, handover: Handover
+) -> Iterator[tuple[str, MixedFinding]]:
+    is_mixed = handover is Handover.MIXED_QUORUM
+    new_first, old_first = (next(iter(side.listeners), "") for side in (new, old))
+    if new_first != old_first:
+        finding = MixedFinding(
+            "listener-name",
+            Severity.REFUSED if is_mixed else Severity.WARNING,
+            f"{_NAMES} begins with {one_line(new_first)} on {who}, and with {one_line(old_first)} on {_OLD}.",
+            why="the nodes look up the controllers' addresses by that name",
+            remedy=f"use the same names, in the same order, also in listeners and {_PROTOCOLS}",
+        )
+        yield _NAMES, finding
+        if is_mixed:
+            return
+    for name, own, theirs in _listener_pairs(new, old, handover):
         if own is None:
-            yield MixedFinding(
+            finding = MixedFinding(
                 "listener-name",
                 Severity.NO_VOTE,
-                f"The listener {one_line(name)} is on {_KAFKAS}, but not on {ours}.",
+                f"The listener {one_line(name)} is on {_OLD}, but not on {who}.",
                 why="a broker that uses it could not reach a leader of Quorate",
-                remedy="add it to listeners and controller.listener.names",
+                remedy=f"add it to listeners and {_NAMES}",
             )
+            yield _NAMES, finding
         elif own.protocol != theirs.protocol:
-            yield MixedFinding(
+            finding = MixedFinding(
                 "security-protocol",
-                Severity.REFUSED if name == first_of_kafka else Severity.NO_VOTE,
-                f"The listener {one_line(name)} uses {own.protocol} on {ours}, and {theirs.protocol} on {_KAFKAS}.",
+                Severity.REFUSED if is_mixed and name == old_first else Severity.NO_VOTE,
+                f"The listener {one_line(name)} uses {own.protocol} on {who}, and {theirs.protocol} on {_OLD}.",
                 why="a node connects to all controllers with one protocol",
-                remedy="give it the same protocol in listener.security.protocol.map",
+                remedy=f"give it the same protocol in {_PROTOCOLS}",
             )
-        else:
-            yield from _mechanisms(name, ours, own, theirs)
+            yield _PROTOCOLS, finding
+    for name in sorted(new.listeners.keys() - {new_first, *old.listeners}):
+        yield _NAMES, _further_listener(who, name, old)
 
 
-def _mechanisms(name: str, ours: str, own: ListenerView, theirs: ListenerView) -> Iterator[MixedFinding]:
-    enabled = (own.values.get(MECHANISMS) or "").split(",")
-    for mechanism in (theirs.values.get(MECHANISMS) or "").split(","):
-        if mechanism in enabled:
-            continue
-        if mechanism in mechanism_names.MECHANISMS:
-            remedy = f"add it to {MECHANISMS}"
-        else:
-            remedy = f"Quorate has only {', '.join(mechanism_names.MECHANISMS)}: move that listener to these or to TLS"
-        yield MixedFinding(
-            "sasl-mechanism",
-            Severity.NO_VOTE,
-            f"The listener {one_line(name)} accepts {one_line(mechanism)} on {_KAFKAS}, but not on {ours}.",
-            why="a node that logs in with it could not reach a leader of Quorate",
-            remedy=remedy,
-        )
+def _further_listener(who: str, name: str, old: ComparedSettings) -> MixedFinding:
+    """It loses no protection if the predecessor admits everybody."""
+    is_open = any(listener.protocol == "PLAINTEXT" for listener in old.listeners.values())
+    return MixedFinding(
+        "setting-differs" if is_open else ADMISSION,
+        Severity.WARNING if is_open else Severity.NO_VOTE,
+        f"The listener {one_line(name)} is on {who}, but not on {_OLD}.",
+        why="it may admit clients that the other listeners keep out",
+        remedy=f"remove it from listeners and {_NAMES}",
+        allows_more=True,
+    )

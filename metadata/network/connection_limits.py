@@ -11,7 +11,7 @@ refused. The limit of one address works alike, among the connections of that add
 
 import enum
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final, Protocol
 
 import attrs
@@ -43,6 +43,8 @@ class Limits:
     """Accepted above that limit, until their first request."""
     connections_per_address: int = 2**31 - 1
     """Of one client's address (max.connections.per.ip)."""
+    connections_of_addresses: Mapping[str, int] = attrs.field(factory=dict)
+    """The addresses that have a limit of their own (max.connections.per.ip.overrides)."""
     connections_per_second: int = 2**31 - 1
     """Above it the listener delays accepting (max.connection.creation.rate)."""
     pipelined: int = 256
@@ -135,7 +137,7 @@ class ConnectionLimiter:
     def refusal(self, address: str) -> Refusal | None:
         """Why no other connection from this address is accepted; None if it is."""
         self._credit -= 1
-        if self.limits.spare_connections:
+        if self.limits.spare_connections and self._limit_of(address) > 0:
             return None  # its first request decides
         if self._is_full():
             first, self._full_logged = not self._full_logged, True
@@ -143,7 +145,7 @@ class ConnectionLimiter:
         if self._is_address_full(address):
             first = address not in self._logged_addresses
             self._logged_addresses.add(address)
-            return Refusal(TOO_MANY_FROM_ADDRESS, self.limits.connections_per_address, first)
+            return Refusal(TOO_MANY_FROM_ADDRESS, self._limit_of(address), first)
         return None
 
     def add(self, connection: LimitedConnection, address: str, now_ms: int = 0) -> None:
@@ -178,7 +180,10 @@ class ConnectionLimiter:
         return len(self._admitted) >= self.limits.connections
 
     def _is_address_full(self, address: str) -> bool:
-        return self._by_address[address] >= self.limits.connections_per_address
+        return self._by_address[address] >= self._limit_of(address)
+
+    def _limit_of(self, address: str) -> int:
+        return self.limits.connections_of_addresses.get(address, self.limits.connections_per_address)
 
     def _admit_spare(self) -> None:
         if not self._is_full():
@@ -216,7 +221,7 @@ class ConnectionLimiter:
     def _reached_limit(self, connection: LimitedConnection) -> tuple[str, int]:
         """Why a spare connection has no place: the warning and the limit."""
         if self._is_address_full(self._connections[connection]):
-            return TOO_MANY_FROM_ADDRESS, self.limits.connections_per_address
+            return TOO_MANY_FROM_ADDRESS, self._limit_of(self._connections[connection])
         return TOO_MANY, self.limits.connections
 
     def _refuse(self, connection: LimitedConnection) -> None:

@@ -6,6 +6,7 @@ Controllers and brokers differ only in their state machines, and in whether thei
 import contextlib
 import gc
 import random
+import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -17,7 +18,7 @@ import trio
 
 from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.errors import LogSetBack
-from quorate.metadata.explained import ExplainedError
+from quorate.metadata.explained import ExplainedError, Kind
 from quorate.metadata.ids import Endpoint, ReplicaKey, quorum_name, random_uuid, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.packed import PACKED_FORMAT
@@ -326,6 +327,23 @@ async def stop_listeners(listeners: Iterable[Listener]) -> None:
             nursery.start_soon(listener.stop, DRAIN_MS)
 
 
+def _address_limits(config: NodeConfig) -> dict[str, int]:
+    """Looks up the hosts of max.connections.per.ip.overrides. As in Kafka, that is done only at the start."""
+    limits = {}
+    for host, limit in config.max_connections_of_hosts:
+        try:
+            found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+        except (OSError, UnicodeError) as error:
+            raise ExplainedError(
+                f"The host {host!a} of max.connections.per.ip.overrides is unknown.",
+                kind=Kind.SETTINGS,
+                why=str(error),
+                remedy="correct the name, or write its IP address",
+            ) from None
+        limits |= {str(address[0]): limit for *_, address in found}
+    return limits
+
+
 def connection_limiter(config: NodeConfig) -> ConnectionLimiter:
     """The limits that the node's listeners share: as configured, and within the limit of open files."""
     budget = connection_budget()
@@ -342,6 +360,7 @@ def connection_limiter(config: NodeConfig) -> ConnectionLimiter:
             connections=min(config.max_connections, budget.connections),
             spare_connections=budget.spare,
             connections_per_address=config.max_connections_per_ip,
+            connections_of_addresses=_address_limits(config),
             connections_per_second=config.max_connection_creation_rate,
             pipelined=config.max_in_flight_requests,
             unread_bytes_of_all=config.max_unread_bytes,

@@ -263,6 +263,7 @@ OF_KAFKAS_KEYS: Final[Mapping[str, str]] = {
     "listener.security.protocol.map": "The security protocol of each listener, as `NAME:PROTOCOL`.",
     "listeners": "Where the node listens, as `NAME://host:port`; an empty host is every interface.",
     "max.connection.creation.rate": "Connections accepted in a second; further ones wait.",
+    "max.connections.per.ip.overrides": "Limits of single hosts: `host:count,…`. Names are resolved at the start.",
     "max.connections.per.ip": "Connections from one address. Further clients are refused; a node replaces a client.",
     "metadata.log.dir": "The directory of the metadata log; one of this and `log.dirs` is required.",
     "metadata.log.max.record.bytes.between.snapshots": (

@@ -146,6 +146,9 @@ class NodeConfig:
         allowed=at_least(1),
     )
     max_connections_per_ip: int = setting("max.connections.per.ip")
+    max_connections_of_hosts: tuple[tuple[str, int], ...] = setting(
+        "max.connections.per.ip.overrides", convert=node_checks.parse_host_limits
+    )
     max_connection_creation_rate: int = setting("max.connection.creation.rate", allowed=at_least(1))
     max_unread_bytes: int = own_setting(
         "max.unread.bytes",
@@ -313,6 +316,7 @@ class NodeConfig:
         node_checks.check_inherited(reader)
         cls.check_place(reader, host_name)
         node_checks.check_authorizer(reader)
+        node_checks.check_host_limits(reader)
         check_timeouts(reader)
         cls.check(reader)
         security = cls.check_security(reader)

@@ -325,3 +325,24 @@ def _reachable(reader: Reader, listener: Endpoint, host_name: str | None, is_con
         f"advertised.listeners = {listener.name}://<name or address of this machine>:{listener.port or '<port>'}",
     )
     return listener
+
+
+def parse_host_limits(text: str) -> tuple[tuple[str, int], ...]:
+    """Parses `host:count,host:count`.
+
+    Raises:
+        ValueError: an entry has another form.
+    """
+    limits = []
+    for entry in filter(str.strip, text.split(",")):
+        host, _, count = (part.strip() for part in entry.rpartition(":"))
+        if not host or not count.isdecimal():
+            raise ValueError("Each entry must be host:count, such as 10.0.0.1:100")
+        limits.append((host, int(count)))
+    return tuple(limits)
+
+
+def check_host_limits(reader: Reader) -> None:
+    key = "max.connections.per.ip"
+    if reader.values.get(key) == 0 and not reader.values.get(f"{key}.overrides"):
+        reader.problem(key, f"Nobody could connect. Raise it, or list the allowed hosts in {key}.overrides.")

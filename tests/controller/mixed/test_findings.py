@@ -32,7 +32,11 @@ def login(name, password="hush"):
 
 
 def settings(node_id, changes):
-    return ComparedSettings.of(node_id, {**COMMON, JAAS: login("a"), **changes})
+    """Node 3 is Quorate's. All nodes trust one authority."""
+    found = ComparedSettings.of(node_id, {**COMMON, JAAS: login("a"), **changes}, is_kafka=node_id != 3)
+    for listener in found.listeners.values():
+        listener.values["ssl.truststore"] = "CN=authority"
+    return found
 
 
 def brief(findings):
@@ -46,14 +50,14 @@ def brief(findings):
         ({"log.retention.hours": "1"}, {"log.retention.ms": "3600000"}, None),
         ({"log.retention.hours": "1"}, {}, "warning setting-differs"),
         ({}, {"broker.session.timeout.ms": "18000"}, "warning setting-differs"),
-        ({}, {"allow.everyone.if.no.acl.found": "true"}, "warning setting-differs"),
+        ({}, {"allow.everyone.if.no.acl.found": "true"}, "no-vote authorizer"),
         ({}, {"allow.everyone.if.no.acl.found": None}, "unknown hidden-settings"),
         ({"super.users": ""}, {"super.users": None}, "no-vote super-users"),
         ({"super.users": "User:a;User:B"}, {}, "no-vote super-users"),
-        ({"super.users": "User:a;User:b;User:c"}, {}, "warning setting-differs"),
-        ({}, {JAAS: login("a", "hush2")}, "warning setting-differs"),
+        ({"super.users": "User:a;User:b;User:c"}, {}, "no-vote super-users"),
+        ({}, {JAAS: login("a", "hush2")}, "no-vote admission"),
         ({}, {JAAS: ""}, "unknown hidden-settings"),
-        ({}, {"listener.name.c.ssl.client.auth": "required"}, "warning setting-differs"),
+        ({}, {"listener.name.c.ssl.client.auth": "required"}, "no-vote admission"),
         ({}, {"delegation.token.secret.key": "hush2"}, "no-vote token-secret"),
         ({"delegation.token.secret.key": ""}, {"delegation.token.secret.key": None}, "no-vote token-secret"),
         ({"authorizer.class.name": ""}, {}, "no-vote authorizer"),
