@@ -198,6 +198,7 @@ def _state_of(copy: MetadataImage, snapshot_id: OffsetAndEpoch, former_voters: i
         producer_ids.append(earlier.highest_producer_id)
         broker_epochs.append(earlier.highest_broker_epoch)
     return RecoveryStateRecord(
+        version=1,
         first_offset=snapshot_id.offset,
         former_voters=former_voters,
         known_at_ms=copy.provenance.append_time_ms,

@@ -71,6 +71,11 @@ class MetadataImage:
         return () if self.recovery_state is None else self.recovery_state.awaited_brokers
 
     @property
+    def absent_brokers(self) -> tuple[int, ...]:
+        """The awaited brokers that the last recovery could not reach, and that may still run."""
+        return () if self.recovery_state is None else self.recovery_state.absent_brokers
+
+    @property
     def offset(self) -> int:
         """The last offset contained."""
         return self.provenance.offset

@@ -43,7 +43,7 @@ from quorate.metadata.records.nodes import (
     UnregisterControllerRecord,
 )
 from quorate.metadata.records.opaque import OpaqueRecord
-from quorate.metadata.records.recovery import QuorumRecoveryRecord, RecoveryStateRecord
+from quorate.metadata.records.recovery import LostBroker, QuorumRecoveryRecord, RecoveryStateRecord
 from quorate.metadata.records.security import (
     AccessControlEntryRecord,
     DelegationTokenRecord,
@@ -156,6 +156,7 @@ __all__ = [
     "ProducerIdsRecord",
     "QuorumRecoveryRecord",
     "RecoveryStateRecord",
+    "LostBroker",
     "QuotaEntity",
     "Record",
     "RegisterBrokerRecord",

@@ -187,9 +187,9 @@ def kafka(
     return {_DECLARED: declared}
 
 
-def ours(kind: Kind, about: str, *, secret: Secret | None = None) -> dict[str, Declared]:
+def ours(kind: Kind, about: str, *, since: int = 0, secret: Secret | None = None) -> dict[str, Declared]:
     """The attrs metadata of a field that only Quorate has."""
-    return {_DECLARED: Declared(kind=kind, about=about, ours=True, secret=secret)}
+    return {_DECLARED: Declared(kind=kind, about=about, since=since, ours=True, secret=secret)}
 
 
 def fields_of(declaring: type[Any]) -> tuple[Field, ...]:

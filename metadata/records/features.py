@@ -39,6 +39,7 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.control import KRAFT_VERSION, KRAFT_VERSIONS
 from quorate.metadata.records.flow import AbortTransactionRecord
+from quorate.metadata.records.recovery import RecoveryStateRecord
 
 METADATA_VERSION: Final = "metadata.version"
 ELR_VERSION: Final = "eligible.leader.replicas.version"
@@ -225,6 +226,7 @@ _VERSIONS_SINCE: Final[Mapping[type[DataRecord], tuple[tuple[int, int], ...]]] =
     RemoveDelegationTokenRecord: ((DELEGATION_TOKENS_SINCE, 0),),
     RegisterControllerRecord: ((CONTROLLER_REGISTRATION_SINCE, 0),),
     ClearElrRecord: ((ELR_SINCE, 0),),
+    RecoveryStateRecord: ((LOWEST_METADATA_VERSION, 1),),
     UnregisterControllerRecord: ((UNREGISTERED_CONTROLLERS_SINCE, 0),),
 }
 _LAST_WITH_FENCE_RECORDS: Final = REGISTRATION_CHANGE_SINCE - 1

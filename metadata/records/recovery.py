@@ -18,6 +18,7 @@ from quorate.metadata.records.declare import (
     ArrayOf,
     DataRecord,
     ours,
+    struct_of,
 )
 from quorate.metadata.values import value_class
 
@@ -58,6 +59,15 @@ class QuorumRecoveryRecord(DataRecord):
 
 
 @value_class(kw_only=True)
+class LostBroker:
+    """A broker whose disks the operator has called lost, and what those disks are known by."""
+
+    broker_id: int = field(metadata=ours(INT32, "The broker's id."))
+    directories: tuple[uuid.UUID, ...] = field(metadata=ours(ArrayOf(UUID), "Its former log directories."))
+    epoch: int = field(metadata=ours(INT32, "Its former metadata log ends before this epoch."))
+
+
+@value_class(kw_only=True)
 class RecoveryStateRecord(DataRecord):
     """What the last recovery has left for the controllers to do, and how far they are. Each record replaces the last.
 
@@ -65,7 +75,7 @@ class RecoveryStateRecord(DataRecord):
     """
 
     api_key: ClassVar = 20_004
-    versions: ClassVar = (0, 0)
+    versions: ClassVar = (0, 1)
     in_kafka: ClassVar = False
 
     first_offset: int = field(metadata=ours(INT64, "Where the log of the new quorum begins."))
@@ -80,9 +90,7 @@ class RecoveryStateRecord(DataRecord):
     )
     awaited_brokers: tuple[int, ...] = field(
         default=(),
-        metadata=ours(
-            ArrayOf(INT32), "The brokers whose disks were compared, and that have not served since."
-        ),
+        metadata=ours(ArrayOf(INT32), "The inspected or absent brokers that have not served since."),
     )
     first_epoch: int = field(
         default=0, metadata=ours(INT32, "The new leader epoch and partition epoch; 0 until it is decided.")
@@ -91,6 +99,36 @@ class RecoveryStateRecord(DataRecord):
         default=0, metadata=ours(INT64, "A broker's epoch is the offset of its registration plus this.")
     )
     is_raised: bool = field(default=False, metadata=ours(BOOL, "Every partition has its new epochs."))
+    running_brokers: tuple[int, ...] = field(
+        default=(),
+        metadata=ours(ArrayOf(INT32), "Kafka's brokers that were left running; empty after a stop.", since=1),
+    )
+    absent_brokers: tuple[int, ...] = field(
+        default=(),
+        metadata=ours(ArrayOf(INT32), "The awaited brokers that may still lead their partitions.", since=1),
+    )
+    holds_absent_brokers: bool = field(
+        default=False,
+        metadata=ours(BOOL, "The copy may be outdated, so absent brokers are not served.", since=1),
+    )
+    given_up_brokers: tuple[int, ...] = field(
+        default=(),
+        metadata=ours(ArrayOf(INT32), "The absent brokers that the operator has unregistered.", since=1),
+    )
+    lost_brokers: tuple[LostBroker, ...] = field(
+        default=(),
+        metadata=ours(ArrayOf(struct_of(LostBroker)), "The brokers whose old disks are refused.", since=1),
+    )
+    former_addresses: tuple[str, ...] = field(
+        default=(),
+        metadata=ours(ArrayOf(STRING), "The voters of the old quorum, each as ID@HOST:PORT.", since=1),
+    )
+    accepted_risks: tuple[str, ...] = field(
+        default=(),
+        metadata=ours(
+            ArrayOf(STRING), "The risks that the operator has confirmed, one sentence each.", since=1
+        ),
+    )
 
     @property
     def is_decided(self) -> bool:
