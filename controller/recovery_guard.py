@@ -2,17 +2,25 @@
 
 A broker acts on the metadata that it has fetched, even before it is registered: it sets aside or deletes the partitions
 that it does not find there. So a refused registration alone would protect nothing.
+
+Brokers that were left running get the log only when all of them have shown where their own ends. If one is ahead, none
+gets it. They go on serving as they are, and the recovery can be repeated from that broker's log.
 """
 
 import uuid
 from collections.abc import Iterator
+from typing import Final
 
 from quorate.controller.engine.rejected_brokers import RejectedBrokers
 from quorate.controller.findings import Finding
-from quorate.controller.handlers import recovery
+from quorate.controller.handlers import absence, recovery
+from quorate.controller.handlers.roll_call import RollCall, called_brokers
 from quorate.controller.wording import listed
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.patterns import Trait
 from quorate.metadata.raft.core.messages import FetchRequest, FetchSnapshotRequest
+
+_COMPLETING: Final = "The controllers are still completing a recovery."
 
 
 class RecoveryGuard:
@@ -22,6 +30,9 @@ class RecoveryGuard:
         """`recovery_id` is that of this node's directory."""
         self._recovery_id = recovery_id
         self._refused = RejectedBrokers()
+        self._roll_call = RollCall()
+        self._ahead: set[int] = set()
+        """The running brokers whose logs were found to be ahead, before any broker was served."""
 
     def judge(
         self, image: MetadataImage, asked: FetchRequest | FetchSnapshotRequest, now_ms: int
@@ -31,21 +42,52 @@ class RecoveryGuard:
         if self._recovery_id is None or broker_id < 0:  # a tool that only reads has no partitions to lose
             return None
         is_loaded = any(one.recovery_id == self._recovery_id for one in image.recoveries)
-        if not is_loaded or recovery.is_raising(image):
-            return "The controllers are still completing a recovery."
+        if not is_loaded:
+            return _COMPLETING
+        why = self._refusal(image, asked, now_ms)
+        if isinstance(asked, FetchRequest) and broker_id in called_brokers(image):
+            self._note_answer(image, broker_id, now_ms, is_ahead=why is not None)
+        if why is not None:
+            self._refused.add(broker_id, "", why, now_ms)
+            return why
+        self._refused.accepted(broker_id)
+        return _COMPLETING if self._holds_all(image, now_ms) else None
+
+    def _refusal(
+        self, image: MetadataImage, asked: FetchRequest | FetchSnapshotRequest, now_ms: int
+    ) -> str | None:
+        broker_id = asked.replica.id
         if recovery.holds_kafka_brokers(image):
-            why = recovery.HELD
-        elif isinstance(asked, FetchRequest) and _has_lost_records(image, asked):
-            why = "This broker's metadata log has records that the recovered quorum lacks."
-        else:
-            self._refused.accepted(broker_id)
-            return None
-        self._refused.add(broker_id, "", why, now_ms)
-        return why
+            return recovery.HELD
+        if why := absence.refusal(image, broker_id, [asked.replica.directory_id]):
+            return why
+        if isinstance(asked, FetchSnapshotRequest):  # it does not say where the broker's log ends
+            return self._refused.recent(now_ms).get(broker_id)
+        lost = absence.lost_broker(image, broker_id)
+        if lost is not None and asked.offset > 0 and asked.last_fetched_epoch < lost.epoch:
+            return absence.why_lost_disks_are_refused(broker_id)
+        return _why_ahead(image, broker_id) if _has_lost_records(image, asked) else None
+
+    def _note_answer(self, image: MetadataImage, broker_id: int, now_ms: int, *, is_ahead: bool) -> None:
+        if not is_ahead:
+            self._ahead.discard(broker_id)
+        elif self._holds_all(image, now_ms):
+            self._ahead.add(broker_id)
+        self._roll_call.note_answer(broker_id, now_ms)
+
+    def _holds_all(self, image: MetadataImage, now_ms: int) -> bool:
+        if called_brokers(image):
+            return bool(self._ahead) or not self._roll_call.is_over(image, now_ms)
+        state = image.recovery_state
+        # Running brokers have the old epochs anyway, and follow the slices that raise them.
+        return state is not None and not state.is_raised and not state.running_brokers
 
     def findings(self, image: MetadataImage, now_ms: int) -> Iterator[Finding]:
-        refused = sorted(self._refused.recent(now_ms))
-        if recovery.is_raising(image):
+        refused = self._refused.recent(now_ms)
+        if called_brokers(image):
+            yield self._roll_call_finding(image)
+            refused = {one: why for one, why in refused.items() if one not in self._ahead}
+        elif recovery.is_raising(image):
             text = "The active controller is raising the partitions' epochs after a recovery. Brokers and writes wait."
             yield Finding("raising epochs", text, is_logged=False)
         if recovery.holds_kafka_brokers(image):
@@ -53,21 +95,57 @@ class RecoveryGuard:
             is_outage = bool(refused or image.cluster.brokers or image.awaited_brokers)
             yield Finding("held brokers", recovery.HELD, is_outage=is_outage)
             return
-        if refused:
-            yield Finding(
+        for broker_id, why in sorted(refused.items()):
+            yield Finding(f"refused broker {broker_id}", why, is_outage=True)
+        yield from _missing_brokers(image)
+
+    def _roll_call_finding(self, image: MetadataImage) -> Finding:
+        if self._ahead:
+            return Finding(
                 "newer metadata logs",
-                f"Broker {listed(refused)} gets no metadata, because its own copy has records that the recovered "
-                "quorum lacks. Stop it, move __cluster_metadata-0 out of its log directory, and start it. To keep "
-                "those records, recover from that copy instead (docs/recovery.md).",
+                f"Broker {listed(sorted(self._ahead))} is ahead: its metadata log has records that the recovered "
+                "quorum lacks. So all brokers are held back, and serve as before. Recover from its log: stop the new "
+                "controllers, copy the brokers' logs again, and repeat `quorate storage recover --brokers-running`.",
                 is_outage=True,
             )
-        if image.awaited_brokers:
-            yield Finding(
-                "awaited brokers",
-                f"Broker {listed(image.awaited_brokers)} has not returned since the recovery. Until it has, no leader "
-                "is elected uncleanly unless you ask for it. Start it, or give it up with "
-                "`quorate brokers unregister`.",
-            )
+        awaited = self._roll_call.silent(image) or called_brokers(image)
+        return Finding(
+            "running brokers",
+            f"Writes wait until broker {listed(awaited)} follows the recovered quorum. If this lasts for a minute, "
+            "check that the brokers' files name a new controller's address. If all brokers have stopped or "
+            "restarted, repeat the recovery with inventories (docs/recovery.md).",
+            is_outage=True,
+            is_logged=False,
+        )
+
+
+def _missing_brokers(image: MetadataImage) -> Iterator[Finding]:
+    if image.absent_brokers:
+        yield Finding(
+            "absent brokers",
+            f"Broker {listed(image.absent_brokers)} is absent since the recovery, and may still acknowledge messages. "
+            "So its partitions get no other leader. Bring it back. Or make sure that it has stopped, and run "
+            "`quorate brokers unregister`: then their former ISRs lead, which loses messages if a last change of an "
+            "ISR was lost. If its host has lost power, its own logs can lack messages instead. Only a recovery with "
+            "inventories compares the disks (docs/recovery.md).",
+            is_outage=image.topics.table.count(Trait.LEADERLESS) > 0,
+        )
+    if inspected := [one for one in image.awaited_brokers if one not in image.absent_brokers]:
+        yield Finding(
+            "awaited brokers",
+            f"Broker {listed(inspected)} has not returned since the recovery. Until it has, no leader "
+            "is elected uncleanly unless you ask for it. Start it, or give it up with "
+            "`quorate brokers unregister`.",
+        )
+
+
+def _why_ahead(image: MetadataImage, broker_id: int) -> str:
+    return (
+        f"Broker {broker_id} gets no metadata, because its own copy has records that the recovered quorum lacks. "
+        "Stop it. To keep those records, recover from its log, with --from and an inventory of each broker "
+        "(docs/recovery.md). To drop them, and any messages that depend on them, run `quorate storage set-aside "
+        f"server.properties --epoch {image.recoveries[-1].epoch}` on its host, and start it."
+    )
 
 
 def _has_lost_records(image: MetadataImage, asked: FetchRequest) -> bool:
@@ -78,4 +156,5 @@ def _has_lost_records(image: MetadataImage, asked: FetchRequest) -> bool:
     later = next((one for one in image.recoveries if one.epoch > asked.last_fetched_epoch), None)
     if later is None or image.recovery_state is None:
         return False
-    return asked.offset > later.source_end_offset or asked.last_fetched_epoch > later.source_epoch
+    # Kafka's leader sends uncommitted records too. What a later epoch has replaced was never acted on.
+    return (asked.last_fetched_epoch, asked.offset) > (later.source_epoch, later.source_end_offset)

@@ -1,6 +1,7 @@
 """The metadata that a new quorum begins with, from the image of a log or of a backup (pure).
 
 It depends on neither the time nor the machine, so voters that are restored separately get the same bytes.
+Only the epoch of a recovery without a stop, which has one voter, follows the clock.
 """
 
 import enum
@@ -11,12 +12,13 @@ import attrs
 
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks.inventory import Inventory
-from quorate.admin.recovery import disks_comparison
+from quorate.admin.recovery import disks_comparison, missing_brokers
 from quorate.admin.recovery.disks import Disks, kafka_brokers
 from quorate.admin.recovery.remarks import Kind, Remark, remark_lines
+from quorate.admin.recovery.running import Running, running_remarks
 from quorate.admin.text.table import Table
-from quorate.controller.handlers import migration_guard, recovery
-from quorate.metadata.ids import Offset, OffsetAndEpoch
+from quorate.controller.handlers import absence, migration_guard, recovery
+from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.recovery_ids import first_epoch
 from quorate.metadata.records import RecoveryStateRecord
@@ -41,22 +43,26 @@ class Beginning:
     """It lacks only the audit record."""
     snapshot_id: OffsetAndEpoch
     disks: Disks | None = None
+    running: Running | None = None
     remarks: tuple[Remark, ...] = ()
     is_for_new_brokers: bool = False
 
     def document(self) -> dict[str, Any]:
-        disks = self.disks
+        disks, state = self.disks, self.image.recovery_state
+        named = disks or self.running
         return {
             "holds_kafka_brokers": recovery.holds_kafka_brokers(self.image),
             "inspected_brokers": [] if disks is None else list(disks.broker_ids),
-            "lost_brokers": [] if disks is None else sorted(disks.lost_brokers),
+            "lost_brokers": [] if named is None else sorted(named.lost_brokers),
+            "absent_brokers": list(self.image.absent_brokers),
+            "running_brokers": [] if state is None else list(state.running_brokers),
             "remarks": [one.document() for one in self.remarks],
         }
 
     def lines(self, now_ms: int) -> list[str | Table]:
         """Returns the report of the comparison with the disks."""
         if self.disks is None:
-            return []
+            return [*remark_lines(self.remarks)]
         rows = [
             (
                 one.broker_id,
@@ -91,7 +97,7 @@ class Beginning:
     def warnings(self) -> list[str]:
         if recovery.holds_kafka_brokers(self.image):
             return [recovery.HELD]
-        if self.disks is not None or self.is_for_new_brokers or not self.has_kafka_brokers:
+        if self.disks or self.running or self.is_for_new_brokers or not self.has_kafka_brokers:
             return []
         warning = (
             "the disks of Kafka's brokers were not compared. If this copy lacks later changes of ISRs, replicas or "
@@ -132,12 +138,12 @@ def begin(
     copy: MetadataImage,
     end: OffsetAndEpoch,
     *,
-    disks: Disks | Uncompared,
+    disks: Disks | Running | Uncompared,
     former_voters: int,
     known_epochs: Iterable[int],
     now_ms: int,
 ) -> Beginning:
-    """`end` is where the copy's log ends. `now_ms` is used only for the remarks.
+    """`end` is where the copy's log ends.
 
     Raises:
         Refused: the comparison with the disks needs the operator, or a counter is used up.
@@ -146,27 +152,69 @@ def begin(
     inventories = () if compared is None else compared.inventories
     last_offset = max([end.offset, *(one.metadata_end or 0 for one in inventories)])
     epoch = first_epoch([end.epoch, *known_epochs, *_epochs_on_disks(inventories)])
+    if isinstance(disks, Running):
+        # The brokers keep their logs, so only the epoch tells two attempts from the same copies apart.
+        epoch = Epoch(recovery.EPOCHS.first_unused(epoch, copy.provenance.append_time_ms, now_ms))
     snapshot_id = OffsetAndEpoch(Offset(last_offset + OFFSETS_SKIPPED), epoch)
     # During a live migration ZooKeeper has the counters too, and they must stay equal.
     is_migrating = migration_guard.is_migrating(copy) or migration_guard.is_handed_back(copy)
     must_wait = disks is Uncompared.HELD and bool(kafka_brokers(copy))
-    keeps_counters = is_migrating and compared is None and not must_wait
+    keeps_counters = is_migrating and isinstance(disks, Uncompared) and not must_wait
     if disks is Uncompared.NEW or keeps_counters:
         return Beginning(
             image=_awaiting_nobody(copy), snapshot_id=snapshot_id, is_for_new_brokers=disks is Uncompared.NEW
         )
     state = _state_of(copy, snapshot_id, former_voters)
-    image, remarks = copy, list[Remark]()
-    if compared is None:
-        state = attrs.evolve(state, holds_kafka_brokers=disks is Uncompared.HELD)
-    else:
-        image, remarks = disks_comparison.compare(copy, compared, now_ms)
-        remarks += _newer_logs(compared, end)
-        remarks += _old_inventories(compared, now_ms)
-        state = _above_disks(state, compared)
+    if isinstance(disks, Running):
+        return _without_a_stop(copy, end, disks, state, snapshot_id)
+    if isinstance(disks, Disks):
+        return _compared(copy, end, disks, state, snapshot_id, now_ms)
     _check_room(state)
-    image = attrs.evolve(image, recovery_state=state)
-    return Beginning(image=image, snapshot_id=snapshot_id, disks=compared, remarks=tuple(remarks))
+    state = attrs.evolve(state, holds_kafka_brokers=disks is Uncompared.HELD)
+    return Beginning(image=attrs.evolve(copy, recovery_state=state), snapshot_id=snapshot_id)
+
+
+def _without_a_stop(
+    copy: MetadataImage,
+    end: OffsetAndEpoch,
+    running: Running,
+    state: RecoveryStateRecord,
+    snapshot_id: OffsetAndEpoch,
+) -> Beginning:
+    absent, lost = running.absent_brokers, running.lost_brokers
+    state = attrs.evolve(
+        state, running_brokers=running.checked_brokers(copy, end), holds_absent_brokers=False
+    )
+    state = missing_brokers.recorded(state, copy, absent=absent, lost=lost, epoch=snapshot_id.epoch)
+    _check_room(state)
+    image = missing_brokers.out_of_service(attrs.evolve(copy, recovery_state=state), absent=absent, lost=lost)
+    remarks = (*running_remarks(image, running), *missing_brokers.remarks_of(image, lost))
+    return Beginning(image=image, snapshot_id=snapshot_id, running=running, remarks=remarks)
+
+
+def _compared(
+    copy: MetadataImage,
+    end: OffsetAndEpoch,
+    disks: Disks,
+    state: RecoveryStateRecord,
+    snapshot_id: OffsetAndEpoch,
+    now_ms: int,
+) -> Beginning:
+    absent, lost = disks.absent_brokers, disks.lost_brokers
+    missing_brokers.check_named_once(copy, absent, lost)
+    was_held = recovery.holds_kafka_brokers(copy) or absence.holds_absent_brokers(copy)
+    is_current = disks.show_as_current(end) and not was_held
+    image, remarks = disks_comparison.compare(copy, disks, now_ms, is_current=is_current)
+    state = attrs.evolve(_above_disks(state, disks), holds_absent_brokers=bool(absent) and not is_current)
+    state = missing_brokers.recorded(state, copy, absent=absent, lost=lost, epoch=snapshot_id.epoch)
+    _check_room(state)
+    image = missing_brokers.out_of_service(
+        attrs.evolve(image, recovery_state=state), absent=absent, lost=lost
+    )
+    remarks += missing_brokers.remarks_of(image, lost)
+    remarks += _newer_logs(disks, end)
+    remarks += _old_inventories(disks, now_ms)
+    return Beginning(image=image, snapshot_id=snapshot_id, disks=disks, remarks=tuple(remarks))
 
 
 def _epochs_on_disks(inventories: Iterable[Inventory]) -> Iterator[int]:
@@ -184,7 +232,15 @@ def _awaiting_nobody(copy: MetadataImage) -> MetadataImage:
     """The state of an earlier recovery stays, since the epochs of registered brokers rest on it."""
     if copy.recovery_state is None:
         return copy
-    state = attrs.evolve(copy.recovery_state, holds_kafka_brokers=False, awaited_brokers=(), former_voters=0)
+    state = attrs.evolve(
+        copy.recovery_state,
+        holds_kafka_brokers=False,
+        awaited_brokers=(),
+        running_brokers=(),
+        absent_brokers=(),
+        lost_brokers=(),
+        former_voters=0,
+    )
     return attrs.evolve(copy, recovery_state=state)
 
 
@@ -206,6 +262,9 @@ def _state_of(copy: MetadataImage, snapshot_id: OffsetAndEpoch, former_voters: i
         highest_producer_id=max([0, *producer_ids]),
         highest_broker_epoch=max(broker_epochs),
         awaited_brokers=copy.awaited_brokers,
+        absent_brokers=copy.absent_brokers,
+        holds_absent_brokers=absence.holds_absent_brokers(copy),
+        lost_brokers=() if earlier is None else earlier.lost_brokers,
     )
 
 
@@ -219,6 +278,7 @@ def _above_disks(state: RecoveryStateRecord, disks: Disks) -> RecoveryStateRecor
         highest_epoch=max([state.highest_epoch, *(one.leader_epoch for one in replicas)]),
         highest_producer_id=max([state.highest_producer_id, *producer_ids]),
         awaited_brokers=disks.broker_ids,
+        lost_brokers=tuple(one for one in state.lost_brokers if one.broker_id not in disks.broker_ids),
     )
 
 

@@ -11,7 +11,7 @@ import attrs
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks.effective import is_true
 from quorate.admin.kafka_disks.inventory import Extent, Inventory, Replica
-from quorate.metadata.ids import UNASSIGNED_DIRECTORY, uuid_from_text
+from quorate.metadata.ids import UNASSIGNED_DIRECTORY, OffsetAndEpoch, uuid_from_text
 from quorate.metadata.image.image import MetadataImage
 
 CLOCKS_DIFFER_MS: Final = 600_000
@@ -54,12 +54,22 @@ class Disks:
     inventories: tuple[Inventory, ...]
     """There is at least one. They are ordered by broker id."""
     lost_brokers: frozenset[int] = frozenset()
+    absent_brokers: frozenset[int] = frozenset()
     chosen_ids: Mapping[str, str] = attrs.Factory(dict)
     """The operator's choice of a topic id, by the topic's name."""
 
     @cached_property
     def broker_ids(self) -> tuple[int, ...]:
         return tuple(one.broker_id for one in self.inventories)
+
+    @cached_property
+    def missing_brokers(self) -> frozenset[int]:
+        return self.lost_brokers | self.absent_brokers
+
+    def show_as_current(self, end: OffsetAndEpoch) -> bool:
+        """Tells whether the brokers' metadata logs vouch for a copy that ends there: some exist, and none is newer."""
+        ends = [(one.metadata_epoch or 0, one.metadata_end) for one in self.inventories if one.metadata_end]
+        return bool(ends) and max(ends) <= (end.epoch, end.offset)
 
     @cached_property
     def directory_ids(self) -> frozenset[uuid.UUID]:
@@ -90,18 +100,24 @@ class Disks:
         """A broker that is left out may have the only complete replica, and would cut it to follow another one.
 
         Raises:
-            Refused: a broker has no inventory and is not named as lost, or is both.
+            Refused: a broker has no inventory and is neither absent nor lost, or is both.
         """
         if both := sorted(self.lost_brokers.intersection(self.broker_ids)):
             raise Refused(
                 f"Broker {both[0]} is named as lost, and has an inventory.",
                 remedy="leave out either its --lost-broker or its --inventory",
             )
-        if missing := sorted(kafka_brokers(image) - self.lost_brokers - set(self.broker_ids)):
+        if both := sorted(self.absent_brokers.intersection(self.broker_ids)):
+            raise Refused(
+                f"Broker {both[0]} is named as absent, and has an inventory.",
+                remedy="leave out either its --absent-broker or its --inventory",
+            )
+        if missing := sorted(kafka_brokers(image) - self.missing_brokers - set(self.broker_ids)):
             raise Refused(
                 f"There is no inventory of broker {', '.join(map(str, missing))}.",
                 why="its disks may have messages that no other broker has",
                 remedy="run `quorate storage inspect` on its host, and add the file with --inventory.\n"
+                f"If you cannot reach it now, add --absent-broker {missing[0]}.\n"
                 f"If its disks are gone for good, or it has left the cluster, add --lost-broker {missing[0]}",
             )
 

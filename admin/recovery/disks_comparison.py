@@ -1,7 +1,7 @@
 """Corrects a copy of the metadata by the brokers' disks, so that no broker deletes or hides a message (pure).
 
 The disks decide which topics and partitions exist, where their replicas are, and which of them may lead. Afterwards no
-partition has a leader, and none of Kafka's brokers is registered. The first broker of an ISR that returns is elected.
+partition has a leader, and all inspected brokers are fenced. The first broker of an ISR that returns is elected.
 """
 
 import uuid
@@ -22,6 +22,7 @@ from quorate.admin.recovery.disks_configs import (
     rejected_configs,
 )
 from quorate.admin.recovery.remarks import Kind, Remark, partitions_text
+from quorate.controller.handlers import absence
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.ids import (
     FIRST_FREE_UUID,
@@ -33,8 +34,8 @@ from quorate.metadata.ids import (
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
-from quorate.metadata.image.patterns import Trait
 from quorate.metadata.image.topics import MAX_PARTITIONS_PER_TOPIC, TopicImage, TopicsImage
+from quorate.metadata.image.writer import broker_record
 from quorate.metadata.records import (
     NO_LEADER,
     AnyDataRecord,
@@ -49,15 +50,19 @@ _Holders = Mapping[int, StoredReplica]
 """The stored replicas of one partition, by broker id."""
 
 
-def compare(image: MetadataImage, disks: Disks, now_ms: int) -> tuple[MetadataImage, list[Remark]]:
+def compare(
+    image: MetadataImage, disks: Disks, now_ms: int, *, is_current: bool
+) -> tuple[MetadataImage, list[Remark]]:
     """Returns the corrected image, and what the operator must confirm. Only the remarks depend on the time.
+
+    Only an image that `is_current` tells which partitions an absent broker may lead.
 
     Raises:
         Refused: an inventory is missing, or the disks contradict each other.
     """
     disks.check_complete(image)
     disks.check_not_outdated(image)
-    comparison = _Comparison(image, disks, now_ms)
+    comparison = _Comparison(image, disks, now_ms, is_current=is_current)
     delta = MetadataDelta(attrs.evolve(image, topics=TopicsImage.EMPTY))
     delta.replay_all(comparison.records())
     return delta.apply(image.provenance), comparison.remarks
@@ -78,7 +83,8 @@ def _rotated(brokers: Sequence[int], index: int) -> tuple[int, ...]:
 
 
 class _Comparison:
-    def __init__(self, image: MetadataImage, disks: Disks, now_ms: int) -> None:
+    def __init__(self, image: MetadataImage, disks: Disks, now_ms: int, *, is_current: bool) -> None:
+        self._is_current = is_current
         self.remarks: list[Remark] = []
         self._image = image
         self._disks = disks
@@ -87,14 +93,26 @@ class _Comparison:
 
     def records(self) -> Iterator[AnyDataRecord]:
         image = self._image
-        for _, broker in sorted(image.cluster.brokers.items()):
-            if not broker.is_lightweight or broker.id in self._disks.broker_ids:
-                yield UnregisterBrokerRecord(broker_id=broker.id, broker_epoch=broker.epoch)
+        yield from self._registrations()
         for name, topic_id in sorted(self._topic_ids().items()):
             yield from self._topic(name, topic_id)
         self.remarks += rejected_configs(image, self._disks)
-        self._note_lost_brokers()
         self._note_strays()
+
+    def _registrations(self) -> Iterator[AnyDataRecord]:
+        """An inspected broker stays registered, so that all handlers know it, and its supported feature levels."""
+        for inventory in self._disks.inventories:
+            broker = self._image.cluster.broker(inventory.broker_id)
+            if broker is None:
+                continue
+            if broker.is_lightweight:
+                yield UnregisterBrokerRecord(broker_id=broker.id, broker_epoch=broker.epoch)
+                continue
+            log_dirs = tuple(
+                uuid_from_text(one.directory_id) for one in inventory.directories if one.directory_id
+            )
+            stopped = attrs.evolve(broker, fenced=True, log_dirs=log_dirs, cordoned_log_dirs=None)
+            yield broker_record(stopped, self._image.features.metadata_version)
 
     def _topic_ids(self) -> dict[str, str]:
         ids = {topic.name: uuid_to_text(topic.id) for topic in self._image.topics} | self._disks.topic_ids()
@@ -132,13 +150,19 @@ class _Comparison:
                 resource_type=int(ResourceType.TOPIC), resource_name=name, name=key, value=value
             )
         factor = max(map(len, holders.values()), default=1)
+        empty = []
         for index in range(count):
             before = None if known is None else known.partition(index)
             own = holders.get(index, {})
             replicas = self._replicas(index, before, own) or _rotated(self._disks.broker_ids, index)[:factor]
-            yield self._partition(name, topic_id, index, before, replicas, own)
-        if empty := [index for index in range(count) if index not in holders]:
-            self._note(Kind.ON_NO_DISK, name, partitions_text(empty) if holders else "the whole topic")
+            record = self._partition(name, topic_id, index, before, self._with_lost(replicas, before), own)
+            if not own and record.isr[0] not in self._disks.absent_brokers:
+                empty.append(index)
+            yield record
+        if empty:
+            self._note(
+                Kind.ON_NO_DISK, name, partitions_text(empty) if len(empty) < count else "the whole topic"
+            )
         self.remarks += self._removals.of_topic(name, configs, stored)
 
     def _holders(self, name: str, topic_id: str) -> dict[int, _Holders]:
@@ -155,7 +179,7 @@ class _Comparison:
         count = max(holders, default=-1) + 1
         if known is not None:
             count = max(count, len(known.rows))
-        elif self._disks.lost_brokers:  # they may have had the last partitions
+        elif self._disks.missing_brokers:  # they may have had the last partitions
             count = max(count, configured_partitions(name, self._disks.inventories[0]))
         if count > MAX_PARTITIONS_PER_TOPIC:
             raise Refused(
@@ -173,6 +197,8 @@ class _Comparison:
         configs = guessed_configs(name, self._disks.inventories[0])
         settings = ", ".join(f"{key}={value}" for key, value in sorted(configs.items()))
         more = "; a lost broker may have had further partitions" if self._disks.lost_brokers else ""
+        if self._disks.absent_brokers:
+            more = "; an absent broker may have further partitions"
         self._note(Kind.TAKEN_BACK, name, f"{partitions_text(range(count))}, with {settings}{more}")
         return configs
 
@@ -186,7 +212,7 @@ class _Comparison:
         holders: _Holders,
     ) -> PartitionRecord:
         """A reassignment ends here: its partition keeps every replica that exists."""
-        isr = in_sync(replicas, holders)
+        isr = self._isr(before, replicas, holders)
         if before is not None and (before.is_reassigning or replicas != before.replicas):
             ended = "; its reassignment is dropped" if before.is_reassigning else ""
             self._note(
@@ -207,14 +233,50 @@ class _Comparison:
             topic_id=topic_id,
             partition_id=index,
             replicas=replicas,
-            directories=tuple(
-                holders[one].directory_id if one in holders else UNASSIGNED_DIRECTORY for one in replicas
-            ),
+            directories=tuple(self._directory(one, before, holders) for one in replicas),
             isr=isr,
             leader=NO_LEADER,
             leader_epoch=max(on_disks, 0 if before is None else before.leader_epoch),
             partition_epoch=0 if before is None else before.partition_epoch,
         )
+
+    def _directory(
+        self, broker_id: int, before: PartitionRegistration | None, holders: _Holders
+    ) -> uuid.UUID:
+        if broker_id in holders:
+            return holders[broker_id].directory_id
+        if before is not None and broker_id in self._disks.absent_brokers:
+            return before.directory(broker_id) or UNASSIGNED_DIRECTORY
+        return UNASSIGNED_DIRECTORY
+
+    def _isr(
+        self, before: PartitionRegistration | None, replicas: tuple[int, ...], holders: _Holders
+    ) -> tuple[int, ...]:
+        """An absent broker in the first place suspends the partition (`handlers.absence`)."""
+        disks = self._disks
+        best = in_sync([one for one in replicas if one not in disks.missing_brokers], holders)
+        absent = tuple(one for one in replicas if one in disks.absent_brokers)
+        if before is None or not absent:
+            return best
+        complete = absence.complete_replicas(before)
+        complete_absent = tuple(one for one in complete if one in absent)
+        if not holders:
+            return complete_absent or absent
+        if not self._is_current:
+            return (*absent, *best)
+        if complete_absent and holders.keys().isdisjoint(complete):
+            return complete_absent
+        leader = absence.last_leader(before)
+        return (leader, *best) if leader in absent else best
+
+    def _with_lost(self, replicas: tuple[int, ...], before: PartitionRegistration | None) -> tuple[int, ...]:
+        """Lost brokers fill the replication factor, because Kafka lowers min.insync.replicas to that number."""
+        if before is None:
+            return replicas
+        factor = len(before.replicas) - len(before.adding_replicas)
+        lost = [one for one in before.replicas if one in self._disks.lost_brokers]
+        filled = (*replicas, *lost[: max(factor - len(replicas), 0)])
+        return before.replicas if set(filled) == set(before.replicas) else filled
 
     def _replicas(
         self, index: int, before: PartitionRegistration | None, holders: _Holders
@@ -227,9 +289,10 @@ class _Comparison:
         arrived = [one for one in holders if one not in assigned]
         if before is None:
             return _rotated(arrived, index)
+        staying = {*holders, *disks.absent_brokers}
         if arrived:
-            return (*(one for one in assigned if one in holders), *arrived)
-        return tuple(one for one in assigned if one in holders or self._has_yet_to_copy(one, before))
+            return (*(one for one in assigned if one in staying), *arrived)
+        return tuple(one for one in assigned if one in staying or self._has_yet_to_copy(one, before))
 
     def _has_yet_to_copy(self, broker_id: int, before: PartitionRegistration) -> bool:
         """Tells a replica that was never made, or whose disk was replaced, from one that was moved away."""
@@ -247,12 +310,6 @@ class _Comparison:
             if end > kept_to:
                 text = f"{follower.place} ends at offset {end}, and broker {leader.broker_id} will cut it at {kept_to}"
                 self._note(Kind.TRUNCATED, follower.replica.name, text)
-
-    def _note_lost_brokers(self) -> None:
-        for broker_id in sorted(self._disks.lost_brokers):
-            count = self._image.topics.table.count(Trait.REPLICA, broker_id)
-            text = f"its replicas ({count:,}) are removed. Never start it on its old disks"
-            self._note(Kind.LOST_BROKER, f"broker {broker_id}", text)
 
     def _note_strays(self) -> None:
         """An earlier restore may have made a stray of the only copy of a partition."""

@@ -27,6 +27,7 @@ from quorate.admin.recovery.new_quorum import (
     with_recovery,
 )
 from quorate.admin.recovery.recover import Choice, GivenDirectory
+from quorate.admin.recovery.running import Running
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.recovery import holds_kafka_brokers
 from quorate.metadata.clock import wall_ms
@@ -63,7 +64,7 @@ class Recovered:
     record: QuorumRecoveryRecord
 
 
-def beginning_of(choice: Choice, disks: Disks | None, now_ms: int) -> Beginning:
+def beginning_of(choice: Choice, disks: Disks | Running | None, now_ms: int) -> Beginning:
     """A recovery holds nobody back, but only inventories lift the hold of an earlier restore."""
     image = choice.image
     is_held = holds_kafka_brokers(image)

@@ -26,7 +26,20 @@ class Kind(enum.Enum):
     ON_NO_DISK = "These are on no disk, and start EMPTY. Delete the topics that had been deleted:"
     SET_ASIDE = "These directories are not served. Kafka keeps a stray's files:"
     TRUNCATED = "These replicas have messages of an older epoch that their leader lacks, and will be CUT. Keep a copy:"
-    LOST_BROKER = "Lost brokers leave their partitions. Messages that only they had are lost:"
+    LOST_BROKER = "Lost brokers leave their ISRs. Messages that only they had are lost:"
+    FORMER_ISR = (
+        "These had a lost leader, so their former ISR is TRUSTED. If its last change is in no log, the messages "
+        "since then are lost. A recovery with inventories would compare the disks instead:"
+    )
+    ABSENT_BROKER = (
+        "Absent brokers keep their replicas. If one has become a leader after this copy ends, the messages that only "
+        "it has acknowledged can be LOST:"
+    )
+    WAITS = "These partitions stay OFFLINE until an absent broker returns, or is given up:"
+    LEADER_ALONE = (
+        "The brokers keep running. For a moment each leader is alone in its ISR, until it has added its "
+        "followers again:"
+    )
     TAKEN_BACK = "These exist only on the disks, and are taken back. Configs of whole topics are GUESSED:"
     MOVED = "These partitions are assigned to the brokers that hold them:"
 

@@ -191,6 +191,8 @@ class ActiveController:
             if leadership.tasks.is_failing_over and not leadership.tasks_wait(self._now_ms):
                 return self._now_ms + 1  # the slices of a failover go on beside the long request
             return self._now_ms + _WATCH_MS
+        if leadership.activated and leadership.tasks.awaits_running_brokers(self._now_ms):
+            return self._now_ms + _WATCH_MS
         if leadership.queue or not leadership.activated:
             return self._now_ms
         if self._now_ms < leadership.idle_until_ms:

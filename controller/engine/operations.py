@@ -21,7 +21,7 @@ from quorate.controller.engine.faults import Situation
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest, RequestQueue
 from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.engine.tasks import Task, Tasks
-from quorate.controller.handlers import isr
+from quorate.controller.handlers import isr, recovery
 from quorate.controller.handlers.context import NEWEST_API_VERSION, PARTITIONS_PER_SLICE, Context
 from quorate.controller.handlers.cost import LONG, cost_of
 from quorate.controller.handlers.mutation_quota import MutationQuotas, PartitionBudget
@@ -271,7 +271,11 @@ class Operations(abc.ABC, Generic[U]):
             if changed_configs:
                 self.tasks.configs_changed(changed_configs, self.uncommitted.image, outcome.now_ms)
             if delta.image.awaited_brokers and not self.uncommitted.image.awaited_brokers:
-                self.tasks.unclean_elections_resumed(outcome.now_ms)
+                self.tasks.elections_resumed(outcome.now_ms)
+            if delta.image.absent_brokers != self.uncommitted.image.absent_brokers:
+                self.tasks.elections_resumed(outcome.now_ms)
+            if recovery.is_raising(delta.image) and not recovery.is_raising(self.uncommitted.image):
+                self._check_partitions(self.uncommitted.image)  # the roll call may have fenced brokers
         if result.more_partitions_of is not None:
             self.tasks.add_remaining_partitions(result.more_partitions_of, self.uncommitted.image)
         if result.unclean_broker is not None:

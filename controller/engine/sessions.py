@@ -228,6 +228,11 @@ class BrokerSessions:
             and session.heartbeats_since_duplicate.get(same_address, 0) >= _HEARTBEATS_OF_LIVE_PROCESS
         )
 
+    def loaded_offset(self, broker_id: int) -> int:
+        """Returns the highest offset that the registered process has reported to this controller."""
+        session = self._sessions.get(broker_id)
+        return NOTHING_READ if session is None else session.metadata_offset
+
     def are_partitions_done(self, broker_id: int) -> bool:
         """Whether all of a broker's partitions are changed for its state."""
         return broker_id not in self._pending

@@ -152,14 +152,16 @@ class Tasks:
         self._scanned_for: dict[int, tuple[int, set[UUID]]] = {}
         """By broker: its epoch and its failed directories."""
         self._not_before_ms = now_ms
-        self._raise_counters = Task("raise the counters", recovery.CounterRaise().step, is_logged=False)
+        self._counters = recovery.CounterRaise()
 
     def due(self, image: MetadataImage, now_ms: int) -> Iterator[Task]:
         """The tasks that are due."""
         if now_ms < self._not_before_ms:
             return
         if self.is_raising_counters:
-            yield self._raise_counters
+            self._counters.note_heartbeats(image, self._sessions.loaded_offset, now_ms)
+            if not self.awaits_running_brokers(now_ms):
+                yield Task("raise the counters", self._counters.step, is_logged=False)
             return
         urgent = self._next_slice(self._leaders, image, now_ms) if self._leaders else None
         if urgent is not None:
@@ -215,6 +217,9 @@ class Tasks:
     @property
     def is_raising_counters(self) -> bool:
         return recovery.is_raising(self._newest())
+
+    def awaits_running_brokers(self, now_ms: int) -> bool:
+        return self._counters.awaits_brokers(self._newest(), now_ms)
 
     @property
     def is_failing_over(self) -> bool:
@@ -298,8 +303,8 @@ class Tasks:
                 slices = in_slices(topic.rows, self.partitions_per_slice)
                 self._elections[name] = _Job(f"elect leaders for {name}", slices, elections.elect_leaderless)
 
-    def unclean_elections_resumed(self, now_ms: int) -> None:
-        """Elects leaders at once, because a recovery awaits no more brokers."""
+    def elections_resumed(self, now_ms: int) -> None:
+        """Elects leaders at once, because a recovery has stopped waiting for brokers."""
         self._leaderless.restart(now_ms)
 
     def next_deadline_ms(self, now_ms: int) -> int:

@@ -31,13 +31,13 @@ def check_manual_assignment(context: Context, replicas: Sequence[int], expected_
     seen: set[int] = set()
     for broker_id in replicas:
         broker = context.broker(broker_id)
-        if broker is None:
+        if broker is None and broker_id not in context.image.awaited_brokers:
             known = ", ".join(map(str, sorted(context.image.cluster.brokers))) or "none"
             _reject(
                 f"The manual partition assignment includes broker {broker_id}, but no such broker is registered "
                 f"(registered: {known})."
             )
-        elif broker.is_fully_cordoned:
+        elif broker is not None and broker.is_fully_cordoned:
             _reject(
                 f"The manual partition assignment includes broker {broker_id}, but all its log directories are "
                 "cordoned. Choose another broker, or remove a directory from its cordoned.log.dirs."

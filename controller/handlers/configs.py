@@ -336,6 +336,7 @@ def _is_known_node(context: Context, node_id: NodeId) -> bool:
     cluster = context.image.cluster
     return (
         node_id in cluster.brokers
+        or node_id in context.image.awaited_brokers
         or node_id in cluster.registered_controllers
         or node_id == context.config.node_id
     )

@@ -38,6 +38,7 @@ from uuid import UUID
 
 import attrs
 
+from quorate.controller.handlers import absence
 from quorate.controller.handlers.context import MIN_ISR, UNCLEAN_ELECTION, Context
 from quorate.controller.handlers.partition_change import (
     NEVER,
@@ -145,6 +146,8 @@ class _Role(NamedTuple):
     """Without it, broker 4 would stay in the ISR of [7, 4] when it leaves, because a fenced 5 has stayed in [7, 5]."""
     stopped_uncleanly: bool
     """Without it, a replica that may have lost the end of its log would become eligible to lead."""
+    is_absent: bool
+    """Without it, a partition that a recovery has suspended would get a leader, like one whose broker is fenced."""
     served_until: int
     """Without it, the replica that left first could remain as the last member of an ISR, and later lead."""
 
@@ -166,6 +169,7 @@ class _RoleNumbers(dict[tuple[int, bytes], int]):
             is_joining=broker_id == self._electorate.joining,
             is_leaving=broker_id == self._electorate.leaving,
             stopped_uncleanly=broker_id in self._stopped_uncleanly,
+            is_absent=broker_id in self._electorate.context.image.absent_brokers,
             served_until=self._electorate.served_until_in(broker_id, directory),
         )
         number = self._numbers.setdefault(role, len(self._numbers))
@@ -312,6 +316,12 @@ class Decisions:
         self, topic_id: bytes, index: int, partition: PartitionRegistration, target: Target
     ) -> FlatChange | None:
         """Returns the change of one partition to a target of its own. It neither uses nor keeps a template."""
+        if absence.is_suspended(self._context.image, partition):
+            unchanged = PartitionChangeRecord(
+                version=self._version, topic_id=uuid_from_bytes(topic_id), partition_id=index
+            )
+            record = absence.change_suspended(partition, target, unchanged)
+            return None if record is None else flat_change(record)
         mode = self._mode(topic_id)
         placed = with_directories(partition, target)
         record = change_partition(

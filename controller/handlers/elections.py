@@ -7,6 +7,7 @@ partitions of a slice are checked again on the latest image.
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from quorate.controller.handlers import absence
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Decisions, Electorate, Rule
 from quorate.controller.handlers.partition_change import UNCHANGED_TARGET, Election, PartitionView, Target
@@ -120,6 +121,8 @@ class _Requested(Decisions):
         preferred = partition.preferred_replica
         if leader != NO_LEADER and (self._election is Election.UNCLEAN or leader == preferred):
             return ErrorCode.election_not_needed, "Leader election not needed for topic partition."
+        if absence.is_suspended(self._context.image, partition):
+            return ErrorCode.eligible_leaders_not_available, absence.why_suspended(partition)
         if self._election is Election.PREFERRED:
             return ErrorCode.preferred_leader_not_available, (
                 f"The preferred leader, broker {preferred}, is fenced, shutting down or not in the ISR "

@@ -199,6 +199,9 @@ def _reasons_against(context: Context, name: str, level: int) -> Iterator[str]:
     yield from _reason(level, f"Local controller {context.config.node_id}", own)
     for broker_id, broker in sorted(context.image.cluster.brokers.items()):
         yield from _reason(level, f"Broker {broker_id}", broker.features.get(name, _UNSUPPORTED))
+    for awaited_id in context.image.awaited_brokers:
+        if context.broker(awaited_id) is None:
+            yield f"Broker {awaited_id} has not registered since the recovery, and may not support this feature."
     controllers = context.image.cluster.registered_controllers
     for controller_id, controller in sorted(controllers.items()):
         if controller_id != context.config.node_id:

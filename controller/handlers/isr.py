@@ -28,7 +28,7 @@ from uuid import UUID
 
 import attrs
 
-from quorate.controller.handlers import recovery
+from quorate.controller.handlers import absence, recovery
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Decisions, Electorate
 from quorate.controller.handlers.missing_disks import Restart, with_successor
@@ -119,6 +119,8 @@ def only_fence(context: Context, broker: BrokerRegistration | None) -> list[AnyD
 
 def unfence(context: Context, broker: BrokerRegistration) -> BrokerChange:
     """Unfences a broker, which may then become the leader of leaderless partitions."""
+    if broker.id in context.image.absent_brokers:
+        return end_absence(context, broker.id, partial(unfence, broker=broker), is_given_up=False)
     first = _first_slice(context, broker.id)
     records = Records(
         [_registration_change(context, broker, fenced=False)],
@@ -128,6 +130,26 @@ def unfence(context: Context, broker: BrokerRegistration) -> BrokerChange:
     if first.has_more and context.is_quorum_mixed():
         return BrokerChange(records, next_step=partial(_lead_in_steps, broker))
     return BrokerChange(records, broker.id if first.has_more else None)
+
+
+def end_absence(
+    context: Context, broker_id: int, then: Callable[[Context], BrokerChange], *, is_given_up: bool
+) -> BrokerChange:
+    """Settles the partitions that an absent broker has kept suspended, and continues with `then`.
+
+    The broker stays absent until the last slice. Otherwise a failover would leave ISRs from which anyone is elected.
+    """
+    rule = absence.given_up if is_given_up else absence.returned
+    slices = find_in_sync_or_eligible(lambda: context.image, broker_id, context.partitions_per_slice)
+
+    def step(later: Context) -> BrokerChange:
+        rows = next(slices, None)
+        if rows is not None:
+            return BrokerChange(rule(later, broker_id, rows), next_step=step)
+        state = absence.no_longer_absent(later.image, broker_id, is_given_up=is_given_up)
+        return BrokerChange([state], next_step=then)
+
+    return step(context)
 
 
 def begin_controlled_shutdown(context: Context, broker: BrokerRegistration) -> BrokerChange:
@@ -195,6 +217,8 @@ def _after_recovery(restart: Restart, context: Context, broker_id: int, rows: Sl
     """The recovery has read the broker's disks after its stop, so only a disk that is gone since then costs data."""
 
     def is_lost(partition: PartitionRegistration) -> bool:
+        if broker_id in context.image.absent_brokers and not restart.is_clean:  # nobody has read its disks
+            return broker_id in partition.eligible_leader_replicas
         if restart.keeps(partition) or partition.directory(broker_id) in (
             UNASSIGNED_DIRECTORY,
             MIGRATING_DIRECTORY,

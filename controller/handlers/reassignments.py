@@ -22,6 +22,7 @@ from typing import Final
 
 import attrs
 
+from quorate.controller.handlers import absence
 from quorate.controller.handlers.assignments import check_manual_assignment
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Electorate
@@ -103,6 +104,8 @@ def _alter(
         reject(
             ErrorCode.unknown_topic_or_partition, f"Unable to find partition {name}:{wanted.partition_index}."
         )
+    if absence.is_suspended(context.image, partition):
+        reject(ErrorCode.invalid_replica_assignment, absence.why_suspended(partition))
     if wanted.replicas is None:
         return _cancel(context, topic, wanted.partition_index, partition)
     check_manual_assignment(context, wanted.replicas, _ANY_NUMBER)

@@ -18,13 +18,15 @@ Every voter must restore the same bytes, so the command only records the highest
 controller chooses the new ones by its clock. That also tells two restores of one backup apart.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 import attrs
 
+from quorate.controller.handlers import absence
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult
+from quorate.controller.handlers.roll_call import RollCall, called_brokers
 from quorate.metadata.ids import NodeId, uuid_from_bytes
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
@@ -33,6 +35,7 @@ from quorate.metadata.image.table import PAGE_ROWS
 from quorate.metadata.records import (
     NO_LEADER,
     AnyDataRecord,
+    BrokerRegistrationChangeRecord,
     PartitionRecord,
     ProducerIdsRecord,
     RecoveryStateRecord,
@@ -94,12 +97,31 @@ class CounterRaise:
 
     def __init__(self) -> None:
         self._checked_rows = 0
+        self._roll_call = RollCall()
+
+    def note_heartbeats(self, image: MetadataImage, loaded_offset: Callable[[int], int], now_ms: int) -> None:
+        """A heartbeat with an offset of the new log proves that the registered process runs, and follows us."""
+        state = image.recovery_state
+        assert state is not None
+        for broker_id in called_brokers(image):
+            if state.first_offset <= loaded_offset(broker_id) <= image.offset:
+                self._roll_call.note_answer(broker_id, now_ms)
+
+    def awaits_brokers(self, image: MetadataImage, now_ms: int) -> bool:
+        """Tells whether the first step has to wait for running brokers.
+
+        A dead leader must not lose its former ISR. And producers pause until both the leader and a follower have the
+        new epoch, so all brokers should get it at once.
+        """
+        return not self._roll_call.is_over(image, now_ms)
 
     def step(self, context: Context) -> ControllerResult[None]:
         state = context.image.recovery_state
         assert state is not None
         if not state.is_decided:
-            return ControllerResult(_decide(state, context.wall_ms), None)
+            silent = self._roll_call.silent(context.image)
+            decision = _decide(_with_absent(state, silent), context.wall_ms)
+            return ControllerResult([*decision, *_fenced(context, silent)], None)
         row_count = len(context.image.topics.table.pages) * PAGE_ROWS
         if self._checked_rows >= row_count:
             return ControllerResult([attrs.evolve(state, is_raised=True)], None)
@@ -109,6 +131,24 @@ class CounterRaise:
             # Only the image proves that a slice was written, so a step that has failed is repeated.
             self._checked_rows = rows.stop
         return ControllerResult(records, None, atomic=False)
+
+
+def _with_absent(state: RecoveryStateRecord, broker_ids: Sequence[int]) -> RecoveryStateRecord:
+    return attrs.evolve(
+        state,
+        awaited_brokers=tuple(sorted({*state.awaited_brokers, *broker_ids})),
+        absent_brokers=tuple(sorted({*state.absent_brokers, *broker_ids})),
+    )
+
+
+def _fenced(context: Context, broker_ids: Sequence[int]) -> Iterator[BrokerRegistrationChangeRecord]:
+    """A broker that gets no metadata can still send heartbeats, so its session might never expire."""
+    version = context.version_of(BrokerRegistrationChangeRecord)
+    for broker in map(context.broker, broker_ids):
+        if broker is not None and not broker.fenced:
+            yield BrokerRegistrationChangeRecord(
+                version=version, broker_id=broker.id, broker_epoch=broker.epoch, fenced=True
+            )
 
 
 def _decide(state: RecoveryStateRecord, wall_ms: int) -> list[AnyDataRecord]:
@@ -135,7 +175,8 @@ def raised_partitions(context: Context, rows: range, epoch: int) -> Iterator[Par
             continue
         page = table.pages[row // PAGE_ROWS]
         slot = row % PAGE_ROWS
-        raised = attrs.evolve(partition, leader_epoch=epoch, partition_epoch=epoch)
+        safe = absence.with_safe_isr(context.image, partition)
+        raised = attrs.evolve(safe, leader_epoch=epoch, partition_epoch=epoch)
         yield partition_record(uuid_from_bytes(page.topic_ids[slot]), page.indexes[slot], raised, version)
 
 

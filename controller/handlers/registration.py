@@ -25,7 +25,7 @@ from uuid import UUID
 
 import attrs
 
-from quorate.controller.handlers import isr, recovery
+from quorate.controller.handlers import absence, isr, recovery
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.migration_guard import is_claiming, is_migrating
 from quorate.controller.handlers.missing_disks import Restart
@@ -92,6 +92,8 @@ def register_broker(
     _check_cluster(context, request)
     if recovery.holds_kafka_brokers(context.image) and not _is_lightweight(request):
         reject(ErrorCode.broker_id_not_registered, recovery.HELD)
+    if why := absence.refusal_of_registration(context.image, request.broker_id, request.log_dirs):
+        reject(ErrorCode.broker_id_not_registered, why)
     _check_incarnation(context, request, known)
     _check_order_of_silence(context, request, known)
     warning = _check_controllers(context, request, known)
@@ -186,6 +188,9 @@ def unregister_broker(
     Raises:
         RequestRejected: BROKER_ID_NOT_REGISTERED.
     """
+    if request.broker_id in context.image.absent_brokers:
+        settled = isr.end_absence(context, request.broker_id, lambda _: isr.NO_CHANGE, is_given_up=True)
+        return isr.conclude(context, settled, lambda later, _: unregister_broker(later, request))
     known = context.broker(request.broker_id)
     given_up = recovery.stop_awaiting(context.image, request.broker_id)
     if known is None and given_up:

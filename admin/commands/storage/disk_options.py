@@ -10,6 +10,8 @@ from quorate.admin.cli.output import Printer
 from quorate.admin.errors import WrongUsage
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.inventories import INSPECT, check_still_true, read_inventories
+from quorate.admin.recovery.recover import Choice
+from quorate.admin.recovery.running import Running
 from quorate.metadata.ids import is_uuid_text
 
 InventoryOption = Annotated[
@@ -23,6 +25,16 @@ LostBrokerOption = Annotated[
     typer.Option(
         "--lost-broker", metavar="ID", min=0, help="A broker whose disks are gone for good. Repeatable."
     ),
+]
+AbsentBrokerOption = Annotated[
+    list[int] | None,
+    typer.Option(
+        "--absent-broker", metavar="ID", min=0, help="A broker that cannot be reached now. Repeatable."
+    ),
+]
+BrokersRunningOption = Annotated[
+    bool,
+    typer.Option("--brokers-running", help="Leave Kafka's brokers running; needs each one's metadata log."),
 ]
 TopicIdOption = Annotated[
     list[str] | None,
@@ -38,9 +50,15 @@ def read_disks(
     paths: Sequence[pathlib.Path] | None,
     lost_brokers: Sequence[int] | None,
     topic_ids: Sequence[str] | None,
+    absent_brokers: Sequence[int] | None = None,
 ) -> Disks | None:
     """Returns None if no inventory was given."""
     if not paths:
+        if absent_brokers:
+            raise WrongUsage(
+                "--absent-broker needs --inventory, or --brokers-running of `storage recover`.",
+                remedy=f"if the other brokers have stopped, take an inventory of each: {INSPECT}",
+            )
         if lost_brokers or topic_ids:
             raise WrongUsage(
                 "--lost-broker and --topic-id need --inventory.",
@@ -50,7 +68,37 @@ def read_disks(
     chosen_ids = _chosen_ids(topic_ids or ())
     inventories = read_inventories(paths, cluster_id)
     check_still_true(inventories, printer.progress)
-    return Disks(inventories=inventories, lost_brokers=frozenset(lost_brokers or ()), chosen_ids=chosen_ids)
+    return Disks(
+        inventories=inventories,
+        lost_brokers=frozenset(lost_brokers or ()),
+        absent_brokers=frozenset(absent_brokers or ()),
+        chosen_ids=chosen_ids,
+    )
+
+
+def read_running(
+    choice: Choice,
+    absent_brokers: Sequence[int] | None,
+    lost_brokers: Sequence[int] | None,
+    *,
+    has_inventories: bool,
+) -> Running:
+    """Returns what --brokers-running knows. Of two copies of one broker's log, the newer one counts."""
+    if has_inventories:
+        raise WrongUsage(
+            "--brokers-running goes with neither --inventory nor --topic-id.",
+            why="an inventory is true only while its broker is stopped",
+            remedy="leave out the inventories, and name each stopped broker with --absent-broker",
+        )
+    logs = [
+        one.info for one in choice.shown if one.info is not None and one.may_be_chosen and one.is_complete
+    ]
+    logs.sort(key=lambda one: (one.log.end.epoch, one.log.end.offset))
+    return Running(
+        log_ends={one.meta.node_id: one.log.end for one in logs},
+        absent_brokers=frozenset(absent_brokers or ()),
+        lost_brokers=frozenset(lost_brokers or ()),
+    )
 
 
 def refuse_for_ensemble(**options: object) -> None:

@@ -20,10 +20,13 @@ from quorate.admin.cli.options import YesOption
 from quorate.admin.cli.output import Printer
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption
 from quorate.admin.commands.storage.disk_options import (
+    AbsentBrokerOption,
+    BrokersRunningOption,
     InventoryOption,
     LostBrokerOption,
     TopicIdOption,
     read_disks,
+    read_running,
     refuse_for_ensemble,
 )
 from quorate.admin.directories.backup import Backup, replay_backup
@@ -48,6 +51,7 @@ from quorate.admin.recovery.recovery_text import (
     done_lines,
     loss_warnings,
 )
+from quorate.admin.recovery.running import Running
 from quorate.admin.text.table import Table
 from quorate.controller.config import ControllerConfig
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
@@ -118,7 +122,9 @@ def recover_storage(
     printer: Printer,
     directories: _DirectoriesArgument,
     config: _ConfigOption = None,
+    brokers_running: BrokersRunningOption = False,
     inventory: InventoryOption = None,
+    absent_broker: AbsentBrokerOption = None,
     lost_broker: LostBrokerOption = None,
     topic_id: TopicIdOption = None,
     chosen: _FromOption = None,
@@ -153,10 +159,19 @@ def recover_storage(
         return ()
 
     if choice.tree is None:
-        disks = read_disks(printer, choice.info.meta.cluster_id, inventory, lost_broker, topic_id)
+        disks: Disks | Running | None
+        if brokers_running:
+            disks = read_running(
+                choice, absent_broker, lost_broker, has_inventories=bool(inventory or topic_id)
+            )
+        else:
+            disks = read_disks(
+                printer, choice.info.meta.cluster_id, inventory, lost_broker, topic_id, absent_broker
+            )
         _recover_controller(printer, choice, disks, node, into, approve, dry_run=dry_run)
         return
     refuse_for_ensemble(config=config, inventory=inventory, lost_broker=lost_broker, topic_id=topic_id)
+    refuse_for_ensemble(brokers_running=brokers_running, absent_broker=absent_broker)
     printer.warn(loss_warnings(choice))
     if dry_run:
         printer.show(choice_document(choice, dry_run=True, done=None), *choice_lines(choice))
@@ -167,7 +182,7 @@ def recover_storage(
 def _recover_controller(
     printer: Printer,
     choice: recover.Choice,
-    disks: Disks | None,
+    disks: Disks | Running | None,
     node: ControllerConfig | None,
     into: pathlib.Path | None,
     approve: Callable[[Sequence[str | Table]], Sequence[str | Table]],
@@ -214,6 +229,7 @@ def restore_storage(
     backup: _BackupArgument,
     config: _ConfigArgument,
     inventory: InventoryOption = None,
+    absent_broker: AbsentBrokerOption = None,
     lost_broker: LostBrokerOption = None,
     topic_id: TopicIdOption = None,
     accept_message_loss: _AcceptLossOption = False,
@@ -241,6 +257,7 @@ def restore_storage(
                 remedy="restore it on one member, and start the others empty. The ensemble gets a new cluster id",
             )
         refuse_for_ensemble(inventory=inventory, lost_broker=lost_broker, topic_id=topic_id, dry_run=dry_run)
+        refuse_for_ensemble(absent_broker=absent_broker)
         _restore_member(printer, backup, file, config, epoch_above)
         return
     if cluster_id is not None:
@@ -252,7 +269,9 @@ def restore_storage(
         _require_current(printer, zookeeper, found)
     beginning = restore.beginning_of(
         found,
-        disks=read_disks(printer, cluster_id or found.cluster_id, inventory, lost_broker, topic_id),
+        disks=read_disks(
+            printer, cluster_id or found.cluster_id, inventory, lost_broker, topic_id, absent_broker
+        ),
         accepts_loss=accept_message_loss,
         cluster_id=cluster_id,
         epoch_above=epoch_above,

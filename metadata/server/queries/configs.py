@@ -195,10 +195,19 @@ class _Describer:
             return cluster_default_configs(
                 self._node_configs.cluster_dynamic, keys, self._node_configs.release
             )
+        if name != str(self._node.node_id) and name in map(str, self._image.awaited_brokers):
+            return self._of_awaited_broker(name, keys)
         self._check_is_this_node(name)
         configs = effective_broker_configs(self._node_configs, keys, self._node.own_keys)
         seen = self._node.observed() if keys else {}
         return configs + [_observed(name, seen[name]) for name in seen if name in (keys or ())]
+
+    def _of_awaited_broker(self, name: str, keys: Collection[str] | None) -> list[EffectiveConfig]:
+        """After a recovery, its configs are corrected before it starts. Its file is unknown here."""
+        own = _dynamic_configs(self._image, ResourceType.BROKER, name)
+        configs = attrs.evolve(self._node_configs, broker_dynamic=own, static={})
+        dynamic = (ConfigSource.DYNAMIC_BROKER, ConfigSource.DYNAMIC_DEFAULT_BROKER)
+        return [one for one in effective_broker_configs(configs, keys, {}) if one.source in dynamic]
 
     def _of_loggers(self, name: str, keys: Collection[str] | None) -> list[EffectiveConfig]:
         if self._node.log_levels is None:

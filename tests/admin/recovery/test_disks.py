@@ -127,7 +127,7 @@ def test_a_broker_without_an_inventory_must_be_named_as_lost(site):
     assert "named as lost" in site.restore(*site.inventories(), "--lost-broker", 3, code=1)["what"]
     assert "need --inventory" in site.restore("--lost-broker", 3, code=2)["what"]
     remarks = site.compare("--lost-broker", 3, brokers=(1, 2))
-    assert site.image().topics.brokers_with_replicas() == [1, 2]
+    assert site.image().topics.brokers_with_replicas() == [1, 2, 3]
     assert remarks["on_no_disk", "t"] == "partition 1"
     assert site.image().awaited_brokers == (1, 2)
 

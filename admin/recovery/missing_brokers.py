@@ -1,0 +1,118 @@
+"""What a recovery records and reports of the brokers that are absent or lost (pure)."""
+
+import uuid
+from collections.abc import Collection, Iterator
+
+import attrs
+
+from quorate.admin.errors import Refused
+from quorate.admin.recovery.remarks import Kind, Remark
+from quorate.controller.handlers import absence
+from quorate.metadata.ids import FIRST_FREE_UUID
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.patterns import Trait
+from quorate.metadata.image.writer import broker_record
+from quorate.metadata.records import LostBroker, RecoveryStateRecord, UnregisterBrokerRecord
+
+
+def check_named_once(copy: MetadataImage, absent: frozenset[int], lost: frozenset[int]) -> None:
+    """Raises: Refused: a broker is both absent and lost, or an absent one stores no messages."""
+    if both := sorted(absent & lost):
+        raise Refused(
+            f"Broker {both[0]} is named as absent and as lost.",
+            remedy="keep --lost-broker only if it has stopped, and its disks are gone for good",
+        )
+    for broker_id in sorted(absent):
+        broker = copy.cluster.broker(broker_id)
+        if broker is not None and broker.is_lightweight:
+            raise Refused(
+                f"Broker {broker_id} is lightweight, so no partition needs to wait for it.",
+                remedy=f"leave out --absent-broker {broker_id}",
+            )
+
+
+def recorded(
+    state: RecoveryStateRecord,
+    copy: MetadataImage,
+    *,
+    absent: frozenset[int],
+    lost: frozenset[int],
+    epoch: int,
+) -> RecoveryStateRecord:
+    """Adds the missing brokers to the state. `epoch` is the first one of the new log."""
+    earlier = [one for one in state.lost_brokers if one.broker_id not in absent | lost]
+    new = [
+        LostBroker(broker_id=one, directories=_directories(copy, one), epoch=epoch) for one in sorted(lost)
+    ]
+    return attrs.evolve(
+        state,
+        awaited_brokers=tuple(sorted({*state.awaited_brokers, *absent} - lost)),
+        absent_brokers=tuple(sorted(absent)),
+        lost_brokers=(*earlier, *new),
+    )
+
+
+def _directories(copy: MetadataImage, broker_id: int) -> tuple[uuid.UUID, ...]:
+    """The partitions also remember a directory that has failed, or whose broker was unregistered."""
+    found = {one.directory(broker_id) for topic in copy.topics for _, one in topic.partitions()}
+    if (registered := copy.cluster.broker(broker_id)) is not None:
+        found.update(registered.log_dirs)
+    if (earlier := absence.lost_broker(copy, broker_id)) is not None:
+        found.update(earlier.directories)
+    return tuple(sorted(one for one in found if one is not None and one.int >= FIRST_FREE_UUID))
+
+
+def out_of_service(image: MetadataImage, *, absent: Collection[int], lost: Collection[int]) -> MetadataImage:
+    """Unregisters the lost brokers. Absent ones are only fenced, so a process that still runs can return."""
+    delta = MetadataDelta(image)
+    for _, broker in sorted(image.cluster.brokers.items()):
+        if broker.id in lost:
+            delta.replay(UnregisterBrokerRecord(broker_id=broker.id, broker_epoch=broker.epoch))
+        elif broker.id in absent:
+            delta.replay(broker_record(attrs.evolve(broker, fenced=True), image.features.metadata_version))
+    return delta.apply(image.provenance)
+
+
+def remarks_of(image: MetadataImage, lost: Collection[int]) -> Iterator[Remark]:
+    """`image` is the one that the new quorum begins with."""
+    for broker_id in sorted(lost):
+        count = image.topics.table.count(Trait.REPLICA, broker_id)
+        text = "it must have stopped, and its old disks are refused"
+        if count:
+            text += (
+                f". Its replicas ({count:,}) stay out of sync until you start it on new disks, or move them with "
+                "`quorate brokers drain`"
+            )
+        yield Remark(Kind.LOST_BROKER, f"broker {broker_id}", text)
+    for broker_id in image.absent_brokers:
+        yield Remark(Kind.ABSENT_BROKER, f"broker {broker_id}", _what_absence_means(image, broker_id))
+    if image.absent_brokers:
+        yield from _suspended(image)
+
+
+def _what_absence_means(image: MetadataImage, broker_id: int) -> str:
+    unregister = f"`quorate brokers unregister --id {broker_id}`"
+    if absence.holds_absent_brokers(image):
+        return (
+            "this copy may be older than its disks, so it is held back when it returns. Then repeat the recovery "
+            f"with its inventory. Or confirm that it has stopped with {unregister}, and risk the messages that "
+            "only it has"
+        )
+    return (
+        f"it leads its partitions again when it returns. If it has stopped, {unregister} lets their former ISRs lead, "
+        "which can lack the messages since a lost change. Do that before it starts if its host has lost power, "
+        "because then its own logs can lack their ends"
+    )
+
+
+def _suspended(image: MetadataImage) -> Iterator[Remark]:
+    for topic in sorted(image.topics, key=lambda one: one.name):
+        for index, stored in topic.partitions():
+            partition = absence.with_safe_isr(image, stored)
+            if absence.is_suspended(image, partition):
+                first, *former = partition.isr
+                others = (
+                    f"the rest of its former ISR is {former}" if former else "no other replica is complete"
+                )
+                yield Remark(Kind.WAITS, f"{topic.name}-{index}", f"it waits for broker {first}; {others}")

@@ -1,0 +1,112 @@
+"""The recovery without a stop: which brokers run, and what that means for their partitions (pure).
+
+The command changes no partition. The first controller does, once it knows who really runs (`handlers.absence`).
+"""
+
+from collections.abc import Iterator, Mapping
+
+import attrs
+
+from quorate.admin.errors import Refused
+from quorate.admin.recovery.missing_brokers import check_named_once
+from quorate.admin.recovery.remarks import Kind, Remark
+from quorate.controller.handlers import absence, migration_guard, recovery
+from quorate.controller.handlers.partition_change import awaits_any_member
+from quorate.controller.wording import listed
+from quorate.metadata.ids import OffsetAndEpoch
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.records import NO_LEADER
+
+_WITH_A_STOP = "stop the brokers, and recover with an --inventory of each instead (docs/recovery.md)"
+
+
+@attrs.frozen(kw_only=True)
+class Running:
+    """What the operator has shown of brokers that were not stopped."""
+
+    log_ends: Mapping[int, OffsetAndEpoch]
+    """Where each broker's metadata log ends, by the broker's id."""
+    absent_brokers: frozenset[int] = frozenset()
+    lost_brokers: frozenset[int] = frozenset()
+
+    def checked_brokers(self, copy: MetadataImage, end: OffsetAndEpoch) -> tuple[int, ...]:
+        """Returns those of Kafka's brokers that go on serving.
+
+        Raises:
+            Refused: the copy, which ends at `end`, may lack what one of them has acted on.
+        """
+        check_named_once(copy, self.absent_brokers, self.lost_brokers)
+        _check_may_be_served(copy)
+        running = sorted(_serving(copy) - self.absent_brokers - self.lost_brokers)
+        if missing := [one for one in running if one not in self.log_ends]:
+            raise Refused(
+                f"There is no readable metadata log of broker {listed(missing)}.",
+                why="it was serving, and may have acted on records that the given logs lack",
+                remedy="copy its meta.properties and __cluster_metadata-0 into an empty directory, and name that too.\n"
+                f"If you cannot reach it, add --absent-broker {missing[0]}.\n"
+                f"If it has stopped and its disks are gone for good, add --lost-broker {missing[0]}",
+            )
+        if not running:
+            raise Refused(
+                "None of Kafka's brokers is left running.",
+                why="the log shows none as serving, apart from those that you have named as absent or lost",
+                remedy="leave out --brokers-running, and add an --inventory for each of Kafka's brokers",
+            )
+        for broker_id in running:
+            own = self.log_ends[broker_id]
+            if (own.epoch, own.offset) > (end.epoch, end.offset):
+                raise Refused(
+                    f"Broker {broker_id} is ahead of the chosen log.",
+                    why=f"its metadata log ends at {own}, and the chosen one at {end}",
+                    remedy=f"recover from its log. To go back to older metadata, {_WITH_A_STOP}",
+                )
+        return tuple(running)
+
+
+def _check_may_be_served(copy: MetadataImage) -> None:
+    if recovery.holds_kafka_brokers(copy) or absence.holds_absent_brokers(copy):
+        why = "it comes from a backup that was not compared with the disks of all brokers"
+    elif migration_guard.is_migrating(copy) or migration_guard.is_handed_back(copy):
+        why = "it is in a migration from ZooKeeper, which has the partitions' epochs too"
+    else:
+        return
+    raise Refused("This log cannot be served to running brokers.", why=why, remedy=_WITH_A_STOP)
+
+
+def _serving(copy: MetadataImage) -> set[int]:
+    """A fenced broker counts too if it still leads, or if an earlier recovery has suspended its partitions."""
+    registered = copy.cluster.brokers.values()
+    serving = {*copy.absent_brokers, *(one.id for one in registered if not one.fenced)}
+    for topic in copy.topics:
+        for _, partition in topic.partitions():
+            if partition.leader != NO_LEADER or awaits_any_member(partition):
+                serving.add(absence.last_leader(partition))
+    return serving - {one.id for one in registered if one.is_lightweight}
+
+
+def running_remarks(image: MetadataImage, running: Running) -> Iterator[Remark]:
+    """Says what the first controller will make of this image."""
+    yield Remark(
+        Kind.LEADER_ALONE,
+        "acks=all",
+        "with min.insync.replicas=1, a message of that moment is on one disk only. With more, producers get "
+        "NOT_ENOUGH_REPLICAS and retry. Stop no broker until the final check passes",
+    )
+    yield Remark(
+        Kind.LEADER_ALONE,
+        "a broker that does not answer",
+        "it counts as absent, and its partitions wait for it. `quorate quorum status` then says what to do",
+    )
+    for topic in sorted(image.topics, key=lambda one: one.name):
+        for index, before in topic.partitions():
+            name = f"{topic.name}-{index}"
+            complete = absence.complete_replicas(before)
+            if complete and running.lost_brokers.issuperset(complete):
+                text = (
+                    "only lost brokers were in sync, so its newest messages may be LOST. If it stays without a "
+                    "leader, run `quorate partitions elect-leaders --election-type unclean`"
+                )
+                yield Remark(Kind.LOST_BROKER, name, text)
+            elif absence.last_leader(before) in running.lost_brokers:
+                former = absence.with_safe_isr(image, before).isr
+                yield Remark(Kind.FORMER_ISR, name, f"one of {list(former)} will lead")

@@ -1,0 +1,34 @@
+"""Waits for the brokers that a recovery has left running, before anything happens that cannot be undone."""
+
+from typing import Final
+
+from quorate.metadata.image.image import MetadataImage
+
+ROLL_CALL_MS: Final = 15_000
+"""The other brokers have this long after the first one. It outlasts Kafka's attempt to connect to a dead host."""
+
+
+def called_brokers(image: MetadataImage) -> tuple[int, ...]:
+    """Returns the running brokers, as long as the new quorum has changed nothing."""
+    state = image.recovery_state
+    return () if state is None or state.is_decided else state.running_brokers
+
+
+class RollCall:
+    """Its time runs from the first answer, because brokers that cannot find the new quorum yet are not dead."""
+
+    def __init__(self) -> None:
+        self._answered: set[int] = set()
+        self._ends_ms: int | None = None
+
+    def note_answer(self, broker_id: int, now_ms: int) -> None:
+        self._answered.add(broker_id)
+        if self._ends_ms is None:
+            self._ends_ms = now_ms + ROLL_CALL_MS
+
+    def silent(self, image: MetadataImage) -> list[int]:
+        return [one for one in called_brokers(image) if one not in self._answered]
+
+    def is_over(self, image: MetadataImage, now_ms: int) -> bool:
+        is_late = self._ends_ms is not None and now_ms >= self._ends_ms
+        return is_late or not self.silent(image)
