@@ -247,6 +247,7 @@ def _plugin(who: str, difference: Difference, handover: Handover) -> MixedFindin
         remedy = "name a Python class that does the same"
     else:
         remedy = "keep Kafka's controllers"
+    what = f"{difference.name} is {shown(difference.key, difference.old)} on {_OLD}."
     why = f"Quorate cannot run a Java class, so {DEPENDS_ON_LEADER}"
     return MixedFinding("java-plugin", Severity.NO_VOTE, what, why=why, remedy=remedy, allows_more=True)
 
