@@ -108,12 +108,15 @@ def _levels(directory: pathlib.Path) -> Iterator[tuple[int, str, int]]:
                 yield offset, record.name, record.feature_level
 
 
-def has_raised_counters(directory: pathlib.Path) -> bool:
-    """Tells whether a recovery has written the RecoveryStateRecord, which no release before 0.4.0 can replay.
+def release_needed_by_recovery(directory: pathlib.Path) -> str | None:
+    """Returns the first release that can replay the directory's RecoveryStateRecord, or None if it has none.
 
     That record begins in a snapshot, and stays in all later ones.
     """
     files = LogFiles.at(directory)
     if not files.snapshots or not files.snapshots[-1].offset:
-        return False
-    return files.image(Offset(files.snapshots[-1].offset - 1)).recovery_state is not None
+        return None
+    state = files.image(Offset(files.snapshots[-1].offset - 1)).recovery_state
+    if state is None:
+        return None
+    return "0.4.0" if state.version == 0 else "0.5.0"

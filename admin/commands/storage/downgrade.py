@@ -14,8 +14,8 @@ from quorate.admin.directories.earlier_releases import (
     FIRST_RELEASE,
     RELEASES,
     Obstacle,
-    has_raised_counters,
     obstacles,
+    release_needed_by_recovery,
 )
 from quorate.admin.directories.offline_log import (
     LogFiles,
@@ -112,8 +112,8 @@ def _tolerable_obstacles(directory: pathlib.Path, release: str | None) -> list[O
     Raises:
         Refused: the named release, or every earlier one, cannot run on the directory.
     """
-    if has_raised_counters(directory):
-        raise _recovered(directory)
+    if needed := release_needed_by_recovery(directory):
+        raise _recovered(directory, needed)
     found = obstacles(directory, FIRST_RELEASE if release is None else RELEASES[release])
     if found and release is not None:
         raise _refused(directory, release, found)
@@ -170,12 +170,12 @@ def _refused(directory: pathlib.Path, release: str, found: list[Obstacle]) -> Re
     )
 
 
-def _recovered(directory: pathlib.Path) -> Refused:
+def _recovered(directory: pathlib.Path, needed: str) -> Refused:
     return Refused(
-        "No release before 0.4.0 can run on this directory. Nothing was changed.",
+        f"No release before {needed} can run on this directory. Nothing was changed.",
         where=str(directory),
-        why="a recovery or a restore has raised its counters, and earlier releases would issue them again",
-        remedy="stay on this release, or go back to 0.4.0, which needs no conversion",
+        why="a recovery or a restore has raised its counters, and earlier releases cannot read the record of that",
+        remedy=f"run {needed} or a later release, which needs no conversion",
     )
 
 
