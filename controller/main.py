@@ -324,6 +324,7 @@ def _migration(
     from quorate.controller.migration.driver import MigrationDriver
     from quorate.controller.migration.requests import MigrationRequests
     from quorate.controller.migration.settings import DriverSettings
+    from quorate.controller.migration.voter_settings import voter_settings
     from quorate.metadata.zookeeper.client.session import connected
 
     connect = zookeeper or partial(connected, config.zookeeper, certificates.zookeeper)
@@ -332,6 +333,7 @@ def _migration(
     secrets = (config.password_encoder_secret, config.password_encoder_old_secret)
     settings = DriverSettings(
         cluster_id=directory.meta.cluster_id,
+        ask_voters=partial(voter_settings, config, machine, certificates.login()),
         secrets=tuple(secret for secret in secrets if secret is not None),
         batch_records=config.migration_min_batch_size,
         max_deleted_percent=config.migration_max_deleted_percent,

@@ -13,6 +13,7 @@ import trio
 from quorate.broker.controller_links import ControllerLinks, opener
 from quorate.broker.forwarder import Forwarder
 from quorate.broker.forwarding_lanes import LANES
+from quorate.controller.mixed.compared_settings import published_texts
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.background import background_tasks, first_error
@@ -296,6 +297,7 @@ def _registration(
             for one in bound
         ),
         rack=config.rack,
+        settings=published_texts(config),
         features={LIGHTWEIGHT: (1, 1)},
         wall_ms=wall_ms,
         patience_s=config.zookeeper.session_timeout_ms / 1000 * _SESSION_GRACE,

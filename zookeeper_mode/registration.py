@@ -102,6 +102,7 @@ class Registration:
         features: Mapping[str, tuple[int, int]],
         wall_ms: Callable[[], int],
         patience_s: float,
+        settings: Mapping[str, str | None] | None = None,
     ) -> None:
         """`patience_s`: how long to wait for a former process's session to expire."""
         self.registered = trio.Event()
@@ -113,6 +114,7 @@ class Registration:
         self._listeners = listeners
         self._rack = rack
         self._features = features
+        self._settings = settings
         self._wall_ms = wall_ms
         self._patience_s = patience_s
         self._sessions: set[int] = set()
@@ -183,6 +185,7 @@ class Registration:
             listeners=self._listeners,
             rack=self._rack,
             features=self._features,
+            settings=self._settings,
             timestamp_ms=self._wall_ms(),
         )
         try:

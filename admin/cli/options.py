@@ -84,3 +84,11 @@ YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for con
 ValidateOnly = Annotated[
     bool, typer.Option("--validate-only", help="Have the controller validate the request; change nothing.")
 ]
+AcceptOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--accept",
+        metavar="KEY",
+        help="A setting in which the new controller differs on purpose. Repeatable.",
+    ),
+]

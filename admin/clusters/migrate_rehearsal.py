@@ -30,6 +30,8 @@ from quorate.admin.text.wording import plural
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
 from quorate.controller.migration.plan import PlanOptions, plan
+from quorate.controller.mixed.compared_settings import ACCEPTED, MOVING
+from quorate.metadata.configs.keys import TOPIC_KEYS
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.network.addresses import Address
@@ -116,6 +118,9 @@ async def rehearse_migration(
             "zookeeper.metadata.migration.enable": "true",
             "zookeeper.connect": "embedded",
             "broker.session.timeout.ms": str(_SESSION_MS),
+            ACCEPTED: ",".join(
+                (*MOVING, *TOPIC_KEYS)
+            ),  # this controller does not stand for the operator's files
         }
         if secret is not None:
             settings["password.encoder.secret"] = secret

@@ -18,8 +18,15 @@ from quorate.admin.directories import kraft_log
 from quorate.admin.directories.live_image import committed_image
 from quorate.admin.mixed_quorum.kafka_files import KafkaFile
 from quorate.admin.mixed_quorum.nodes import AskedNode, ask_voters, place_findings, unasked
+from quorate.admin.mixed_quorum.stores import settings_with_stores
 from quorate.controller.config import ControllerConfig
-from quorate.controller.mixed.compared_settings import ComparedSettings
+from quorate.controller.mixed.compared_settings import (
+    ACCEPTED,
+    ISSUER,
+    ComparedSettings,
+    file_texts,
+    with_hidden_from,
+)
 from quorate.controller.mixed.findings import (
     MixedFinding,
     Severity,
@@ -28,14 +35,16 @@ from quorate.controller.mixed.findings import (
     unreadable_log,
     worst_first,
 )
-from quorate.controller.mixed.settings_check import settings_findings
+from quorate.controller.mixed.settings_check import Handover, settings_findings, unless_accepted
 from quorate.controller.policy_loading import load_policies
+from quorate.metadata.clock import wall_ms
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.network.connection import CallFailed, ClientSecurity, ConnectFailed
+from quorate.metadata.network.security.certificates import FaultKind
 from quorate.metadata.network.security.tls import TlsConfigError
 from quorate.metadata.records.batch import CorruptBatch
 from quorate.metadata.records.codec import MalformedRecord
@@ -52,10 +61,8 @@ class ControllerFile:
     config: ControllerConfig
     login: ClientSecurity
     warnings: tuple[str, ...]
-
-    @property
-    def settings(self) -> ComparedSettings:
-        return ComparedSettings.of_config(self.config)
+    settings: ComparedSettings
+    certificate_findings: tuple[MixedFinding, ...]
 
     @property
     def address(self) -> Address:
@@ -81,7 +88,7 @@ class Verdict:
         return not any(finding.severity.forbids(voting=voting) for finding in self.findings)
 
 
-def load_file(path: pathlib.Path) -> ControllerFile | Verdict:
+def load_file(path: pathlib.Path, accepted: Sequence[str] = ()) -> ControllerFile | Verdict:
     """Loads all that the controller loads at its start. Returns a verdict if it would not start.
 
     Raises:
@@ -92,14 +99,22 @@ def load_file(path: pathlib.Path) -> ControllerFile | Verdict:
         config, warnings = ControllerConfig.from_file(raw, os.environ, socket.gethostname())
         load_policies(config)
         load_hook(config)
-        login = NodeCertificates(config).login()
+        certificates = NodeCertificates(config)
     except InvalidSettings as error:
         # A problem's value is left out: a misspelt key may have a password.
         problems = [(f"{problem.key} in {problem.origin}", problem.why) for problem in error.problems]
     except TlsConfigError as error:
         problems = [(error.what.rstrip("."), f"{error.why}; {error.remedy}")]
     else:
-        return ControllerFile(config=config, login=login, warnings=tuple(map(str, warnings)))
+        texts = file_texts(config) | {ACCEPTED: ",".join([config.accepted_differences, *accepted])}
+        settings = settings_with_stores(config.node_id, texts, is_kafka=False)
+        return ControllerFile(
+            config=config,
+            login=certificates.login(),
+            warnings=tuple(map(str, warnings)),
+            settings=settings,
+            certificate_findings=tuple(_certificate_findings(certificates, settings)),
+        )
     findings = [
         MixedFinding(
             "invalid-file",
@@ -111,6 +126,24 @@ def load_file(path: pathlib.Path) -> ControllerFile | Verdict:
         for subject, why in problems
     ]
     return Verdict(findings=findings)
+
+
+def _certificate_findings(
+    certificates: NodeCertificates, settings: ComparedSettings
+) -> Iterator[MixedFinding]:
+    """Tries the controller's own certificates with OpenSSL. Its principal may have ACLs in place of super.users."""
+    for name, contexts in certificates.by_listener.items():
+        for fault in contexts.faults(wall_ms() / 1000):
+            finding = MixedFinding(
+                "certificate",
+                Severity.WARNING
+                if fault.kind in (FaultKind.PRINCIPAL, FaultKind.CHAIN)
+                else Severity.NO_VOTE,
+                f"On the listener {name}, {fault.why}.",
+                why="the other nodes may reject this controller",
+                remedy="correct that listener's keystore or truststore",
+            )
+            yield unless_accepted(finding, ISSUER, settings.accepted, Handover.MIXED_QUORUM)
 
 
 async def check_file(session: Session, file: ControllerFile, kafka_files: Sequence[KafkaFile]) -> Verdict:
@@ -144,15 +177,17 @@ async def check_file(session: Session, file: ControllerFile, kafka_files: Sequen
 
 
 def _compare(settings: ComparedSettings, voters: Sequence[AskedNode], files: Sequence[KafkaFile]) -> Verdict:
-    """What a running controller shows counts more than its file, which may have been edited since its start."""
+    """Reads the stores of a controller only if its file is given: otherwise their paths are of another host."""
     texts = {file.node_id: file.texts for file in files}
     for voter in voters:
         if voter.texts is not None:
-            in_file = texts.get(voter.node_id, {})
-            texts[voter.node_id] = {
-                key: in_file.get(key) if text is None else text for key, text in voter.texts.items()
-            }
-    kafkas = [ComparedSettings.of(node_id, texts[node_id]) for node_id in sorted(texts)]
+            texts[voter.node_id] = with_hidden_from(voter.texts, texts.get(voter.node_id, {}))
+    kafkas = []
+    for node_id in sorted(texts):
+        if any(file.node_id == node_id for file in files):
+            kafkas.append(settings_with_stores(node_id, texts[node_id], is_kafka=True))
+        else:
+            kafkas.append(ComparedSettings.of(node_id, texts[node_id]))
     # The voter that is being replaced may be stopped already.
     stopped = [voter for voter in voters if voter.node_id == settings.node_id and voter.versions is None]
     unknown = [voter for voter in voters if voter.node_id not in texts and voter not in stopped]
@@ -161,6 +196,7 @@ def _compare(settings: ComparedSettings, voters: Sequence[AskedNode], files: Seq
 
 
 def _own_findings(file: ControllerFile, report: VoterReport) -> Iterator[MixedFinding]:
+    yield from file.certificate_findings
     if report.is_static:
         yield static_voters()
     yield from place_findings(file.settings, file.address, report, voting=False)

@@ -12,6 +12,7 @@ from quorate.admin.text.config_text import properties_text, toml_text
 from quorate.admin.text.wording import printable
 from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.compared_settings import (
+    ACCEPTED,
     AUTO_JOIN,
     CLIENT_AUTH,
     OWN_LIMITS,
@@ -153,7 +154,9 @@ def _provided(raw: RawSettings, key: str) -> str | None:
     return None if needed and has_placeholder(key, value) else value
 
 
-def write_from(kafka: KafkaFile, path: pathlib.Path, place: Place) -> WrittenFile:
+def write_from(
+    kafka: KafkaFile, path: pathlib.Path, place: Place, accepted: Sequence[str] = ()
+) -> WrittenFile:
     """Creates the file of a controller of Quorate that behaves like Kafka's. Only its owner can read it.
 
     A key that asks for a protection which Quorate cannot give, such as a Java authorizer, is kept. The controller then
@@ -165,6 +168,8 @@ def write_from(kafka: KafkaFile, path: pathlib.Path, place: Place) -> WrittenFil
     """
     own = _own_keys(kafka, place)
     own |= _equivalent_keys(kafka)
+    if accepted:
+        own[ACCEPTED] = ",".join(accepted)
     dropped = {key: why for key, why in _REPLACED_BECAUSE.items() if key in kafka.written}
     if "advertised.listeners" in kafka.written and "advertised.listeners" not in own:
         dropped["advertised.listeners"] = "listeners has the controller's address"

@@ -12,19 +12,22 @@ from quorate.admin.kafka_disks.effective import (
     HOLD_MS,
     LISTENER_KEYS,
     ONLY_DYNAMIC,
+    UNCLEAN_ELECTION,
     Configs,
     known,
 )
 from quorate.admin.offline_migration import controller_config, server_properties
-from quorate.admin.offline_migration.controller_config import (
+from quorate.admin.offline_migration.formats import BrokerPlan, Manifest
+from quorate.controller.mixed.compared_settings import (
     AUTHORIZER,
-    DECISIVE,
+    MOVING,
     POLICIES,
     SUPER_USERS,
     TOKEN_SECRET,
-    principals,
+    ComparedSettings,
 )
-from quorate.admin.offline_migration.formats import BrokerPlan, Manifest
+from quorate.controller.mixed.settings_check import Difference, Handover, shown
+from quorate.controller.mixed.settings_check import differences as settings_differences
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.effective import NodeConfigs, effective_topic_value
 from quorate.metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, key_for
@@ -32,6 +35,8 @@ from quorate.metadata.zookeeper.kafka_znodes.issues import IssueCollector
 
 _MAP: Final = "listener.security.protocol.map"
 _OF_KRAFT: Final = (*server_properties.FIXED_KEYS, "sasl.mechanism.controller.protocol")
+_OF_CONTROLLERS: Final = frozenset({*MOVING, "min.insync.replicas", UNCLEAN_ELECTION}) - {AUTHORIZER}
+"""The authorizer has a check of its own, and the brokers apply the other defaults of topics."""
 _RETENTION: Final = ("retention.ms", "retention.bytes")
 
 
@@ -161,31 +166,28 @@ def controller_differences(
     olds = [manifest.old_config(one) for one in manifest.brokers if one.config is not None]
     new = [server_properties.carried(one, manifest.target) for one in olds]
     wanted = controller_config.shared(new, IssueCollector(frozenset()))
+    before = ComparedSettings.of(-1, wanted)
+    keys = _OF_CONTROLLERS - {*accepted, *(key for key, value in known(wanted).items() if "${" in value)}
+    if not manifest.tokens:
+        keys -= {TOKEN_SECRET}
     compared, differences = 0, list[str]()
-    # A policy may be another class there, and the secret is hidden.
-    needed = [key for key in POLICIES if wanted.get(key)]
-    needed += [TOKEN_SECRET] * bool(manifest.tokens and TOKEN_SECRET in wanted)
     for id, running in controllers.items() if olds else ():
-        for name in (name for name in needed if name not in accepted):
-            compared += 1
-            differences += [f"controller {id}: {name} is missing"] * (name not in running.given)
-        for name in (*DECISIVE, SUPER_USERS):
-            key, found = BROKER_KEYS.get(name), running.values.get(name)
-            value = wanted.get(name) or ("false" if key is None else key.default) or ""
-            if (
-                name in accepted
-                or found is None
-                or "${" in value
-                or (key is None and not wanted.get(AUTHORIZER))
-            ):
-                continue
-            compared += 1
-            if name == SUPER_USERS:
-                lost = (one for one in principals(wanted.get(name)) if one not in principals(found))
-                differences += (f"controller {id}: {name} lacks {one}" for one in lost)
-            elif (value.lower() if key is None else key.canonical(value)) != found.lower():
-                differences.append(f"controller {id}: {name} is {found} instead of {value}")
+        texts = {key: running.values.get(key) for key in running.given}
+        texts[AUTHORIZER] = before.values[AUTHORIZER]
+        compared += len(keys)
+        differences += (
+            f"controller {id}: {one.key} is {shown(one.key, one.new)} instead of {shown(one.key, one.old)}"
+            for one in settings_differences(ComparedSettings.of(id, texts), before, Handover.MIGRATION)
+            if one.key in keys and _is_unintended(one)
+        )
     return compared, differences
+
+
+def _is_unintended(difference: Difference) -> bool:
+    """The controllers may have further super users, another class as a policy, and a new secret."""
+    if difference.key in (SUPER_USERS, TOKEN_SECRET, *POLICIES):
+        return difference.blocks(Handover.MIGRATION)
+    return difference.is_certain
 
 
 def is_about_retention(difference: str) -> bool:

@@ -27,20 +27,25 @@ from quorate.admin.offline_migration.formats import Controller, ControllersOf, T
 from quorate.admin.offline_migration.server_properties import Choices, Protocol
 from quorate.admin.offline_migration.survey import Survey
 from quorate.admin.text.config_text import properties_text
+from quorate.controller.mixed.compared_settings import (
+    ALLOW_EVERYONE,
+    AUTHORIZER,
+    MOVING,
+    POLICIES,
+    PRINCIPAL_BUILDER,
+    SUPER_USERS,
+    TOKEN_SECRET,
+    ComparedSettings,
+)
+from quorate.controller.mixed.protections import rule_of
+from quorate.controller.mixed.settings_check import Handover, differences, shown
 from quorate.metadata.configs.keys import BROKER_KEYS, base_name
 from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.metadata.server.config.node import inherited_keys
+from quorate.metadata.server.config.unused_keys import BUILT_IN_CLASSES
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
 
-AUTHORIZER: Final = "authorizer.class.name"
-SUPER_USERS: Final = "super.users"
-DECISIVE: Final = (
-    "allow.everyone.if.no.acl.found", "auto.leader.rebalance.enable", "default.replication.factor",
-    "delegation.token.expiry.time.ms", "delegation.token.max.lifetime.ms", "delete.topic.enable",
-    "leader.imbalance.check.interval.seconds", "min.insync.replicas", "num.partitions", UNCLEAN_ELECTION,
-)  # fmt: skip
-"""Plain values by which a controller decides for clients."""
 OWN_KEYS: Final = ("node.id", "process.roles", "listeners", "metadata.log.dir", "log.dirs")
 """They differ between the controllers, so the operator cannot set them for all."""
 LISTENER_NAMES: Final = "controller.listener.names"
@@ -49,14 +54,7 @@ INCOMPLETE: Final = ("controller-secret", "controller-login")
 """The codes of blockers that concern only these files. An operator may have files of their own."""
 JAVA_STORE: Final = "controller-store"
 
-TOKEN_SECRET: Final = "delegation.token.secret.key"
-_BUILDER: Final = "principal.builder.class"
-POLICIES: Final = ("alter.config.policy.class.name", "create.topic.policy.class.name")
-_OTHERS: Final = (
-    "controller.quota.window.num", "controller.quota.window.size.seconds", "delegation.token.expiry.check.interval.ms",
-)  # fmt: skip
-_FALSE_IS_SAFE: Final = ("allow.everyone.if.no.acl.found", "delete.topic.enable", UNCLEAN_ELECTION)
-_DEFAULT_BUILDER: Final = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"
+_FALSE_IS_SAFE: Final = (ALLOW_EVERYONE, "delete.topic.enable", UNCLEAN_ELECTION)
 _MAP: Final = "listener.security.protocol.map"
 _MECHANISM: Final = "sasl.mechanism.controller.protocol"
 _ANONYMOUS: Final = "User:ANONYMOUS"
@@ -146,6 +144,7 @@ def controller_settings(
         providers = {key: value for key, value in new[0].items() if key.startswith("config.providers")}
         settings = providers | settings
     _check_complete(settings, of, issues)
+    _check_choices(settings, new, choices, issues)
     return {key: value for key, value in settings.items() if value != "" or key.endswith(".algorithm")}
 
 
@@ -186,13 +185,13 @@ def check_stores(
 
 def shared(brokers: Sequence[Configs], issues: IssueCollector) -> dict[str, str | None]:
     """One value for each key that moves. `brokers`: the values of their new files."""
-    moving = {*DECISIVE, *POLICIES, *_OTHERS, AUTHORIZER, SUPER_USERS, TOKEN_SECRET, *inherited_keys()}
+    moving = {*MOVING, *inherited_keys()}
     settings: dict[str, str | None] = {}
     for key in sorted(moving.intersection(key for one in brokers for key in one)):
         if key == TOKEN_SECRET:  # the brokers' secrets are compared by their marks
             settings[key] = next((one[key] for one in brokers if one.get(key) is not None), None)
             continue
-        default = "false" if key == _FALSE_IS_SAFE[0] else key in BROKER_KEYS and BROKER_KEYS[key].default
+        default = "false" if key == ALLOW_EVERYONE else key in BROKER_KEYS and BROKER_KEYS[key].default
         values = [one.get(key) or default or "" for one in brokers]
         value = settings[key] = _one_of(key, values)
         if not server_properties.is_accepted(key, value, Target.KAFKA_4_4) or not value:
@@ -234,6 +233,22 @@ def controller_file(own: Controller, voters: Sequence[Controller], directory: st
     return server_properties.with_checksum("".join(lines).encode(), "convert")
 
 
+def _check_choices(
+    settings: Configs, brokers: Sequence[Configs], choices: ControllerChoices, issues: IssueCollector
+) -> None:
+    """Names the protections that the operator gives up. `shared` loses none, and --controller-set accepts the loss."""
+    controllers = ComparedSettings.of(-1, {key: value for key, value in settings.items() if value != ""})
+    before = ComparedSettings.of(-1, shared(brokers, IssueCollector(frozenset())))
+    for one in differences(controllers, before, Handover.MIGRATION) if brokers else ():
+        if one.key in choices.settings and one.blocks(Handover.MIGRATION):
+            words = (
+                f"{one.key} is {shown(one.key, one.new)} there, and {shown(one.key, one.old)} on the brokers: "
+                f"{rule_of(one.key).why}"
+            )
+            remedy = "If that is not intended, leave this key out of --controller-set"
+            issues.warn(Category.BROKER_CONFIGS, _WHERE, "accepted-difference", words, remedy)
+
+
 def _check_complete(settings: Configs, of: ControllersOf, issues: IssueCollector) -> None:
     missing = [key for key, value in settings.items() if value is None]
     in_jaas_file = [key for key in missing if of is ControllersOf.KAFKA and key.endswith(".jaas.config")]
@@ -266,13 +281,15 @@ def _one_of(key: str, values: Sequence[str]) -> str:
         return str(all(map(is_true, values))).lower()
     if key in (AUTHORIZER, *POLICIES):
         return next(filter(None, values), "")
-    return Counter(values).most_common(1)[0][0]
+    loses = rule_of(key).blocks
+    safe = [value for value in values if not any(loses(value, other) for other in values if other != value)]
+    return Counter(safe or values).most_common(1)[0][0]
 
 
 def _java_classes(values: Configs) -> Iterator[tuple[str, str]]:
     for key, value in known(values).items():
-        is_plugin = key in (AUTHORIZER, *POLICIES) or base_name(key) == _BUILDER
-        if is_plugin and value not in ("", STANDARD_AUTHORIZER, _DEFAULT_BUILDER):
+        is_plugin = key in (AUTHORIZER, *POLICIES) or base_name(key) == PRINCIPAL_BUILDER
+        if is_plugin and value not in ("", STANDARD_AUTHORIZER, *BUILT_IN_CLASSES):
             yield key, value
 
 
@@ -288,7 +305,9 @@ def _check_plugins(where: str, values: Configs, choices: ControllerChoices, issu
                 f"or Kafka's ACLs with --controller-set {key}={STANDARD_AUTHORIZER}"
             )
         else:
-            other = f"Kafka's default principals, also on the brokers, with --controller-set {_BUILDER}="
+            other = (
+                f"Kafka's default principals, also on the brokers, with --controller-set {PRINCIPAL_BUILDER}="
+            )
         words = f"{key} is {value!r:.200}, and Quorate's controllers cannot load Java classes"
         remedy = f"Use Kafka's controllers with --controllers-of kafka; or choose {other}"
         issues.block(Category.BROKER_CONFIGS, where, "java-plugin", words, remedy)
@@ -305,8 +324,8 @@ def _of_kafka(values: Configs, old: OldConfig, issues: IssueCollector) -> Config
     threads = {
         key: value for key, value in old.defaults.items() if key in ("num.io.threads", "num.network.threads")
     }
-    builders = [value for key, value in plugins.items() if base_name(key) == _BUILDER]
-    return threads | ({_BUILDER: builders[0]} if builders else {})
+    builders = [value for key, value in plugins.items() if base_name(key) == PRINCIPAL_BUILDER]
+    return threads | ({PRINCIPAL_BUILDER: builders[0]} if builders else {})
 
 
 def _listener(

@@ -5,7 +5,8 @@
 2. Controllers with the migration flag begin their log with ZkMigrationState(PRE_MIGRATION) and reject writes of
    metadata that is still in ZooKeeper (`handlers.migration_guard`). Each runs the `driver`, which acts while its
    controller is active.
-3. Brokers with the flag register with the quorum too; `readiness` lists the missing ones.
+3. Brokers with the flag register with the quorum too; `readiness` lists the missing ones. `broker_settings`
+   compares their settings with those of the voters (`voter_settings`).
 4. `requests` handles the requests of `quorate migrate`, checks their `preconditions`, and writes an order to the log
    (`operations`). An order is the record of an operator's decision to run or to roll back.
 5. The driver finds out which quorum has claimed the cluster (`ownership`), and claims it in one transaction (`claim`).

@@ -271,7 +271,8 @@ class MigrationDriver:
         _, ownership = await self._read_ownership(zk)
         trial = partial(operations.try_copy, reading.batches, self._controller.image)
         _, uncopyable = await self._settings.run_in_thread(trial)
-        found = readiness.blockers(reading, self._settings.cluster_id, (*uncopyable, *ownership.issues))
+        others = (*uncopyable, *ownership.issues, *await self._reconciler.compare_settings(reading))
+        found = readiness.blockers(reading, self._settings.cluster_id, others)
         await self._brokers.read(zk, self._controller.image)
         self.status.blockers = found
         if not found and not self.has_kafka_brokers():

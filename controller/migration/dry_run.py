@@ -71,13 +71,17 @@ class DryRun:
             reading_s=(read_ms - began_ms) / 1000,
             decoding_s=(now_ms() - read_ms) / 1000,
         )
-        self._update_blockers(tree, reading)
+        await self._update_blockers(tree, reading)
         estimate = estimate_downtime(measured)
         return round(estimate.copy_s, 1), round(estimate.rollback_s, 1)
 
-    def _update_blockers(self, tree: Tree, reading: Reading) -> None:
+    async def _update_blockers(self, tree: Tree, reading: Reading) -> None:
         """Updates the blockers of a copy; after an order the driver does that."""
+        is_uncopied = self._controller.image.migration is MigrationState.PRE_MIGRATION
+        lost = await self._reconciler.compare_settings(reading) if is_uncopied else []
         image, status = self._controller.image, self._reconciler.status
         status.ownership = ownership_of(ClaimZnodes.of(tree), LoggedClaims.of(image, self._controller.voters))
         if image.migration is MigrationState.PRE_MIGRATION and order_of(image) is MigrationOrder.WAIT:
-            status.blockers = blockers(reading, self._reconciler.settings.cluster_id, status.ownership.issues)
+            status.blockers = blockers(
+                reading, self._reconciler.settings.cluster_id, (*status.ownership.issues, *lost)
+            )

@@ -6,8 +6,10 @@ from typing import Final
 
 import attrs
 
+from quorate.controller.migration.broker_settings import settings_issues
 from quorate.controller.migration.checks import Facts
 from quorate.controller.migration.ownership import CLAIM_PATHS
+from quorate.controller.migration.readiness import blocker_document
 from quorate.controller.migration.settings import DriverSettings
 from quorate.controller.migration.status import MigrationStatus
 from quorate.controller.migration.verify import Phase, Verification, VerifyOptions, verify
@@ -17,7 +19,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.clients import NOTHING_KEPT, Kept
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category
+from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity
 from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
 from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, oversized_znodes
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
@@ -65,6 +67,14 @@ class Reconciler:
         if {*differences(before, tree)} <= {*CLAIM_PATHS}:
             return tree, reading
         return await self.decode(await self._read_until_stable(zk, tree), level)
+
+    async def compare_settings(self, reading: Reading) -> list[Issue]:
+        """Compares the voters' settings with the brokers'. Returns the blockers; the status gets the warnings."""
+        issues = settings_issues(reading, await self.settings.ask_voters(), self.status.accepted)
+        self.status.warnings = tuple(
+            blocker_document(one) for one in issues if one.severity is Severity.WARNING
+        )
+        return [one for one in issues if one.severity is Severity.BLOCKER]
 
     async def decode(self, tree: Tree, level: int) -> tuple[Tree, Reading]:
         """Decodes a tree at a metadata.version."""

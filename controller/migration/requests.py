@@ -11,6 +11,7 @@ from quorate.controller.migration.controller_access import ControllerAccess
 from quorate.controller.migration.driver import MigrationDriver
 from quorate.controller.migration.preconditions import Reject, WriteOrder, decide
 from quorate.controller.migration.states import DriverState
+from quorate.controller.mixed.compared_settings import members
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import Epoch
 from quorate.metadata.network.call import Call
@@ -24,6 +25,7 @@ from quorate.metadata.protocol.migration import (
     SteerMigrationRequest,
     SteerMigrationResponse,
 )
+from quorate.metadata.records import MigrationOrder
 
 _FINALIZE_S: Final = 10.0
 """The timeout of a request to finalize. Its error says what the driver waits for; the client repeats the request, which
@@ -91,6 +93,7 @@ class MigrationRequests:
             )
             if request.step == ROLL_BACK and isinstance(decision, WriteOrder):
                 await self.driver.require_rollback_fits()
+            self._note_accepted(request)
             match decision:
                 case Reject():
                     raise RequestRejected(ErrorCode.invalid_request, decision.why)
@@ -114,6 +117,12 @@ class MigrationRequests:
                 case _:
                     pass
         return SteerMigrationResponse(offset=self._controller.image.offset, status=self.driver.status_text())
+
+    def _note_accepted(self, request: SteerMigrationRequest) -> None:
+        """A dry run must not change what a pending order accepts."""
+        is_pending = operations.order_of(self._controller.image) is MigrationOrder.RUN
+        if request.step in (RUN, REPLACE) and not (request.validate_only and is_pending):
+            self.driver.status.accepted = members(request.accepted, ",")
 
     async def _finalize(self, epoch: Epoch, *, validate_only: bool) -> None:
         if self._is_finished():

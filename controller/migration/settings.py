@@ -1,12 +1,13 @@
 """The configuration of the migration driver (shell)."""
 
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
 import attrs
 import trio
 
+from quorate.controller.mixed.compared_settings import ComparedSettings
 from quorate.metadata.zookeeper.kafka_znodes.secrets import Entropy
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
 
@@ -16,6 +17,8 @@ class DriverSettings:
     """The driver's part of its node's configuration."""
 
     cluster_id: str
+    ask_voters: Callable[[], Awaitable[Mapping[int, ComparedSettings | None]]]
+    """Returns the settings of each voter; None if they are unknown."""
     secrets: tuple[str, ...] = attrs.field(default=(), repr=False)
     """`password.encoder.secret` and `password.encoder.old.secret`."""
     batch_records: int = 200

@@ -93,6 +93,10 @@ class MigrationStatus:
     waiting_for: tuple[str, ...] = ()
     blockers: tuple[Mapping[str, Any], ...] = ()
     """Metadata in ZooKeeper that could not be copied in the last attempt."""
+    warnings: tuple[Mapping[str, str], ...] = ()
+    """The settings that differed without blocking, or were not checked, in the last attempt."""
+    accepted: frozenset[str] = frozenset()
+    """The keys of `run --accept`. They are not in the log, so after an election the command has to be repeated."""
     kafka_znodes: frozenset[int] = frozenset()
     """The brokers whose znodes were Apache Kafka's at the last reading."""
     kept: tuple[Mapping[str, str], ...] = ()
@@ -220,6 +224,7 @@ class MigrationStatus:
             "blockers": [
                 dict(one) for one in (*map(readiness.blocker_document, kafka_brokers), *self.blockers)
             ],
+            "warnings": [dict(one) for one in self.warnings],
             "kept": [dict(one) for one in self.kept],
             "last_error": None
             if self.last_failure is None

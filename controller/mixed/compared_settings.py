@@ -55,6 +55,8 @@ TLS_VERSIONS: Final = "ssl.enabled.protocols"
 HOST_CHECK: Final = "ssl.endpoint.identification.algorithm"
 AUTHORITIES: Final = "ssl.truststore"
 """The trusted authorities, one in a line. They are hidden until a command has read the store."""
+ISSUER: Final = "ssl.keystore"
+"""Who issued the certificate of a listener that only others connect to. It is hidden in the same way."""
 JAVA_TLS: Final = ("ssl.cipher.suites", "ssl.provider")
 TLS_ENGINE: Final = "ssl.engine.factory.class"
 REAUTHENTICATION: Final = "connections.max.reauth.ms"
@@ -217,6 +219,17 @@ def file_texts(config: NodeConfig) -> dict[str, str]:
     return {key: text.value for key, text in config.source.raw.texts.items()}
 
 
+def published_texts(config: NodeConfig) -> Texts:
+    """Returns the settings that a broker in ZooKeeper mode shows for a migration. A secret is only known to be set."""
+    moving = {*MOVING, *(synonym.name for key in TOPIC_KEYS.values() for synonym in key.synonyms)}
+    return _without_secrets({key: text for key, text in file_texts(config).items() if key in moving})
+
+
+def with_hidden_from(running: Texts, file: Texts) -> Texts:
+    """What a running node shows counts more than its file, which may have been edited since its start."""
+    return {key: file.get(key) if text is None else text for key, text in running.items()}
+
+
 def described_texts(result: DescribeConfigsResult) -> Texts:
     """Returns what a node's file sets, with the dynamic configs."""
     levels: dict[int, dict[str, str | None]] = {source: {} for source in ConfigSource}
@@ -287,6 +300,8 @@ def _listener(name: str, texts: Texts, *, is_kafka: bool, connects: bool) -> Lis
             values[CLIENT_AUTH] = _first(texts, CLIENT_AUTH, prefix)
         if connects:
             values[HOST_CHECK] = _first(texts, HOST_CHECK, prefix, "")
+        else:
+            values[ISSUER] = None
         if connects or values[CLIENT_AUTH] != "none":
             values[AUTHORITIES] = None
     if protocol is SecurityProtocol.SSL and values[CLIENT_AUTH] != "none":

@@ -107,6 +107,13 @@ _RULES: Final[Mapping[str, Rule]] = {
     keys.ADDRESS_OVERRIDES: _ONLY_ONE_ADMITS,
     keys.SASL_BYTES: _ONLY_ONE_ADMITS._replace(allows_more=_is_higher),
     keys.AUTHORITIES: _ONLY_ONE_ADMITS._replace(remedy="put the same authorities into both truststores"),
+    keys.ISSUER: Rule(
+        "the brokers may not trust that authority",
+        _always,
+        ADMISSION,
+        "get a certificate from the same authority",
+        _never,
+    ),
     keys.CLIENT_AUTH: _ONLY_ONE_ADMITS._replace(
         remedy="set the same value with the listener's prefix. Without the prefix, Kafka ignores this key on SASL_SSL",
         allows_more=_asks_for_less,

@@ -83,7 +83,7 @@ def settings_findings(
     for old in predecessors:
         noun = "broker" if handover is Handover.MIGRATION else _noun(old)
         for key, finding in _compare(successor, old, handover):
-            judged = unless_accepted(finding, key, {*accepted, *successor.accepted})
+            judged = unless_accepted(finding, key, {*accepted, *successor.accepted}, handover)
             holders.setdefault((judged, noun), []).append(old.node_id)
     findings = []
     for (finding, noun), ids in holders.items():
@@ -92,13 +92,18 @@ def settings_findings(
     return findings
 
 
-def unless_accepted(finding: MixedFinding, key: str, accepted: Collection[str]) -> MixedFinding:
+def unless_accepted(
+    finding: MixedFinding, key: str, accepted: Collection[str], handover: Handover
+) -> MixedFinding:
     """Returns a blocking finding about a key as a warning if that is accepted, and otherwise says how to accept it."""
     if finding.severity is not Severity.NO_VOTE:
         return finding
     if key in accepted:
         return attrs.evolve(finding, severity=Severity.WARNING, what=f"{finding.what} This is accepted.")
-    how = f"If it is intended, add {key} to {keys.ACCEPTED} in the controller's file"
+    if handover is Handover.MIXED_QUORUM:  # the running controller repeats that check
+        how = f"If it is intended, add {key} to {keys.ACCEPTED} in the controller's file"
+    else:
+        how = f"If it is intended, add --accept {key}"
     return attrs.evolve(finding, remedy=f"{finding.remedy}. {how}")
 
 
@@ -176,6 +181,8 @@ def _compare(
             yield difference.key, _plugin(who, difference, handover)
         else:
             yield difference.key, _finding(who, difference, handover)
+    if handover is Handover.MIGRATION and old.values[keys.AUTHORIZER] not in ("", STANDARD_AUTHORIZER):
+        hidden.append("the authorizer's own keys")
     if hidden:
         yield "", _hidden(hidden, handover)
     only_kafkas = [key for key in old.dynamic if keys.is_applied_by_kafka_alone(key)]

@@ -34,6 +34,8 @@ class SteerMigrationRequest:
     """Roll back although brokers still need the quorum."""
     validate_only: bool = False
     """Reports the blockers and changes nothing."""
+    accepted: str = ""
+    """For a run: the keys, separated by commas, in which the controllers differ from the brokers on purpose."""
 
 
 @attrs.frozen(kw_only=True)

@@ -61,6 +61,7 @@ class SteerMigrationRequest:
     attempt: uuid.UUID | None = dataclasses.field(metadata={"kafka_type": "uuid"})
     forced: bool = dataclasses.field(metadata={"kafka_type": "bool"})
     validate_only: bool = dataclasses.field(metadata={"kafka_type": "bool"})
+    accepted: str = dataclasses.field(metadata={"kafka_type": "string", "tag": 0}, default="")
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)

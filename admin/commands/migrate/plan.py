@@ -10,6 +10,8 @@ from typing import Annotated
 import attrs
 import typer
 
+from quorate.admin.cli.node_files import load_controller
+from quorate.admin.cli.options import AcceptOption
 from quorate.admin.cli.output import Printer
 from quorate.admin.cli.tree_command import tree_command
 from quorate.admin.commands.migrate.claim import ReplaceOption, claim_named
@@ -40,7 +42,11 @@ from quorate.admin.offline_migration.lost_brokers import check_absent, check_los
 from quorate.admin.offline_migration.survey import Survey, forecast, survey
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
+from quorate.controller.migration.broker_settings import settings_issues
 from quorate.controller.migration.plan import Estimate, Plan, PlanOptions, Sample, planned
+from quorate.controller.mixed.compared_settings import ComparedSettings, Texts
+from quorate.metadata.server.config import files as config_files
+from quorate.metadata.server.config import providers
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, IssueCollector, Severity, in_order
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
@@ -59,7 +65,15 @@ _FilesOption = Annotated[
     typer.Option(
         "--server-properties",
         metavar="FILE",
-        help="With --to: a broker's configuration to check too. Repeatable.",
+        help="A broker's configuration to check too. Repeatable.",
+    ),
+]
+_ControllerFilesOption = Annotated[
+    list[pathlib.Path] | None,
+    typer.Option(
+        "--controller-config",
+        metavar="FILE",
+        help="Without --to: a controller's configuration, to compare with the brokers' settings. Repeatable.",
     ),
 ]
 _ControllersOption = Annotated[
@@ -91,6 +105,8 @@ def plan(
     controller_security: ControllerSecurityOption = None,
     controller_set: ControllerSetOption = None,
     lost: LostBrokerOption = None,
+    controller_configs: _ControllerFilesOption = None,
+    accept: AcceptOption = None,
 ) -> None:
     """Shows what a migration would do, and what blocks it.
 
@@ -99,6 +115,8 @@ def plan(
     if target is not None:
         if lenient or replace or quorum_epoch is not None:
             raise WrongUsage("--lenient, --replace and --quorum-epoch do not apply with --to.")
+        if controller_configs or accept:
+            raise WrongUsage("With --to, use --controller-set in place of --controller-config and --accept.")
         choices = controller_choices(controller_security, controller_set)
         _plan_offline(
             printer,
@@ -111,27 +129,59 @@ def plan(
             choices,
         )
         return
-    if configs or lost or controller_security or controller_set or controllers_of is ControllersOf.KAFKA:
-        raise WrongUsage(
-            "--server-properties, --lost-broker and the options for the controllers' files need --to."
-        )
+    if lost or controller_security or controller_set or controllers_of is ControllersOf.KAFKA:
+        raise WrongUsage("--lost-broker and the options for the controllers' files need --to.")
+    if configs and not controller_configs:
+        raise WrongUsage("The files of --server-properties need --to, or --controller-config.")
+    files = _LiveFiles.read(controller_configs or (), configs or ())
     options = PlanOptions(
         reading=ReadOptions(secrets=found.secrets, lenient=frozenset(lenient or ())),
-        controller_ids=tuple(controllers or ()),
+        controller_ids=tuple(controllers or files.controllers),
         quorum_epoch=quorum_epoch,
         replaces=claim_named(replace),
         is_live=found.seconds is not None,
         entropy=os.urandom,
     )
-    _plan_live(printer, found, options)
+    _plan_live(printer, found, options, files, accept or ())
 
 
-def _plan_live(printer: Printer, found: LoadedTree, options: PlanOptions) -> None:
+@attrs.frozen
+class _LiveFiles:
+    """The files that are given for a live migration, by node id."""
+
+    controllers: Mapping[int, ComparedSettings]
+    brokers: Mapping[int, Texts] = attrs.field(repr=False)
+
+    @classmethod
+    def read(cls, controllers: Sequence[pathlib.Path], brokers: Sequence[pathlib.Path]) -> "_LiveFiles":
+        configs = map(load_controller, controllers)
+        return cls(
+            {one.node_id: ComparedSettings.of_config(one) for one in configs},
+            dict(map(_broker_file, brokers)),
+        )
+
+
+def _broker_file(path: pathlib.Path) -> tuple[int, Texts]:
+    raw = providers.resolved(config_files.read(path), os.environ)
+    texts = {key: text.value.strip() for key, text in raw.texts.items()}
+    broker_id = texts.get("broker.id") or texts.get("node.id", "")
+    if not broker_id.isdecimal():
+        raise WrongUsage(
+            "This file has no broker.id.", where=str(path), remedy="add the broker's id to a copy"
+        )
+    return int(broker_id), texts
+
+
+def _plan_live(
+    printer: Printer, found: LoadedTree, options: PlanOptions, files: _LiveFiles, accepted: Sequence[str]
+) -> None:
     with printer.progress("Planning"):
         started = time.perf_counter()
         reading = read(found.tree, options.reading)
         took = time.perf_counter() - started
         made = planned(found.tree, reading, options)
+    compared = settings_issues(reading, files.controllers, accepted, files.brokers)
+    made = attrs.evolve(made, issues=in_order([*made.issues, *compared]))
     estimate = made.estimate(Sample(read_seconds=found.seconds, decode_seconds=took))
     document = {
         "source": found.source,

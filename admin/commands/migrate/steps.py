@@ -14,7 +14,7 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.make_command import confirm
-from quorate.admin.cli.options import YesOption
+from quorate.admin.cli.options import AcceptOption, YesOption
 from quorate.admin.client.results import check_response
 from quorate.admin.commands.migrate.claim import ReplaceOption, claim_named
 from quorate.admin.errors import Refused
@@ -62,35 +62,49 @@ async def run(
         bool, typer.Option("--force", help="Do not wait for unregistered ZooKeeper brokers.")
     ] = False,
     replace: ReplaceOption = None,
+    accept: AcceptOption = None,
     no_wait: NoWaitOption = False,
     dry_run: DryRunOption = False,
 ) -> None:
     """Starts the migration and waits for dual-write mode.
 
     You can stop the command and repeat it: the request is in the cluster's log, and the controllers carry it out. Exit
-    code 1 if something in ZooKeeper cannot be copied or belongs to another quorum, or if a broker is Apache Kafka;
-    then nothing is copied.
+    code 1 if something in ZooKeeper cannot be copied or belongs to another quorum, if a broker is Apache Kafka, or if
+    a controller lacks a protection that the brokers have; then nothing is copied.
     """
     claim = claim_named(replace)
-    found = await _status_with_estimate(session, RUN)
+    accepted = ",".join(accept or ())
+    found = await _status_with_estimate(session, RUN, accepted)
+    warned = _warnings(found)
+    session.printer.warn(warned)
     if not dry_run:
         step, attempt = (RUN, ZERO_UUID) if claim is None else (REPLACE, claim)
-        found = await _steer(session, step, forced=force, attempt=attempt)
+        found = await _steer(session, step, forced=force, attempt=attempt, accepted=accepted)
     if not (no_wait or dry_run):
         found = await _follow(session, found, lambda now: now["state"] == "DUAL_WRITE" or _is_blocked(now))
+    session.printer.warn(line for line in _warnings(found) if line not in warned)
     session.printer.show(found, *_as_text(found))
     blocker = _blocker(found, claim)
     if blocker is not None:
         raise blocker
 
 
+def _warnings(found: Status) -> list[str]:
+    if "warnings" not in found:
+        return [
+            "The active controller is of an earlier release, and does not compare its settings with the brokers'."
+        ]
+    return [f"{one['words']}. {one['remedy']}." for one in found["warnings"]]
+
+
 def _blocker(found: Status, claim: uuid.UUID | None) -> Refused | None:
     if _is_blocked(found) and found["blockers"]:
         first = found["blockers"][0]
+        place = " in ZooKeeper" if first["path"].startswith("/") else ""
         return Refused(
             "Nothing was copied.",
             where=first["path"],
-            why=f"{plural(len(found['blockers']), 'blocker')} in ZooKeeper, first: {first['words']}",
+            why=f"{plural(len(found['blockers']), 'blocker')}{place}, first: {first['words']}",
             remedy=first["remedy"] or "see `quorate migrate plan`, then repeat `quorate migrate run`",
         )
     there = found.get("claim")
@@ -175,10 +189,13 @@ async def _steer(
     forced: bool = False,
     dry_run: bool = False,
     attempt: uuid.UUID = ZERO_UUID,
+    accepted: str = "",
     wait_for_leader: bool = False,
 ) -> dict[str, Any]:
     """Steps can be repeated: every leader knows the requests. `wait_for_leader`: retries without one too."""
-    request = SteerMigrationRequest(step=step, forced=forced, validate_only=dry_run, attempt=attempt)
+    request = SteerMigrationRequest(
+        step=step, forced=forced, validate_only=dry_run, attempt=attempt, accepted=accepted
+    )
     until = trio.current_time() + _LEADER_TIMEOUT_S
     shown = ""
     while True:
@@ -216,9 +233,9 @@ def _migration_api_missing(session: CommandSession) -> Refused:
     )
 
 
-async def _status_with_estimate(session: CommandSession, step: str) -> dict[str, Any]:
+async def _status_with_estimate(session: CommandSession, step: str, accepted: str = "") -> dict[str, Any]:
     """The status before a request, once it has the estimate of how long writes are blocked; prints that."""
-    found = await _steer(session, step, dry_run=True)
+    found = await _steer(session, step, dry_run=True, accepted=accepted)
     if "standstill" not in found:
         return found  # the leader is an earlier release
     with trio.move_on_after(_LEADER_TIMEOUT_S):

@@ -9,7 +9,7 @@ import typer
 
 from quorate.admin.cli.command import CLUSTER_OPTIONS, command_session
 from quorate.admin.cli.make_command import make_command
-from quorate.admin.cli.options import ConfigArgument
+from quorate.admin.cli.options import AcceptOption, ConfigArgument
 from quorate.admin.cli.output import Printer
 from quorate.admin.errors import Unhealthy, WrongUsage, option_value
 from quorate.admin.mixed_quorum.file_check import ControllerFile, Verdict, check_file, load_file
@@ -82,6 +82,7 @@ def check_controller(
     node_id: NodeIdOption = None,
     address: AddressOption = None,
     directory: DirectoryOption = None,
+    accept: AcceptOption = None,
 ) -> None:
     """Checks a controller's file against Kafka's quorum.
 
@@ -102,16 +103,20 @@ def check_controller(
     written = None
     if source is not None:
         kafka_files.append(read_kafka_file(source))
-        written = write_from(kafka_files[-1], config, place)
+        written = write_from(kafka_files[-1], config, place, accept or ())
         if printer.for_people:  # now, because the cluster may not respond
             printer.show({}, *_written_lines(config, written))
-    _report(printer, _verdict(printer, common, config, kafka_files), written)
+    _report(printer, _verdict(printer, common, config, kafka_files, accept or ()), written)
 
 
 def _verdict(
-    printer: Printer, common: dict[str, Any], config: pathlib.Path, kafka_files: Sequence[KafkaFile]
+    printer: Printer,
+    common: dict[str, Any],
+    config: pathlib.Path,
+    kafka_files: Sequence[KafkaFile],
+    accepted: Sequence[str],
 ) -> Verdict:
-    file = load_file(config)
+    file = load_file(config, accepted)
     if isinstance(file, Verdict):
         return file
     printer.warn(file.warnings)

@@ -9,10 +9,13 @@ import typer
 from quorate.admin.cli.first_voters import InitialControllersOption, initial_voters, warn_about_voters
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.node_files import load_controller
+from quorate.admin.cli.options import AcceptOption
 from quorate.admin.cli.output import Printer
 from quorate.admin.directories import kraft_export, kraft_import
 from quorate.admin.directories.identity import controller_endpoint
 from quorate.admin.errors import WrongUsage
+from quorate.admin.mixed_quorum.import_check import check_import
+from quorate.admin.mixed_quorum.kafka_files import read_kafka_file
 from quorate.metadata.ids import NodeId
 
 
@@ -32,6 +35,15 @@ def import_kraft_storage(
         ),
     ],
     initial_controllers: InitialControllersOption = None,
+    kafka_config: Annotated[
+        list[pathlib.Path] | None,
+        typer.Option(
+            "--kafka-config",
+            metavar="FILE",
+            help="The file of one of Kafka's controllers, to compare with. Repeatable.",
+        ),
+    ] = None,
+    accept: AcceptOption = None,
 ) -> None:
     """Imports a metadata directory of Apache Kafka.
 
@@ -40,8 +52,10 @@ def import_kraft_storage(
     --initial-controllers; without it the new quorum has one voter. See docs/kafka-brokers.md.
     """
     node, initial = load_controller(config), initial_voters(initial_controllers)
+    kafka_files = [read_kafka_file(path) for path in kafka_config or ()]
     with printer.progress("Reading"):
         source = kraft_import.read_source(directories)
+    findings = check_import(node, kafka_files, source.image, accept or ())
     done = kraft_import.import_kraft(
         source,
         directory=node.metadata_log_dir,
@@ -51,6 +65,7 @@ def import_kraft_storage(
         initial=initial,
         rng=random.SystemRandom(),
     )
+    printer.warn(map(str, findings))
     warn_about_voters(initial, node)
     printer.show(kraft_import.document(done), *kraft_import.lines(done))
 

@@ -113,6 +113,8 @@ class BrokerZnode:
     """name -> lowest and highest version."""
     timestamp_ms: int
     jmx_port: int = -1
+    settings: Mapping[str, str | None] | None = None
+    """Only Quorate's brokers have them: the keys by which they decide as the controller. None hides a value."""
 
 
 def decode_broker(data: bytes | None) -> BrokerZnode:
@@ -135,7 +137,15 @@ def decode_broker(data: bytes | None) -> BrokerZnode:
         features={name: _range(name, value) for name, value in submap(members, "features").items()},
         timestamp_ms=decimal(stamp, "timestamp") if isinstance(stamp, str) else 0,
         jmx_port=integer(members, "jmx_port", -1),
+        settings=_settings(members.get("quorate_settings")),
     )
+
+
+def _settings(member: object) -> Mapping[str, str | None] | None:
+    """Kafka ignores this member, so a malformed one counts as missing."""
+    if not isinstance(member, Mapping):
+        return None
+    return {key: value if isinstance(value, str) else None for key, value in member.items()}
 
 
 def encode_broker(broker: BrokerZnode) -> bytes:
@@ -150,6 +160,8 @@ def encode_broker(broker: BrokerZnode) -> bytes:
     }
     if broker.rack is not None:
         members["rack"] = broker.rack
+    if broker.settings is not None:
+        members["quorate_settings"] = dict(broker.settings)
     members |= {
         "jmx_port": broker.jmx_port,
         "port": -1 if plain is None else plain.port,

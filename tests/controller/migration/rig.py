@@ -250,6 +250,11 @@ class QuorumView:
         self.quorum.resign(epoch, why)
 
 
+async def _no_voters_settings():
+    """tests/admin/commands/migrate/test_settings.py has the comparison, with real controllers."""
+    return {}
+
+
 async def at_once(work: Callable[[], Any]) -> Any:
     """Replaces a thread, whose time an autojump clock does not see."""
     return work()
@@ -295,6 +300,7 @@ class Migration:
             self._connect,
             DriverSettings(
                 cluster_id=self.formatted_for or self._cluster_of_the_tree(),
+                ask_voters=_no_voters_settings,
                 secrets=self.secrets,
                 jute_maxbuffer=self.quorum.node.config.jute_maxbuffer,
                 run_in_thread=at_once,

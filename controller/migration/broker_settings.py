@@ -1,0 +1,139 @@
+"""Compares the controllers' settings with those of the brokers, which have decided until the migration (pure).
+
+A broker in ZooKeeper mode shows these settings in its znode, so neither a command nor a controller needs a login at it.
+"""
+
+from collections.abc import Collection, Iterator, Mapping
+from typing import Final
+
+from quorate.controller.mixed import compared_settings as keys
+from quorate.controller.mixed.compared_settings import ComparedSettings, Texts, with_dynamic
+from quorate.controller.mixed.findings import MixedFinding
+from quorate.controller.mixed.findings import Severity as Effect
+from quorate.controller.mixed.settings_check import (
+    Handover,
+    differences,
+    settings_findings,
+    shown,
+    unless_accepted,
+)
+from quorate.controller.wording import listed
+from quorate.metadata.image.configs import BROKER
+from quorate.metadata.records import ConfigRecord
+from quorate.metadata.zookeeper.kafka_znodes import paths
+from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity
+from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
+
+CONTROLLERS_FILES: Final = "the controllers' files"
+"""The place of these issues, where others have a znode."""
+_NOT_CHECKED: Final = "settings-not-checked"
+
+
+def settings_issues(
+    reading: Reading,
+    controllers: Mapping[int, ComparedSettings | None],
+    accepted: Collection[str] = (),
+    files: Mapping[int, Texts] | None = None,
+) -> list[Issue]:
+    """Judges each controller; None: its settings are unknown. Without controllers, it says what their files need.
+
+    `files`: the brokers' files that are at hand. They have the secrets too.
+    """
+    brokers = _brokers(reading, files or {})
+    if not controllers:
+        return list(_needed(brokers))
+    has_acls = any(batch.records for batch in reading.batches if batch.category is Category.ACLS)
+    issues = list(_unchecked(reading, brokers, controllers))
+    for controller in filter(None, controllers.values()):
+        findings = settings_findings(controller, brokers, Handover.MIGRATION, accepted)
+        if has_acls and all(node.values[keys.AUTHORIZER] == "" for node in (controller, *brokers)):
+            unenforced = _unenforced_acls(controller.node_id)
+            every = {*accepted, *controller.accepted}
+            findings.append(unless_accepted(unenforced, keys.AUTHORIZER, every, Handover.MIGRATION))
+        issues += map(_as_issue, findings)
+    return list(dict.fromkeys(issues))
+
+
+def _brokers(reading: Reading, files: Mapping[int, Texts]) -> list[ComparedSettings]:
+    texts = dict(files)
+    for broker in reading.brokers.values():
+        if broker.znode is not None and broker.znode.settings is not None:
+            texts[broker.id] = keys.with_hidden_from(broker.znode.settings, files.get(broker.id, {}))
+    defaults = {
+        record.name: record.value
+        for batch in reading.batches
+        if batch.category is Category.BROKER_CONFIGS
+        for record in batch.records
+        if isinstance(record, ConfigRecord) and (record.resource_type, record.resource_name) == (BROKER, "")
+    }
+    return [
+        ComparedSettings.of(broker_id, with_dynamic(file, of_cluster=defaults, of_node={}), is_kafka=False)
+        for broker_id, file in sorted(texts.items())
+    ]
+
+
+def _needed(brokers: Collection[ComparedSettings]) -> Iterator[Issue]:
+    needed = set()
+    for broker in brokers:
+        # Super users are compared only between two authorizers.
+        for texts in ({}, {keys.AUTHORIZER: broker.values[keys.AUTHORIZER]}):
+            plain = ComparedSettings.of(-1, texts, is_kafka=False)
+            for one in differences(plain, broker, Handover.MIGRATION):
+                needed.add(f"{one.name} is {shown(one.key, one.old)}")
+    if needed:
+        words = f"They need these settings of the brokers: {'; '.join(sorted(needed))}"
+        yield _warning(
+            "controller-settings", words, "Copy them, and check each file with --controller-config FILE"
+        )
+
+
+def _unchecked(
+    reading: Reading,
+    brokers: Collection[ComparedSettings],
+    controllers: Mapping[int, ComparedSettings | None],
+) -> Iterator[Issue]:
+    silent = sorted({*reading.brokers, *reading.assigned} - {broker.node_id for broker in brokers})
+    if silent:
+        words = (
+            f"Not checked against the brokers that show no settings in {paths.BROKER_IDS}: {listed(silent)}"
+        )
+        remedy = "Run `quorate migrate plan` with --server-properties and --controller-config"
+        yield _warning(_NOT_CHECKED, words, remedy)
+    for node_id, settings in controllers.items():
+        if settings is None:
+            words = f"Not checked: controller {node_id} did not describe its settings"
+            yield _warning(
+                _NOT_CHECKED, words, "Run `quorate migrate plan` with its file in --controller-config"
+            )
+
+
+def _unenforced_acls(node_id: int) -> MixedFinding:
+    return MixedFinding(
+        "authorizer",
+        Effect.NO_VOTE,
+        f"ZooKeeper has ACLs, and {keys.AUTHORIZER} is not set on controller {node_id}.",
+        why="every client could change all metadata",
+        remedy="set it, and super.users, on all nodes",
+    )
+
+
+def _as_issue(finding: MixedFinding) -> Issue:
+    return Issue(
+        category=Category.CLUSTER,
+        severity=Severity.BLOCKER if finding.severity.forbids(voting=True) else Severity.WARNING,
+        code=_NOT_CHECKED if finding.severity is Effect.UNKNOWN else finding.code,
+        path=CONTROLLERS_FILES,
+        words=f"{finding.what} Reason: {finding.why}",
+        remedy=finding.remedy[0].upper() + finding.remedy[1:],
+    )
+
+
+def _warning(code: str, words: str, remedy: str) -> Issue:
+    return Issue(
+        category=Category.CLUSTER,
+        severity=Severity.WARNING,
+        code=code,
+        path=CONTROLLERS_FILES,
+        words=words,
+        remedy=remedy,
+    )
