@@ -43,6 +43,10 @@ class CommandSession(Session):
     printer: Printer
 
 
+class NoClusterGiven(WrongUsage):
+    """Neither an option, the environment nor the file of --command-config names a server."""
+
+
 def cluster_command(
     function: Callable[Concatenate[CommandSession, P], Awaitable[None]],
 ) -> Callable[..., None]:
@@ -99,7 +103,7 @@ def _servers(text: str | None, configured: tuple[Address, ...] | None) -> tuple[
     """The command line takes precedence over the file."""
     if text is None:
         if configured is None:
-            raise WrongUsage(
+            raise NoClusterGiven(
                 "No cluster given.",
                 why=f"neither --bootstrap nor {options.BOOTSTRAP_VARIABLE} is given",
                 remedy="add --bootstrap HOST:PORT of a broker or controller; for a local cluster, run `quorate dev`",

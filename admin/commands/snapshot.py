@@ -7,7 +7,7 @@ from typing import Annotated, Any
 import trio
 import typer
 
-from quorate.admin.cli.command import CLUSTER_OPTIONS, command_session
+from quorate.admin.cli.command import CLUSTER_OPTIONS, NoClusterGiven, command_session
 from quorate.admin.cli.first_voters import LostClusterIdOption
 from quorate.admin.cli.make_command import make_command, offline_command
 from quorate.admin.cli.options import command_group
@@ -89,7 +89,7 @@ def rotate(
         typer.Option(
             "--fallback-directory",
             metavar="DIRECTORY",
-            help="A node's directory, to read if no leader responds or there is no --bootstrap.",
+            help="A node's directory, to read if no leader responds or no server is given.",
         ),
     ] = None,
 ) -> None:
@@ -147,11 +147,12 @@ def _read_with_fallback(
 ) -> ReadState:
     if directory is None:
         return _read_cluster(printer, common)
-    if common["bootstrap"]:
-        try:
-            return _read_cluster(printer, common)
-        except NoResponse as error:
-            printer.warn([f"reads {directory}, because no leader responds: {error}"])
+    try:
+        return _read_cluster(printer, common)
+    except NoClusterGiven:
+        pass  # a standalone server has no quorum port
+    except NoResponse as error:
+        printer.warn([f"reads {directory}, because no leader responds: {error}"])
     return read_directory(directory, None)
 
 

@@ -433,6 +433,23 @@ tests:
           - {exp_labels: {job: quorate, severity: warning}, exp_annotations: *too-old}
           - {exp_labels: {job: quorate-ensemble, severity: warning}, exp_annotations: *too-old}
 
+  # CronJobs of one name are in two namespaces, and one of them fails. Targets c and d have no namespace.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="quorate", instance="a", namespace="production"}', values: 1x200}
+      - {series: 'up{job="quorate", instance="b", namespace="staging"}', values: 1x200}
+      - {series: 'up{job="quorate", instance="c"}', values: 1x200}
+      - {series: 'up{job="quorate-good", instance="d"}', values: 1x200}
+      - {series: 'kube_cronjob_status_last_successful_time{cronjob="quorate-backup", namespace="production"}', values: 0x200}
+      - {series: 'kube_cronjob_status_last_successful_time{cronjob="quorate-backup", namespace="staging"}', values: 0+60x200}
+      - {series: 'kube_cronjob_status_last_successful_time{cronjob="quorate-good-backup", namespace="staging"}', values: 0+60x200}
+    alert_rule_test:
+      - alertname: QuorateBackupTooOld
+        eval_time: 190m
+        exp_alerts:
+          - {exp_labels: {job: quorate, namespace: production, severity: warning}, exp_annotations: *too-old}
+          - {exp_labels: {job: quorate, severity: warning}, exp_annotations: *too-old}
+
   - interval: 1m
     input_series:
       - {series: 'quorate_backup_last_success_timestamp_seconds{backup="quorate"}', values: 0+60x200}

@@ -240,14 +240,18 @@ groups:
 
       # Every cluster needs a recent backup, so this also fires if there never was one, or if nothing reports it.
       # The times come from the node exporter's textfile collector, or from kube-state-metrics. See docs/deploy.md.
+      # A CronJob counts for the targets of its namespace. Targets without that label need every CronJob of their name.
       - alert: QuorateBackupTooOld
         expr: |
-          count by (job) (up{job=~"quorate.*"})
+          count by (job, namespace) (up{job=~"quorate.*"})
           unless on (job) label_replace(
             time() - max by (backup) (quorate_backup_last_success_timestamp_seconds) < 3 * 3600,
             "job", "$1", "backup", "(.+)")
-          unless on (job) label_replace(
-            time() - max by (cronjob) (kube_cronjob_status_last_successful_time) < 3 * 3600,
+          unless on (job, namespace) label_replace(
+            time() - (
+              max by (namespace, cronjob) (kube_cronjob_status_last_successful_time)
+              or min by (cronjob) (kube_cronjob_status_last_successful_time)
+            ) < 3 * 3600,
             "job", "$1", "cronjob", "(.+)-backup")
         for: 5m
         labels: {severity: warning}
