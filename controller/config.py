@@ -33,6 +33,13 @@ class ControllerConfig(NodeConfig):
 
     auto_join: bool = setting("controller.quorum.auto.join.enable")
     """Whether this controller adds itself as a voter, once for each metadata directory."""
+    stop_former_voters: str = own_setting(
+        "stop.former.voters",
+        ConfigType.STRING,
+        "",
+        "The id of the recovery that has created this quorum. The controller then tells the voters of the old quorum "
+        "to stop. They need that only if none of their addresses leads to the new quorum.",
+    )
     broker_session_timeout_ms: int = setting("broker.session.timeout.ms", allowed=at_least(1), unit="ms")
     max_idle_interval_ms: int = setting("metadata.max.idle.interval.ms", unit="ms")
     """The idle time after which the active controller writes a NoOp; 0: never."""

@@ -27,6 +27,7 @@ from quorate.controller.recovery_guard import RecoveryGuard
 from quorate.controller.self_registration import keep_registered
 from quorate.controller.server import ControllerServer
 from quorate.controller.state_machine import ControllerMachine
+from quorate.controller.succession import Succession, explaining_replacement
 from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.ids import Endpoint, random_uuid
 from quorate.metadata.network.addresses import is_wildcard
@@ -38,6 +39,7 @@ from quorate.metadata.raft.core.messages import FetchRequest, FetchSnapshotReque
 from quorate.metadata.raft.fetch_codec import RequestReader
 from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.log.directory import OpenDirectory
+from quorate.metadata.raft.log.layout import JOINS
 from quorate.metadata.records import AnyDataRecord, features
 from quorate.metadata.server.bootstrap_check import warn_of_other_quorums
 from quorate.metadata.server.converted_snapshots import OlderReaderService
@@ -123,7 +125,7 @@ async def run_controller(
                 )
 
     prepare_codecs(*[kind.api_key for kind in _FAILOVER_REQUESTS])
-    with explaining_second_founding(config.metadata_log_dir):
+    with explaining_second_founding(config.metadata_log_dir), explaining_replacement(config.metadata_log_dir):
         await restart_after_recovery(config, run_once, task_status)
     _log.info("stopped", node=config.node_id)
 
@@ -144,10 +146,11 @@ async def _run(
     machine = ControllerMachine(_active(config, directory, rng, policies), wall_ms=wall_ms, audit=audit.trail)
     identity = StandbyIdentity(config, machine)
     parts = _node_parts(config, certificates, directory, bound, machine, identity, rng)
+    succession = Succession(config, parts, lambda: machine.image)
     migration = _migration(config, certificates, zookeeper, directory, machine, rng)
     scheduler = ReadScheduler()
     guard = RecoveryGuard(directory.meta.recovery_id)
-    kafka = _kafka_broker_service(config, parts, machine, guard)
+    kafka = _kafka_broker_service(config, parts, machine, guard, succession)
     older_readers = OlderReaderService(parts.node, config.metadata_log_dir)
     watch = FindingsWatch(config, machine, guard)
     mixed = MixedQuorumWatch(config, machine, is_recovered=directory.meta.recovery_id is not None)
@@ -164,11 +167,12 @@ async def _run(
         observed=mixed.observed,
         audit=audit.trail,
         denied=mixed.denied,
+        on_successor=succession.on_announcement,
     )
     listeners = _listeners(config, certificates, server, machine)
     async with trio.open_nursery() as nursery:
         await certificates.start(nursery, lambda: machine.image)
-        await _start_node(nursery, config, parts, bound)
+        await _start_node(nursery, config, parts, bound, succession)
         _watch_kafkas_voters(nursery, config, parts, machine, identity, mixed)
         nursery.start_soon(scheduler.run)
         _start_background_work(nursery, machine, kafka, older_readers, watch, audit)
@@ -197,11 +201,16 @@ async def _start_listeners(
 
 
 async def _start_node(
-    nursery: trio.Nursery, config: ControllerConfig, parts: NodeParts, bound: list[BoundListener]
+    nursery: trio.Nursery,
+    config: ControllerConfig,
+    parts: NodeParts,
+    bound: list[BoundListener],
+    succession: Succession,
 ) -> None:
     """Returns when the controller may serve. The node, and its comparisons with other quorums, go on in the nursery."""
     await nursery.start(parts.links.run, parts.node.submit)
     await nursery.start(parts.node.run)
+    supervise(nursery, "looking for a successor", succession.run)
     founder = FounderCheck(config, parts, [one.advertised for one in bound])
     await founder.check_once()
     supervise(nursery, "looking for an earlier quorum", founder.run)
@@ -254,7 +263,7 @@ def _node_parts(
         is_controller=True,
         rng=rng,
         endpoints=_voter_endpoints(config, bound),
-        auto_join=config.auto_join,
+        auto_join=config.auto_join or (directory.path / JOINS).exists(),
         login=certificates.login(),
         limits=ReplicaLimits(observer_outlives_replay=True),
         kafka=KafkaDialect(identity.may_name_itself),
@@ -293,11 +302,17 @@ def _listeners(
 
 
 def _kafka_broker_service(
-    config: ControllerConfig, parts: NodeParts, machine: ControllerMachine, guard: RecoveryGuard
+    config: ControllerConfig,
+    parts: NodeParts,
+    machine: ControllerMachine,
+    guard: RecoveryGuard,
+    succession: Succession,
 ) -> KafkaBrokerService:
     """Returns the service for nodes of Kafka. The machine learns from it which replicas are Kafka's."""
 
     def refusal(asked: FetchRequest | FetchSnapshotRequest) -> str | None:
+        if not succession.has_asked and not parts.node.voters.last.contains(asked.replica):
+            return "This controller is still asking whether its quorum has been replaced."
         why = guard.judge(machine.image, asked, parts.node.now_ms())
         return machine.on_fetch_in_kafkas_form(asked.replica) if why is None else why
 

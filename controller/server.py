@@ -103,12 +103,14 @@ class ControllerServer:
         observed: Callable[[], dict[str, str]] = dict,
         audit: AuditTrail | None = None,
         denied: DeniedVoters | None = None,
+        on_successor: Callable[[raft.EndQuorumEpochRequest, str], None] = lambda request, host: None,
     ) -> None:
         """`migration_requests`: handles requests for the migration from ZooKeeper; None: it is disabled here."""
         self._machine = machine
         self._findings = findings
         self._observed_elsewhere = observed
         self._audit = audit
+        self._on_successor = on_successor
         self._denied = denied or DeniedVoters(config, machine)
         self._node = node
         self._kafka = kafka
@@ -191,6 +193,9 @@ class ControllerServer:
             self._add_voter(call, request)
         elif isinstance(request, raft.RemoveRaftVoterRequest):
             self._change_voters(call)
+        elif isinstance(request, raft.EndQuorumEpochRequest) and request.successor_epoch >= 0:
+            self._on_successor(request, call.client_host)
+            call.respond(raft.EndQuorumEpochResponse())
         elif isinstance(request, raft.RAFT_REQUESTS):
             self._raft.handle(call)
         elif isinstance(request, envelope.EnvelopeRequest):

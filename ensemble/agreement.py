@@ -32,6 +32,7 @@ from quorate.metadata.network.failures import FailureKind
 from quorate.metadata.protocol.ensemble import DescribeMemberRequest, DescribeMemberResponse
 from quorate.metadata.protocol.sasl import SaslHandshakeRequest
 from quorate.metadata.raft.core.voters import VoterSet
+from quorate.metadata.raft.log.successors import FORGET, MetSuccessors
 from quorate.metadata.zookeeper.lineage import replaces
 
 _ASK_EVERY_TIMEOUTS: Final = 5
@@ -250,7 +251,7 @@ def _describe_roles(servers: Mapping[NodeId, Server]) -> str:
 class Rivals:
     """Decides whether this member may serve clients, from the ensembles that answer at the listed addresses.
 
-    1. A member that knows of a successor stands down, whatever its majority.
+    1. A member that knows of a successor stands down, whatever its majority (`raft.log.successors`).
     2. A member that knows of a rival serves only if its own ensemble has a majority of the listed participants.
        At most one ensemble can have that. Observers do not count, so they may be down.
 
@@ -268,8 +269,8 @@ class Rivals:
         self._rivals: set[NodeId] = set()
         self._unasked = set(config.peers)
         """The peers to which no question has ended yet, with or without a response."""
-        self._successors: dict[NodeId, str] = {}
-        """The cluster id of each peer that belongs to a successor."""
+        self._successors = MetSuccessors(config.directory, cluster_id)
+        """The cluster id of each peer that belongs to a successor. It outlasts a restart."""
         self._reported_successors: dict[NodeId, str] = {}
         """The cluster id of the successor that a peer of this ensemble says it has met.
 
@@ -285,7 +286,8 @@ class Rivals:
             return
         self._own_members.discard(peer)
         self._rivals.discard(peer)
-        self._successors.pop(peer, None)
+        is_of_successor = replaces(answer.cluster_id, self._cluster_id)
+        self._successors.note(f"server.{peer}", answer.cluster_id if is_of_successor else None)
         if not answer.cluster_id:
             return  # it has no log, so it belongs to no ensemble
         if answer.cluster_id == self._cluster_id:
@@ -293,9 +295,7 @@ class Rivals:
                 self._own_members.add(peer)
             if replaces(answer.successor_id, self._cluster_id):
                 self._reported_successors[peer] = answer.successor_id
-        elif replaces(answer.cluster_id, self._cluster_id):
-            self._successors[peer] = answer.cluster_id
-        else:
+        elif not is_of_successor:
             is_predecessor = replaces(self._cluster_id, answer.cluster_id)
             if not (is_predecessor and answer.stands_down):
                 self._rivals.add(peer)
@@ -303,19 +303,19 @@ class Rivals:
     @property
     def met_successor_id(self) -> str:
         """The cluster id of a successor that has answered this member itself. It is empty if none has."""
-        return min(self._successors.values(), default="")
+        return min(self._successors.by_place.values(), default="")
 
     @property
     def stands_down(self) -> bool:
         """Tells whether a successor exists or may exist: a peer that was not asked yet may belong to one."""
-        return bool(self._unasked or self._successors or self._reported_successors)
+        return bool(self._unasked or self._successors.by_place or self._reported_successors)
 
     @property
     def why_replaced(self) -> str | None:
         """The explanation for the operator if this member knows of a successor, and otherwise None."""
-        if self._successors:
-            peer, successor = min(self._successors.items())
-            witness = f"which has answered at server.{peer}"
+        if self._successors.by_place:
+            place, successor = min(self._successors.by_place.items())
+            witness = f"which has answered at {place}"
         elif self._reported_successors:
             peer, successor = min(self._reported_successors.items())
             witness = f"which member {peer} has met"
@@ -323,8 +323,8 @@ class Rivals:
             return None
         return (
             f"a recovery or a restore has replaced its ensemble with {successor}, {witness}. To keep the new tree, "
-            "stop the old members, move their files away except myid, and start them. To keep the old tree, do that "
-            "with the new members instead; if they are gone for good, restart the old ones. See docs/recovery.md"
+            "stop the old members, run `quorate storage set-aside` for each, and start them. To keep the old tree, do "
+            f"that with the new members instead; if they are gone for good, stop the old ones and run {FORGET}"
         )
 
     @property

@@ -32,7 +32,7 @@ from quorate.ensemble.storage.source import Source, SourceRefused
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, random_uuid, uuid_to_text
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, first_voters
-from quorate.metadata.raft.log.errors import AlreadyFormatted
+from quorate.metadata.raft.log.errors import AlreadyFormatted, HalfSetAside
 from quorate.metadata.raft.log.files import (
     Files,
     RealFiles,
@@ -44,6 +44,7 @@ from quorate.metadata.raft.log.files import (
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, DirectoryLock, MetaProperties, read_meta
 from quorate.metadata.raft.log.layout import (
     META_PROPERTIES,
+    SETTING_ASIDE,
     TEMPORARY_SUFFIX,
     segment_base,
     snapshot_id_of,
@@ -91,6 +92,8 @@ def prepare_directory(
             check_trace(config, files, has_tree=_has_tree(files, directory))
         _make_directory(files, directory)
         names = files.names(directory)
+        if SETTING_ASIDE in names:
+            raise HalfSetAside(directory)
         _check_no_recovery(directory, names)
         if META_PROPERTIES in names:
             _check_apache_has_not_written(config, files)
@@ -98,6 +101,12 @@ def prepare_directory(
                 return ()  # the usual start: nothing is left to convert or to move
         with _locked(files, directory):
             return _prepare_locked(config, files)
+
+
+def is_of_conversion(name: str) -> bool:
+    """Tells whether an import, a conversion or a recovery reads or leaves this file, so that it affects a start."""
+    is_known = name in (ASIDE, _MOVING, _IMPORTED, FENCE, VERSION_2)
+    return is_known or name.startswith(RECOVERING) or bool(old_files([name]))
 
 
 def _prepare_locked(config: MemberConfig, files: Files) -> tuple[str, ...]:

@@ -77,6 +77,8 @@ class ApiVersionsResponse:
     """The age of its log (`ElectionState.log_began_ms`)."""
     denies_voters: bool = own_tag(10_005, "bool", default=False)
     """It denies the requests of Kafka's voters. It says so here, because it may deny its operator's requests too."""
+    quorum_epoch: int = own_tag(10_010, "int32", default=-1)
+    """The newest epoch of its quorum that it knows."""
 
     @property
     def is_from_kafkas_controller(self) -> bool:

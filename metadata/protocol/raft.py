@@ -179,6 +179,8 @@ class EndQuorumEpochRequest:
     topics: tuple[EndQuorumEpochRequestTopicData, ...] = ()
     leader_endpoints: tuple[Listener, ...] = ()
     history_id: int = own_tag(10_002, "int64", default=-1)
+    successor_epoch: int = own_tag(10_010, "int32", default=-1)
+    """If it is given, the request announces that the sender's quorum, which began with it, replaces the receiver's."""
 
 
 @attrs.frozen(kw_only=True)

@@ -62,6 +62,7 @@ class RaftService:
             incarnation_id=self._config.incarnation_id or ZERO_UUID,
             quorum_name=self._quorum_name,
             log_began_ms=self._node.election.log_began_ms,
+            quorum_epoch=self._node.election.epoch,
         )
 
     def handle(self, call: Call, observe: Callable[[Response | None], None] | None = None) -> None:

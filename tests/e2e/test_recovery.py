@@ -135,24 +135,47 @@ def values_on(directory: pathlib.Path) -> set[str]:
     }
 
 
-async def test_an_old_voter_that_returns_after_a_recovery_is_not_a_voter(make_cluster: MakeCluster) -> None:
-    async with make_cluster(controllers=3, brokers=1) as cluster:
-        await caught_up(cluster)
-        await kill(*(cluster.node(one) for one in (1, 2, 3)))
-        directories = [cluster.node(one).files.data for one in (1, 2, 3)]
-        done = await document_of("storage", "recover", *directories, "--from", directories[2], "--yes")
-        assert [one["voter"] for one in done["shown"]] == [True, True, True]
-        await cluster.node(3).start()
-        await settled(cluster)
-        old = cluster.node(1)
-        await old.start()
+async def until_replaced(*nodes: NodeProcess) -> None:
+    for node in nodes:
         with trio.fail_after(WITHIN_S):
-            while "recovered without this directory" not in old.files.log.read_text():  # noqa: ASYNC110 - another process
-                await trio.sleep(0.1)
-        status = await quorum(cluster, "status", code=0)
-        assert [one["id"] for one in status["nodes"] if one["role"] == "voter"] == [3]
-        await kill(old)
-        assert await add_back(cluster, 1) == [1, 3]
+            await node.wait()
+        assert "has replaced its quorum" in node.files.log.read_text()[-2000:]
+
+
+async def test_old_voters_that_return_stay_stopped_until_they_forget_or_join(
+    make_cluster: MakeCluster,
+) -> None:
+    async with make_cluster(controllers=3, brokers=0) as cluster:
+        await caught_up(cluster)
+        *old, new = (cluster.node(one) for one in (1, 2, 3))
+        await kill(*old, new)
+        directories = [node.files.data for node in (*old, new)]
+        done = await document_of("storage", "recover", *directories, "--from", new.files.data, "--yes")
+        assert [one["voter"] for one in done["shown"]] == [True, True, True]
+        for node in (new, *old):
+            await node.start()
+        await until_replaced(*old)
+
+        await kill(new)
+        await old[0].start()
+        await until_replaced(old[0])
+
+        for node in old:
+            forgot = await document_of("storage", "forget-successor", node.files.config)
+            await node.start()
+        check_documented("storage forget-successor", forgot)
+        await cluster.ready(within_s=WITHIN_S)
+        await new.start()
+        await until_replaced(*old)
+
+        for node in old:
+            joined = await document_of("storage", "join", node.files.config)
+            await node.start()
+        check_documented("storage join", joined)
+        with trio.fail_after(WITHIN_S):
+            while not (await check_recovery(cluster, new, code=None))["finished"]:
+                pass
+        assert (await document_of("storage", "join", old[0].files.config))["already_prepared"]
 
 
 @pytest.mark.parametrize("new_id", [pytest.param(False, marks=pytest.mark.full), True])

@@ -3,13 +3,12 @@
 import re
 
 import pytest
-import trio
 
 from quorate.ensemble.config.key_reader import KeyReader
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.metadata.server.config.settings import InvalidSettings
-from tests import ROOT
 from tests.ensemble.cluster import members
+from tests.rigs.commands import call_main
 from tests.rigs.zookeeper_requests import create
 from tools.pages import zoo_cfg
 
@@ -64,12 +63,6 @@ def test_the_literal_defaults_are_those_of_a_member(reading):
     assert stated == {key: f"`{defaults[key]}`".lower() for key in stated}
 
 
-async def _move_away(*directories) -> int:
-    (function,) = re.findall(r"```sh\n(move_away.*?)```", (ROOT / "docs/ensemble.md").read_text(), re.DOTALL)
-    ran = await trio.run_process(["sh", "-c", f'{function}move_away "$@"', "sh", *directories], check=False)
-    return ran.returncode
-
-
 @pytest.mark.parametrize("has_log_dir", [False, True])
 async def test_a_member_whose_files_were_moved_away_fetches_the_tree_and_votes(tmp_path, has_log_dir):
     async with members(tmp_path) as ensemble:
@@ -82,18 +75,14 @@ async def test_a_member_whose_files_were_moved_away_fetches_the_tree_and_votes(t
         former = ensemble.running[3].node.config.replica
         await ensemble.kill(3)
 
-        assert await _move_away(ensemble.directory(3), *log_dir.values()) == 0
+        zoo_cfg = tmp_path / "third.cfg"
+        settings = {"dataDir": ensemble.directory(3), "clientPort": 2181, **lines, **log_dir}
+        zoo_cfg.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+        assert call_main("storage", "set-aside", zoo_cfg).code == 0
         assert [path.name for path in ensemble.directory(3).glob("[!.]*")] == ["myid"]
-        assert len(list(tmp_path.glob("*/.old-*/meta.properties"))) == 1
+        assert len(list(tmp_path.glob("*/.set-aside-1/meta.properties"))) == 1
 
         await ensemble.start_all(lines | log_dir, 3)
         await ensemble.until_voters(1, 1, 2, 3)
         assert ensemble.running[3].node.config.replica != former
         await (await ensemble.client(3)).do(create("/kept/child"))
-
-
-async def test_move_away_leaves_a_directory_without_myid_alone(tmp_path):
-    (tmp_path / "other").touch()
-
-    assert await _move_away(tmp_path) == 1
-    assert list(tmp_path.iterdir()) == [tmp_path / "other"]

@@ -12,6 +12,8 @@ from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.metrics import readiness
 from quorate.ensemble.settings import MemberSettings, Server
 from quorate.metadata.protocol.ensemble import DescribeMemberResponse
+from quorate.metadata.raft.log.files import RealFiles
+from quorate.metadata.raft.log.successors import MetSuccessors, forget_successors
 from quorate.metadata.zookeeper.lineage import successor_id
 from tests.ensemble.cluster import Members, members, until_found
 from tests.rigs.waiting import until
@@ -31,6 +33,11 @@ ANSWERS = {
     "replaced": {"cluster_id": OLD, "successor_id": OWN, "stands_down": True},
     "serving-predecessor": {"cluster_id": OLD},
 }
+
+
+@pytest.fixture(autouse=True)
+def in_own_directory(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
 
 
 def rivals_of_member_1(peers: str, observers: tuple[int, ...] = ()) -> Rivals:
@@ -119,8 +126,8 @@ def test_member_yields_to_a_successor_and_ignores_predecessors_that_stand_down(
 
 
 def test_member_reports_only_a_successor_that_it_has_met_itself() -> None:
-    assert rivals_of_member_1("successor own").met_successor_id == NEW
     assert rivals_of_member_1("silent witness").met_successor_id == ""
+    assert rivals_of_member_1("successor own").met_successor_id == NEW
 
 
 async def once_standalone(m: Members, *ids: int) -> None:
@@ -180,3 +187,14 @@ async def test_majority_keeps_its_clients_and_a_returning_rival_never_serves(tmp
         await until_found(m, 1, "members 1 and 3 belong to different ensembles")
         await client.do(create("/still-served"))
         assert not m.running[3].member.is_serving
+
+
+def test_member_remembers_a_successor_across_restarts_until_it_is_told_to_forget(
+    tmp_path: pathlib.Path,
+) -> None:
+    rivals_of_member_1("successor own")
+
+    assert NEW in (rivals_of_member_1("silent own").why_not_serving or "")
+    assert MetSuccessors(tmp_path, NEW).by_place == {}, "a later log in this directory is not bound"
+    assert forget_successors(RealFiles(), tmp_path)
+    assert rivals_of_member_1("silent own").why_not_serving is None

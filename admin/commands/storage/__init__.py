@@ -37,6 +37,15 @@ app = lazy_group(
             "Restores a controller or a member from a backup.",
             "storage.recovery:restore_storage",
         ),
+        Entry("join", "Prepares a controller to join a recovered quorum.", "storage.old_logs:join_storage"),
+        Entry(
+            "set-aside", "Moves a stopped node's metadata log aside.", "storage.old_logs:set_aside_storage"
+        ),
+        Entry(
+            "forget-successor",
+            "Lets a replaced controller or member serve again.",
+            "storage.old_logs:forget_successor",
+        ),
         Entry(
             "downgrade",
             "Rewrites a directory for an earlier release.",

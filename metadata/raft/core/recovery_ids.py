@@ -8,19 +8,20 @@ from another quorum are rejected before their epoch, vote or offset is read. In 
   (recovery raises the epoch by 1,000), the observer's copy is worthless, however long it is: the node deletes it and
   restarts (`Effects.superseded_by`).
 - A *voter* never deletes its log: it may hold the last copy of records that the other log lacks. It does not take part,
-  and logs what an operator can do.
+  and its node stops once it has met a successor (`is_successor`).
 - Operators' requests and readers that are not replicas send the cluster id alone, as Kafka's tools do.
 
 Writes: `fetch_at_ms`, `role`.
 """
 
 from collections.abc import Iterable
-from typing import Final
+from typing import Final, NamedTuple
 
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Epoch, OffsetAndEpoch, is_quorum_of, quorum_name, split_quorum_name
 from quorate.metadata.raft.core import history_ids
 from quorate.metadata.raft.core.effects import Peer, RejectClusterId
+from quorate.metadata.raft.core.election_state import BEGAN_UNKNOWN, NOT_BEGUN
 from quorate.metadata.raft.core.events import RequestReceived
 from quorate.metadata.raft.core.messages import (
     AddVoterRequest,
@@ -118,6 +119,33 @@ def on_other_log(core: CoreState, peer: Peer, response: FetchResponse, now_ms: i
             f"{mine}: {peer.endpoint} serves {name}, epoch {response.leader.epoch}, which it fetches now"
         )
         core.effects.superseded_by = theirs
+
+
+# ---- which log replaces which ------------------------------------------------------------------------
+
+
+class Generation(NamedTuple):
+    """What orders the quorums of one cluster."""
+
+    quorum_name: str
+    epoch: int
+    """It is -1 for a release that does not report it."""
+    began_ms: int = BEGAN_UNKNOWN
+    """See `ElectionState.log_began_ms`."""
+
+
+def is_successor(other: Generation, own: Generation, cluster_id: str) -> bool:
+    """Tells whether a recovery or a restore has made the other quorum after this one.
+
+    A recovery skips epochs, so a large lead decides whatever the clocks say. Two attempts from one copy begin with the
+    same epoch, and the earlier one may have had more elections since. Between them, the later first commit decides.
+    """
+    if other.quorum_name == cluster_id or not is_quorum_of(other.quorum_name, cluster_id):
+        return False
+    lead = other.epoch - own.epoch
+    if other.quorum_name != own.quorum_name and other.epoch >= 0 and abs(lead) >= EPOCHS_SKIPPED // 2:
+        return lead > 0
+    return BEGAN_UNKNOWN < own.began_ms < other.began_ms < NOT_BEGUN
 
 
 # ---- how such a log begins ---------------------------------------------------------------------------

@@ -86,6 +86,8 @@ class FormatPlan:
     """The records that the first leader appends to an empty log. Only a controller stores them."""
     ignore_formatted: bool = False
     format: str = FORMAT
+    recovery_id: uuid.UUID | None = None
+    """The recovery of the quorum that the node is to join."""
 
 
 @attrs.frozen(kw_only=True)
@@ -109,7 +111,11 @@ def format_directory(plan: FormatPlan, rng: random.Random, files: Files | None =
         return _already_formatted(plan, known)
     directory_id, voters = first_voters(plan, rng)
     meta = MetaProperties(
-        cluster_id=plan.cluster_id, node_id=plan.node_id, directory_id=directory_id, format=plan.format
+        cluster_id=plan.cluster_id,
+        node_id=plan.node_id,
+        directory_id=directory_id,
+        recovery_id=plan.recovery_id,
+        format=plan.format,
     )
     with failing_storage("Formatting the directory", plan.directory):
         files.make_directory(plan.directory)

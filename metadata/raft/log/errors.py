@@ -127,3 +127,15 @@ class CorruptLog(StorageRefused):
 
 class UnknownRecord(CorruptLog):
     """A valid batch has records that this version cannot read."""
+
+
+class HalfSetAside(StorageRefused):
+    """A part of the log is in another folder."""
+
+    def __init__(self, directory: Path) -> None:
+        super().__init__(
+            "The files of this directory are only half set aside",
+            where=directory,
+            why="`quorate storage set-aside` or `quorate storage join` was interrupted",
+            remedy="run that command again; no data is lost",
+        )

@@ -4,9 +4,11 @@
 Kafka's programs from using Quorate's directories, and vice versa.
 """
 
+import contextlib
 import os
 import time
 import uuid
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, Self
 
@@ -18,6 +20,7 @@ from quorate.metadata.raft.log.errors import (
     DirectoryLocked,
     ForeignDirectory,
     HalfFormatted,
+    HalfSetAside,
     IdentityLost,
     IdentityMismatch,
     MemberDirectory,
@@ -31,6 +34,7 @@ from quorate.metadata.raft.log.layout import (
     LOCK,
     META_PROPERTIES,
     QUORUM_STATE,
+    SETTING_ASIDE,
     occupants,
     segment_base,
     snapshot_id_of,
@@ -83,9 +87,21 @@ def read_meta(files: Files, directory: Path, form: str = FORMAT) -> MetaProperti
             raise _no_directory(directory, "the directory does not exist") from None
         except NotADirectoryError:
             raise _no_directory(directory, "the path or one of its parents is a file") from None
+        if SETTING_ASIDE in names:
+            raise HalfSetAside(directory)
         if META_PROPERTIES not in names:
             raise _without_meta(directory, names)
         return _parse(read_whole(files, path), path, form)
+
+
+def is_kafkas(directory: Path) -> bool | None:
+    """Tells whether Apache Kafka's node owns the directory. Returns None if it has no meta.properties."""
+    path = directory / META_PROPERTIES
+    with failing_storage("Reading the directory", directory):
+        if not path.is_file():
+            return None
+        content = path.read_bytes()
+    return b"cluster.id" in content and _FORMAT_KEY.encode() not in content
 
 
 def check_meta_file(files: Files, directory: Path, meta: MetaProperties) -> None:
@@ -274,6 +290,16 @@ class DirectoryLock:
             file.ftruncate(0)
             write_fully(file, [f"{os.getpid()}\n".encode()], 0)
         return cls(file)
+
+    @classmethod
+    @contextlib.contextmanager
+    def held(cls, files: Files, directory: Path) -> Iterator[None]:
+        """Holds the lock for a block."""
+        lock = cls.take(files, directory)
+        try:
+            yield
+        finally:
+            lock.release()
 
     def renew(self, files: Files, directory: Path) -> None:
         """Takes a new lock if the file was removed: otherwise a second process could start on the directory.

@@ -8,6 +8,9 @@
     <20-digit end offset>-<10-digit epoch>.checkpoint   a snapshot: batches, with the same bytes as on the wire
     flushed                                         the flushed end offset; a lower bound, never fsynced
     reserve                                         disk space for a controlled shutdown when the disk is full
+    successor                                       the node has met the quorum that replaces its own
+    joins                                           from `storage join`: the controller makes itself a voter, once
+    refused-logs                                    where the logs of Kafka's brokers end that contradict this one
 
 Prefix: `magic u32 · flushed_to i64 · crc32c u32`. `flushed_to` is the flushed end offset when the batch was written. So
 a corrupt batch below any such bound is lost data, not a torn tail. The CRC also covers the position (segment, byte) and
@@ -32,6 +35,11 @@ FLUSHED: Final = "flushed"
 IMAGE_CACHE: Final = "image.cache"
 """Earlier releases wrote it. A starting node deletes it."""
 RESERVE: Final = "reserve"
+SUCCESSOR: Final = "successor"
+JOINS: Final = "joins"
+REFUSED_LOGS: Final = "refused-logs"
+SETTING_ASIDE: Final = ".setting-aside"
+"""The folder into which `storage set-aside` is moving the files."""
 TEMPORARY_SUFFIX: Final = ".tmp"
 OWN_PART_SUFFIX: Final = ".own.part"
 FETCHED_PART_SUFFIX: Final = ".fetched.part"

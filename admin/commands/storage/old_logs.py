@@ -1,0 +1,196 @@
+"""`quorate storage set-aside`, `join` and `forget-successor`: what becomes of the old log of a stopped node."""
+
+import contextlib
+import enum
+import pathlib
+import random
+from typing import Annotated, NamedTuple
+
+import trio
+import typer
+
+from quorate.admin.cli.make_command import offline_command
+from quorate.admin.cli.node_files import load_controller, load_either
+from quorate.admin.cli.options import ConfigArgument
+from quorate.admin.cli.output import Printer
+from quorate.admin.directories.set_aside import kept_folders, set_aside, set_aside_for_kafka_broker
+from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.kafka_disks.log_dirs import read_settings
+from quorate.admin.recovery.joining import find_recovered_quorum, join
+from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
+from quorate.metadata.ids import ReplicaKey, uuid_to_text
+from quorate.metadata.raft.core.log_interface import StorageFailed
+from quorate.metadata.raft.log.directory import describe_directory
+from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.metadata.raft.log.files import RealFiles
+from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, FORMAT, is_kafkas, read_meta
+from quorate.metadata.raft.log.layout import SETTING_ASIDE, SUCCESSOR
+from quorate.metadata.raft.log.successors import forget_successors
+from quorate.metadata.zookeeper.lineage import is_successor
+
+_AnyConfigArgument = Annotated[
+    pathlib.Path, typer.Argument(metavar="CONFIG", help="The node's configuration, or a member's zoo.cfg.")
+]
+_EpochOption = Annotated[
+    int | None,
+    typer.Option(
+        "--epoch",
+        metavar="N",
+        min=0,
+        max=2**31 - 1,
+        help="For Kafka's broker: the new quorum's first epoch. The broker follows no older quorum.",
+    ),
+]
+_ForceOption = Annotated[bool, typer.Option("--force", help="Also for the only voter of a recovered quorum.")]
+
+
+class _Kind(enum.Enum):
+    """The value says what the node needs once its log is set aside."""
+
+    NODE = "The node does not start until `quorate storage join` or `format` has prepared it."
+    MEMBER = "At its next start the member fetches the tree from the others."
+    KAFKA_BROKER = (
+        "At its next start the broker fetches the metadata from a quorum of epoch {epoch} or later."
+    )
+    KAFKA_CONTROLLER = "Kafka's controller does not start unless it is formatted again."
+
+
+class _Node(NamedTuple):
+    kind: _Kind
+    directory: pathlib.Path
+    data_dir: pathlib.Path | None = None
+    """The dataDir of a member, which may differ from the directory of its log."""
+
+    @property
+    def format(self) -> str:
+        return ENSEMBLE_FORMAT if self.kind is _Kind.MEMBER else FORMAT
+
+
+@offline_command
+def set_aside_storage(
+    printer: Printer, config: _AnyConfigArgument, epoch: _EpochOption = None, force: _ForceOption = False
+) -> None:
+    """Moves a stopped node's metadata log aside.
+
+    For controllers, brokers and ZooKeeper members, and for Kafka's controllers and brokers. The files go to a hidden
+    folder in the same directory, which `storage recover` can read. Messages and myid stay. It can be repeated.
+    """
+    node, files = _read_node(config), RealFiles()
+    _check_epoch(node, epoch)
+    if epoch is not None:
+        results = [set_aside_for_kafka_broker(files, node.directory, epoch)]
+    else:
+        if not force:
+            _check_is_no_new_quorum(node)
+        results = [set_aside(files, one) for one in (node.directory, node.data_dir) if one is not None]
+    moved = [str(one) for one in results if one is not None]
+    lines = [f"The old files are in {one}. Keep them until the cluster is healthy." for one in moved]
+    printer.show(
+        {"directory": str(node.directory), "moved_to": moved, "epoch": epoch},
+        *(lines or [f"{node.directory} has no log to set aside."]),
+        node.kind.value.format(epoch=epoch),
+    )
+
+
+@offline_command
+def join_storage(printer: Printer, config: ConfigArgument) -> None:
+    """Prepares a controller to join a recovered quorum.
+
+    Finds that quorum among the bootstrap servers of CONFIG, sets the controller's old files aside, and formats its
+    directory. At its next start the controller copies the log, and makes itself a voter. It can be repeated.
+    """
+    node = load_controller(config)
+    quorum = trio.run(find_recovered_quorum, node)
+    done = join(RealFiles(), node, quorum, random.SystemRandom())
+    recovery_id = uuid_to_text(done.recovery_id)
+    document = {
+        "directory": str(node.metadata_log_dir),
+        "node_id": node.node_id,
+        "cluster_id": done.cluster_id,
+        "recovery_id": recovery_id,
+        "moved_to": [] if done.kept is None else [str(done.kept)],
+        "already_prepared": done.was_prepared,
+    }
+    printer.show(
+        document,
+        *(() if done.kept is None else (f"The old files are in {done.kept}.",)),
+        f"{node.metadata_log_dir} {'already' if done.was_prepared else 'now'} belongs to recovery {recovery_id}.",
+        f"At its next start, controller {node.node_id} makes itself a voter, unless it has been one there.",
+    )
+
+
+@offline_command
+def forget_successor(printer: Printer, config: _AnyConfigArgument) -> None:
+    """Lets a replaced controller or member serve again.
+
+    A node that has met a recovered or restored quorum does not serve its old log. Run this on each such node, only
+    after that quorum has stopped for good: all that it has acknowledged is lost. If Kafka's brokers have followed it,
+    recover again instead.
+    """
+    node, files = _read_node(config), RealFiles()
+    read_meta(files, node.directory, node.format)
+    had_met = forget_successors(files, node.directory)
+    printer.show(
+        {"directory": str(node.directory), "had_met_successor": had_met},
+        "At its next start the node serves its old log, unless it meets a successor again."
+        if had_met
+        else "The node has met no successor; nothing was changed.",
+    )
+
+
+def _read_node(config: pathlib.Path) -> _Node:
+    """Kafka's files and Quorate's have the same keys, so the directory shows whose node it is."""
+    settings = {} if config.suffix == ".toml" else read_settings(config)
+    if "dataDir" in settings:
+        member, _ = read_zoo_cfg(config)
+        return _Node(_Kind.MEMBER, member.directory, member.data_dir)
+    log_dirs = settings.get("log.dirs") or settings.get("log.dir", "")
+    named = settings.get("metadata.log.dir") or log_dirs.partition(",")[0].strip()
+    directory = pathlib.Path(named).absolute()
+    roles = {one.strip() for one in settings.get("process.roles", "").split(",")}
+    if named and roles == {"controller"}:
+        identities = (directory, directory / SETTING_ASIDE, *kept_folders(directory)[-1:])
+        if next((found for one in identities if (found := is_kafkas(one)) is not None), False):
+            return _Node(_Kind.KAFKA_CONTROLLER, directory)
+    elif named and is_kafkas(directory):
+        if roles != {"broker"}:
+            raise Refused(
+                "This file of Kafka does not have process.roles=broker.",
+                where=str(config),
+                why="voters without their logs would found an empty cluster, and make a stray of every partition",
+                remedy="first make it the file of a broker whose bootstrap servers are the new controllers",
+            )
+        return _Node(_Kind.KAFKA_BROKER, directory)
+    return _Node(_Kind.NODE, load_either(config).metadata_log_dir)
+
+
+def _check_epoch(node: _Node, epoch: int | None) -> None:
+    if node.kind is _Kind.KAFKA_BROKER and epoch is None:
+        raise WrongUsage(
+            "Kafka's broker needs --epoch.",
+            why="without a log and an epoch it would follow any quorum, also old controllers that return",
+            remedy="run `quorate storage recover` first, which prints the epoch. For a quorum that is running, "
+            "`quorate quorum status` shows it",
+        )
+    if node.kind is not _Kind.KAFKA_BROKER and epoch is not None:
+        raise WrongUsage(
+            "--epoch is only for Kafka's brokers.",
+            why=f"{node.directory} has no meta.properties of such a broker",
+            remedy="mount the broker's disk. For any other node, leave out --epoch",
+        )
+
+
+def _check_is_no_new_quorum(node: _Node) -> None:
+    """The step may be repeated on the wrong host, after the recovery has put its result there."""
+    with contextlib.suppress(StorageRefused, StorageFailed):
+        info = describe_directory(node.directory, form=node.format)
+        meta = info.meta
+        is_recovered = meta.recovery_id is not None or is_successor(meta.cluster_id)
+        is_alone = len(info.voters) == 1 and info.voters.contains(ReplicaKey(meta.node_id, meta.directory_id))
+        if is_recovered and is_alone and not (node.directory / SUCCESSOR).exists():
+            raise Refused(
+                "This node is the only voter of a recovered quorum.",
+                where=str(node.directory),
+                why="the other nodes are to fetch their log from it",
+                remedy="run this command on the other nodes. To give this recovery up, add --force",
+            )

@@ -1,0 +1,208 @@
+"""Moves a stopped node's log into a hidden folder of its directory: `quorate storage set-aside`. Nothing is deleted.
+
+The folder is inside, because the directory is often a mount point. Kafka's broker accepts no unknown folder in a log
+directory, so its folder is inside __cluster_metadata-0. Each folder has the layout of a node's directory.
+
+    1. `SETTING_ASIDE` is created       from here on the node does not start, and a second run continues
+    2. the files are moved into it
+    3. it is renamed to .set-aside-N    the commit
+"""
+
+import contextlib
+import json
+import re
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Final
+
+from quorate.admin.errors import Refused
+from quorate.admin.kafka_disks.log_dirs import METADATA_LOG
+from quorate.admin.kafka_disks.segments import TOPIC_ID_FILE
+from quorate.ensemble.storage.conversion import is_of_conversion
+from quorate.ensemble.storage.log_trace import TRACE
+from quorate.metadata.ids import ZERO_UUID, uuid_to_text
+from quorate.metadata.raft.log import layout
+from quorate.metadata.raft.log.errors import DirectoryLocked, HalfSetAside
+from quorate.metadata.raft.log.files import Files, failing_storage, read_whole, replace_file
+from quorate.metadata.raft.log.identity import DirectoryLock
+from quorate.metadata.raft.log.layout import META_PROPERTIES, QUORUM_STATE, SETTING_ASIDE
+from quorate.metadata.raft.log.ownership import copy_access
+
+_KEPT: Final = re.compile(r"\.set-aside-([0-9]{1,9})")
+_OF_A_NODE: Final = (
+    META_PROPERTIES,
+    QUORUM_STATE,
+    METADATA_LOG,
+    TRACE,
+    layout.BOOTSTRAP,
+    layout.FLUSHED,
+    layout.IMAGE_CACHE,
+    layout.JOINS,
+    layout.REFUSED_LOGS,
+    layout.RESERVE,
+    layout.SUCCESSOR,
+)
+_OF_A_LOG: Final = re.compile(r"[0-9]{20}[.-].*")
+_INTERRUPTED: Final = b'"`quorate storage set-aside` was interrupted. Run it again."\n'
+"""Kafka's broker does not start with this quorum-state, and prints it."""
+
+
+def set_aside(files: Files, directory: Path) -> Path | None:
+    """Leaves the directory unformatted. Returns the new folder, or None if there was nothing to move.
+
+    Files that no node has written, such as myid and certificates, stay.
+
+    Raises:
+        Refused: the node is running, or the directory has messages. StorageFailed: an I/O error.
+    """
+    if not directory.is_dir() or not _was_used(files, directory):
+        return None
+    with failing_storage("Setting the files aside", directory), _stopped(files, directory):
+        _check_has_no_partitions(directory)
+        names = [name for name in files.names(directory) if _is_of_a_node(name)]
+        if not names and SETTING_ASIDE not in files.names(directory):
+            return None
+        folder = _begin(files, directory)
+        # Neither Kafka nor an earlier release knows the folder, but they refuse a log without meta.properties.
+        _move(files, [name for name in names if name == META_PROPERTIES], directory, folder)
+        _move(files, [name for name in names if name != META_PROPERTIES], directory, folder)
+        return _commit(files, directory)
+
+
+def set_aside_for_kafka_broker(files: Files, directory: Path, epoch: int) -> Path | None:
+    """As `set_aside`, for the metadata log alone. The broker then ignores every leader of an epoch below `epoch`."""
+    log = directory / METADATA_LOG
+    with failing_storage("Setting the metadata log aside", log), _stopped(files, directory):
+        files.make_directory(log)
+        kept = None
+        if _has_records(log) or SETTING_ASIDE in files.names(log):
+            kept = _move_kafkas_log(files, log)
+        state = {
+            "leaderId": -1,
+            "leaderEpoch": epoch,
+            "votedId": -1,
+            "votedDirectoryId": uuid_to_text(ZERO_UUID),
+            "data_version": 1,
+        }
+        replace_file(files, log / QUORUM_STATE, json.dumps(state).encode())
+        return kept
+
+
+def kept_folders(directory: Path) -> list[Path]:
+    """Returns what was set aside in a node's directory, oldest first."""
+    return [*_numbered(directory / METADATA_LOG).values(), *_numbered(directory).values()]
+
+
+def kept_log(directory: Path) -> Path:
+    """Returns the directory if it has a log, or else the newest log that was set aside there, if any.
+
+    Raises:
+        HalfSetAside: the log is split between the directory and the folder.
+    """
+    if (directory / SETTING_ASIDE).is_dir() or (directory / METADATA_LOG / SETTING_ASIDE).is_dir():
+        raise HalfSetAside(directory)
+    for one in (directory, *reversed(kept_folders(directory))):
+        if _has_records(one) or _has_records(one / METADATA_LOG):
+            return one
+    return directory
+
+
+def _move_kafkas_log(files: Files, log: Path) -> Path:
+    folder = _begin(files, log)
+    target = folder / METADATA_LOG
+    files.make_directory(target)
+    replace_file(files, folder / META_PROPERTIES, read_whole(files, log.parent / META_PROPERTIES))
+    names = layout.occupants(files.names(log))
+    if QUORUM_STATE in names and (state := read_whole(files, log / QUORUM_STATE)) != _INTERRUPTED:
+        replace_file(files, target / QUORUM_STATE, state)
+    replace_file(files, log / QUORUM_STATE, _INTERRUPTED)
+    _move(files, [name for name in names if not name.startswith(QUORUM_STATE)], log, target)
+    return _commit(files, log)
+
+
+def _was_used(files: Files, directory: Path) -> bool:
+    """A lock counts, because a member that waits for its peers runs without any other file."""
+    with failing_storage("Reading the directory", directory):
+        names = files.names(directory)
+    return any(name in (SETTING_ASIDE, layout.LOCK) or _is_of_a_node(name) for name in names)
+
+
+def _is_of_a_node(name: str) -> bool:
+    name = name.removesuffix(layout.TEMPORARY_SUFFIX)
+    return name in _OF_A_NODE or _OF_A_LOG.fullmatch(name) is not None or is_of_conversion(name)
+
+
+def _has_records(directory: Path) -> bool:
+    """A node that has fetched nothing has a first segment that is empty, or has only zeros."""
+    for path in _entries(directory):
+        snapshot_id = layout.snapshot_id_of(path.name)
+        if snapshot_id is not None and snapshot_id.offset > 0:
+            return True
+        if layout.segment_base(path.name) is not None:
+            with failing_storage("Reading the log", path), path.open("rb") as segment:
+                if any(segment.read(layout.SEALED_HEAD_BYTES)):
+                    return True
+    return False
+
+
+def _entries(directory: Path) -> Sequence[Path]:
+    with failing_storage("Reading the directory", directory):
+        return list(directory.iterdir()) if directory.is_dir() else ()
+
+
+def _check_has_no_partitions(directory: Path) -> None:
+    for file in directory.glob(f"*/{TOPIC_ID_FILE}"):
+        if file.parent.name != METADATA_LOG:
+            raise Refused(
+                "This is a log directory of Kafka's broker.",
+                where=str(directory),
+                why=f"it has the partition {file.parent.name}, which needs its {META_PROPERTIES}",
+                remedy="name the broker's own file, or give this node another metadata.log.dir",
+            )
+
+
+def _stopped(files: Files, directory: Path) -> contextlib.ExitStack:
+    """Holds the lock, which is Kafka's too, so that a service manager cannot start the node meanwhile."""
+    stack = contextlib.ExitStack()
+    try:
+        stack.enter_context(DirectoryLock.held(files, directory))
+    except DirectoryLocked as error:
+        raise Refused(
+            "The node is running.",
+            where=str(directory / layout.LOCK),
+            why="a process holds this lock",
+            remedy="stop the node, and run this command again",
+        ) from error
+    return stack
+
+
+def _begin(files: Files, directory: Path) -> Path:
+    folder = directory / SETTING_ASIDE
+    files.make_directory(folder)
+    copy_access(directory, folder)
+    files.sync_directory(directory)
+    return folder
+
+
+def _move(files: Files, names: Iterable[str], source: Path, target: Path) -> None:
+    """A name that both have was written after an interruption. The first file keeps it, since it belongs to the log."""
+    taken = set(files.names(target))
+    for name in names:
+        new_name = name
+        while new_name in taken:
+            new_name += ".later"
+        files.rename(source / name, target / new_name)
+    files.sync_directory(target)
+    files.sync_directory(source)
+
+
+def _commit(files: Files, directory: Path) -> Path:
+    kept = directory / f".set-aside-{max(_numbered(directory), default=0) + 1}"
+    files.rename(directory / SETTING_ASIDE, kept)
+    files.sync_directory(directory)
+    return kept
+
+
+def _numbered(directory: Path) -> dict[int, Path]:
+    folders = {int(found[1]): path for path in _entries(directory) if (found := _KEPT.fullmatch(path.name))}
+    return dict(sorted(folders.items()))

@@ -1,0 +1,150 @@
+"""Prepares a further controller for a recovered quorum: `quorate storage join`.
+
+The new directory has that quorum's recovery id from its first moment, so it cannot join old voters that have returned.
+"""
+
+import random
+import uuid
+from pathlib import Path
+from typing import Final
+
+import attrs
+import trio
+
+from quorate.admin.directories.set_aside import set_aside
+from quorate.admin.errors import Refused
+from quorate.controller.config import ControllerConfig
+from quorate.controller.succession import generation_at
+from quorate.metadata.ids import is_quorum_of, quorum_name, split_quorum_name, uuid_from_text
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.cluster_client import ClusterClient, open_client
+from quorate.metadata.raft.core.recovery_ids import Generation, is_successor
+from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
+from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.metadata.raft.log.files import Files, failing_storage, replace_file
+from quorate.metadata.raft.log.identity import read_meta
+from quorate.metadata.raft.log.layout import JOINS
+from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
+from quorate.metadata.server.node_certificates import NodeCertificates
+
+_WAIT_S: Final = 10
+_PAUSE_S: Final = 0.5
+
+
+@attrs.frozen(kw_only=True)
+class Joined:
+    cluster_id: str
+    recovery_id: uuid.UUID
+    kept: Path | None
+    """Where the old files are, if this run has moved any."""
+    was_prepared: bool
+    """The directory already belonged to that quorum."""
+
+
+async def find_recovered_quorum(config: ControllerConfig) -> Generation:
+    """Returns the newest one among the bootstrap servers. It waits a little, because that controller may be starting.
+
+    Raises:
+        Refused: none responds, or the servers belong to several clusters.
+    """
+    servers = config.bootstrap_servers
+    if not servers:
+        raise _not_found("the configuration has no bootstrap servers")
+    answers: dict[Address, Generation] = {}
+
+    async def ask(client: ClusterClient, address: Address) -> None:
+        if (found := await generation_at(client, address, config.request_timeout_ms)) is not None:
+            answers[address] = found
+
+    deadline = trio.current_time() + _WAIT_S
+    async with open_client(servers, security=NodeCertificates(config).login()) as client:
+        while trio.current_time() < deadline:
+            async with trio.open_nursery() as nursery:
+                for address in servers:
+                    nursery.start_soon(ask, client, address)
+            recovered = [one for one in answers.values() if split_quorum_name(one.quorum_name)[1]]
+            if recovered:
+                return _newest(recovered)
+            await trio.sleep(_PAUSE_S)
+    states = [
+        f"{one} {'was never recovered' if one in answers else 'does not respond, or refuses the login'}"
+        for one in servers
+    ]
+    raise _not_found("; ".join(states))
+
+
+def _not_found(why: str) -> Refused:
+    return Refused(
+        "No recovered quorum was found, so nothing was changed.",
+        why=why,
+        remedy="start the recovered controller first, and list its address in controller.quorum.bootstrap.servers",
+    )
+
+
+def _newest(quorums: list[Generation]) -> Generation:
+    newest = quorums[0]
+    cluster_id, _ = split_quorum_name(newest.quorum_name)
+    for one in quorums:
+        _check_cluster(one, cluster_id, "another bootstrap server")
+        if is_successor(one, newest, cluster_id):
+            newest = one
+    return newest
+
+
+def join(files: Files, config: ControllerConfig, quorum: Generation, rng: random.Random) -> Joined:
+    """Gives the controller an empty directory of that quorum, unless it has one of that quorum already.
+
+    Raises:
+        Refused: it runs on an old log, or its log is of another cluster or of a later recovery.
+    """
+    directory = config.metadata_log_dir
+    cluster_id, recovery = split_quorum_name(quorum.quorum_name)
+    recovery_id = uuid_from_text(recovery or "")
+    _check_cluster(quorum, config.cluster_id or cluster_id, "the configuration")
+    was_prepared = _belongs_to(files, directory, quorum)
+    kept = None
+    if not was_prepared:
+        kept = set_aside(files, directory)
+        plan = FormatPlan(
+            directory=directory,
+            cluster_id=cluster_id,
+            recovery_id=recovery_id,
+            node_id=config.node_id,
+            listener=config.controller_listener_names[0],
+            is_controller=True,
+            quorum=Quorum.NONE,
+        )
+        format_directory(plan, rng, files)
+    with failing_storage("Preparing the directory", directory):
+        replace_file(files, directory / JOINS, b"")
+    return Joined(cluster_id=cluster_id, recovery_id=recovery_id, kept=kept, was_prepared=was_prepared)
+
+
+def _belongs_to(files: Files, directory: Path, quorum: Generation) -> bool:
+    """Raises: Refused: the directory must not give way to that quorum."""
+    try:
+        meta = read_meta(files, directory)
+        _check_cluster(quorum, meta.cluster_id, str(directory))
+        election = QuorumStateFile(files, directory).read()
+    except StorageRefused:
+        return False
+    own = Generation(quorum_name(meta.cluster_id, meta.recovery_id), election.epoch, election.log_began_ms)
+    if is_successor(own, quorum, meta.cluster_id):
+        raise Refused(
+            "This directory is of a later recovery than the running quorum.",
+            where=str(directory),
+            why=f"it has epoch {own.epoch}, and {quorum.quorum_name} has epoch {quorum.epoch}",
+            remedy="start this controller, and let the others join it. To give this attempt up instead, first run "
+            "`quorate storage set-aside --force`",
+        )
+    return own.quorum_name == quorum.quorum_name and not is_successor(quorum, own, meta.cluster_id)
+
+
+def _check_cluster(quorum: Generation, cluster_id: str, witness: str) -> None:
+    if not is_quorum_of(quorum.quorum_name, cluster_id):
+        raise Refused(
+            "The recovered quorum belongs to another cluster.",
+            why=f"it is {quorum.quorum_name}, and {witness} has the cluster id {cluster_id}",
+            remedy="correct controller.quorum.bootstrap.servers. If the controller is to change its cluster, first run "
+            "`quorate storage set-aside`",
+        )

@@ -1,0 +1,87 @@
+"""The successors that a node has met: the quorums with which a recovery or a restore has replaced its own (shell).
+
+Safety rule, for controllers and for the members of an ensemble: a node that has met a successor does not serve,
+whatever its majority, and neither the successor's silence nor a restart changes that. Otherwise: two of three voters
+return after a recovery on the third, and stand down. They are restarted while the third is cut off, elect a leader, and
+acknowledge writes that the successor's clients never see.
+"""
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.metadata.raft.log.files import Files, RealFiles, failing_storage, read_whole, replace_file
+from quorate.metadata.raft.log.identity import DirectoryLock
+from quorate.metadata.raft.log.layout import SUCCESSOR
+
+FORGET: Final = "`quorate storage forget-successor`"
+
+_log = structlog.get_logger("node")
+
+
+class MetSuccessors:
+    """Keeps them in a file of the node's directory. The file names its quorum, so it binds no later log there."""
+
+    def __init__(self, directory: Path, own_quorum: str, files: Files | None = None) -> None:
+        """Raises: StorageRefused: the file is damaged. StorageFailed: an I/O error."""
+        self._files = files or RealFiles()
+        self._path = directory / SUCCESSOR
+        self._own_quorum = own_quorum
+        self.by_place: Mapping[str, str] = self._read()
+        """The name of each successor, by the address or the server line at which it was met."""
+
+    def note(self, place: str, successor: str | None) -> None:
+        """Records who has answered at this place. None stands for a node that belongs to no successor."""
+        if self.by_place.get(place) == successor:
+            return
+        others = {where: name for where, name in self.by_place.items() if where != place}
+        self.by_place = others if successor is None else others | {place: successor}
+        try:
+            if self.by_place:
+                content = json.dumps({"quorum": self._own_quorum, "successors": self.by_place})
+                replace_file(self._files, self._path, f"{content}\n".encode())
+            else:
+                _remove(self._files, self._path)
+        except OSError as error:  # a full disk must not keep the node from standing down
+            _log.error("cannot store which successor it has met", file=str(self._path), why=error.strerror)
+
+    def _read(self) -> dict[str, str]:
+        with failing_storage("Reading the file", self._path):
+            try:
+                content = read_whole(self._files, self._path)
+            except FileNotFoundError:
+                return {}
+        try:
+            stored = json.loads(content)
+            if stored["quorum"] != self._own_quorum:
+                return {}
+            return {place: str(name) for place, name in stored["successors"].items()}
+        except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+            raise StorageRefused(
+                f"The file {SUCCESSOR} is damaged",
+                where=self._path,
+                why="a node writes it when a recovery or a restore has replaced its quorum",
+                remedy=f"if no other quorum of this cluster may run, run {FORGET}",
+            ) from None
+
+
+def forget_successors(files: Files, directory: Path) -> bool:
+    """Lets a stopped node serve its log again. Returns whether it had met a successor.
+
+    Raises:
+        DirectoryLocked: the node is running. StorageFailed: an I/O error.
+    """
+    with DirectoryLock.held(files, directory), failing_storage("Removing the file", directory / SUCCESSOR):
+        if SUCCESSOR not in files.names(directory):
+            return False
+        _remove(files, directory / SUCCESSOR)
+        return True
+
+
+def _remove(files: Files, path: Path) -> None:
+    files.remove(path)
+    files.sync_directory(path.parent)
