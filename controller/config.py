@@ -10,6 +10,7 @@ import attrs
 
 from quorate.metadata.configs.codes import ConfigType
 from quorate.metadata.records.batch import MAX_BATCH_RECORDS
+from quorate.metadata.records.mechanism_names import SCRAM
 from quorate.metadata.server.config.node import NodeConfig, directory
 from quorate.metadata.server.config.python_classes import dotted_name
 from quorate.metadata.server.config.settings import (
@@ -158,6 +159,11 @@ class ControllerConfig(NodeConfig):
 
     zookeeper: ConnectSettings = attrs.field(factory=lambda: ConnectSettings(hosts=""), repr=False)
     """The settings of the connection to ZooKeeper: timeouts, TLS, authentication."""
+
+    @property
+    def logs_in_by_scram(self) -> bool:
+        sasl = self.controller_security.sasl
+        return sasl is not None and sasl.mechanism in SCRAM
 
     @classmethod
     def check_security(cls, reader: Reader) -> dict[str, Any]:

@@ -19,6 +19,7 @@ from quorate.controller.founder_check import FounderCheck, explaining_second_fou
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.metrics import controller_samples
 from quorate.controller.mixed.peer_watch import MixedQuorumWatch
+from quorate.controller.mixed.scram_login import check_voters_login
 from quorate.controller.mixed.standby import StandbyIdentity
 from quorate.controller.mixed.unreachable_leader import hand_over_if_unreachable
 from quorate.controller.partition_health import IsrCounter, health_samples
@@ -208,6 +209,8 @@ async def _start_node(
     succession: Succession,
 ) -> None:
     """Returns when the controller may serve. The node, and its comparisons with other quorums, go on in the nursery."""
+    if parts.node.is_voter or config.auto_join:
+        check_voters_login(config)
     await nursery.start(parts.links.run, parts.node.submit)
     await nursery.start(parts.node.run)
     supervise(nursery, "looking for a successor", succession.run)

@@ -116,6 +116,7 @@ class ControllerServer:
         self._kafka = kafka
         self._older_readers = older_readers
         self._cluster_id = cluster_id
+        self._logs_in_by_scram = config.logs_in_by_scram
         self._request_timeout_ms = config.request_timeout_ms
         self._authorizer = RequestAuthorizer(
             config.authorizer,
@@ -166,8 +167,8 @@ class ControllerServer:
             (*self.serves, cluster.ApiVersionsRequest.api_key),
             kraft_version=self._node.voters.kraft_version,
         )
-        if self._node.replay_problem is not None:
-            # A leader of either kind adds no voter that lacks this feature. As a voter this node would exit.
+        if self._node.replay_problem is not None or self._logs_in_by_scram:
+            # A leader of either kind adds no voter that lacks this feature. As a voter this node could not run.
             supported = tuple(one for one in response.supported_features if one.name != KRAFT_VERSION)
             response = attrs.evolve(response, supported_features=supported)
         if any(self._denied.findings()):

@@ -9,6 +9,7 @@ This module can be imported on any system, so that `unsupported` can be called f
 import contextlib
 import errno
 import os
+import pathlib
 import select
 import signal
 import struct
@@ -455,3 +456,20 @@ def _ps_entries(mark: bytes) -> dict[int, _Entry]:
     }
     table.pop(ps.pid, None)
     return table
+
+
+def mount_point(path: pathlib.Path) -> pathlib.Path:
+    """Returns the mount point of the volume on which this path is, or would be created.
+
+    Only Linux's table of mounts shows a bind mount within one file system, as a container's volume may be.
+    """
+    try:
+        lines = pathlib.Path("/proc/self/mountinfo").read_bytes().splitlines()
+    except OSError:
+        lines = []
+    # The table writes a space as an octal escape.
+    mounts = {os.fsdecode(line.split(b" ")[4].decode("unicode_escape").encode("latin-1")) for line in lines}
+    found = pathlib.Path(os.path.realpath(path))
+    while found != found.parent and str(found) not in mounts and not os.path.ismount(found):
+        found = found.parent
+    return found

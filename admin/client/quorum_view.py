@@ -29,6 +29,7 @@ from quorate.library.cluster.node_client import (
 )
 from quorate.library.cluster.refusals import NoQuorum
 from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import QUORATE_TOPIC_ID, ZERO_UUID, uuid_to_text
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import CONTROLLERS, NoResponse
@@ -151,7 +152,18 @@ def _with_vote(voter: Replica, address: Address, responses: Mapping[Any, Any]) -
     """The process at the voter's address gives it its kind only if it is that voter."""
     versions = responses[address, API_VERSIONS]
     voter = with_identity(voter, versions, responses[address])
+    if kind_of(versions) is not Kind.QUORATE and is_from_another_node(responses.get(voter.id)):
+        why = (
+            f"the process at {address} is another node; correct advertised.listeners of controller {voter.id}"
+        )
+        voter = attrs.evolve(voter, no_vote=why)
     return voter if voter.no_vote else attrs.evolve(voter, kind=kind_of(versions))
+
+
+def is_from_another_node(configs: DescribeConfigsResponse | Failure | None) -> bool:
+    """Kafka's nodes do not report their id, but they reject a request for the configs of another id."""
+    results = configs.results if isinstance(configs, DescribeConfigsResponse) else ()
+    return any(result.error_code is ErrorCode.invalid_request for result in results)
 
 
 def with_observers(replicas: Sequence[Replica], responses: Iterable[Any]) -> tuple[Replica, ...]:

@@ -6,13 +6,13 @@ to see whether the change was made, so every command can be repeated.
 """
 
 import uuid
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
 import trio
 
-from quorate.admin.client.quorum_health import EMPTY_MEMBER, LAGGING_MS, QuorumView
+from quorate.admin.client.quorum_health import EMPTY_MEMBER, LAGGING_MS, QuorumView, Replica
 from quorate.admin.client.quorum_view import (
     call_nodes,
     describe_quorum,
@@ -68,6 +68,28 @@ class VoterReport:
 
     def votes(self, key: ReplicaKey) -> bool:
         return self.voters.get(key.id) == key
+
+    def instead_of_stop(self, node_id: int, working: Collection[int] | None = None) -> str | None:
+        """Returns what to do if this voter's stop would cost the majority; None if it may stop.
+
+        By default, the voters that fetch count as `working`.
+        """
+        if working is None:
+            working = [key.id for key in self.fetching if self.votes(key)]
+        others = self.voters.keys() - {node_id}
+        failed = sorted(others.difference(working))
+        majority = len(self.voters) // 2 + 1
+        if len(others) < majority:
+            return (
+                f"keep voter {node_id} running, because the others are no majority. Give the new node an unused id and "
+                f"an address of its own, run `quorate quorum add-controller`, and then `remove-controller {node_id}`"
+            )
+        if len(others) - len(failed) < majority:
+            return (
+                f"keep voter {node_id} running, because the majority needs it. First bring back voter "
+                f"{', '.join(map(str, failed))}; see `quorate quorum status`"
+            )
+        return None
 
 
 @attrs.frozen(kw_only=True)
@@ -162,7 +184,7 @@ def _key(node_id: int, directory_id: uuid.UUID) -> ReplicaKey:
 async def describe_for_change(session: Session, node_id: int, *, adds: bool) -> VoterReport:
     """As `describe_voters`. Raises: Refused: the voters cannot change, or the node to add is a broker."""
     report = await describe_voters(session)
-    if adds and (leader := report.endpoints.get(report.leader_id)) is not None:
+    if (leader := report.endpoints.get(report.leader_id)) is not None:
         versions = await call_node(Address(leader.host, leader.port), API_VERSIONS, session.request_options)
         report = attrs.evolve(report, is_ensemble=has_members([versions]))
     if report.is_static:
@@ -185,12 +207,12 @@ async def _is_only_broker(session: Session, report: VoterReport, node_id: int) -
     try:
         found, _ = await session.brokers()
         is_broker = any(one.broker_id == node_id for one in found.brokers)
-        return is_broker and node_id not in await _registered_controllers(session, report)
+        return is_broker and node_id not in await registered_controllers(session, report)
     except (cluster_client.NoResponse, RequestRejected):
         return False
 
 
-async def _registered_controllers(session: Session, report: VoterReport) -> dict[int, Endpoint]:
+async def registered_controllers(session: Session, report: VoterReport) -> dict[int, Endpoint]:
     leader = report.endpoints[report.leader_id]
     request = DescribeClusterRequest(endpoint_type=_CONTROLLERS)
     found = await session.client.call_at(Address(leader.host, leader.port), request, session.timeout_ms)
@@ -255,13 +277,14 @@ async def plan_to_replace(
     known = report.voters.get(node_id)
     new_directories = [one for one in report.observers if one.id == node_id and one != known]
     if known is not None and not new_directories and directory_id in (None, known.directory_id):
+        remedy = "format its new directory with --no-initial-controllers, start it, then repeat this command"
+        if report.is_ensemble:
+            remedy = f"stop the member, {EMPTY_MEMBER}: it then replaces its former vote by itself"
         raise Refused(
             f"The leader knows no new directory of node {node_id}.",
             where=f"the current voter is {known}",
             why="a replaced controller must first be an observer with a new directory id",
-            remedy=f"stop the member, {EMPTY_MEMBER}: it then replaces its former vote by itself"
-            if report.is_ensemble
-            else "format its new directory with --no-initial-controllers, start it, then repeat this command",
+            remedy=report.instead_of_stop(node_id) or remedy,
         )
     key = _observer(report, node_id, directory_id)
     endpoint = await _endpoint(session, report, key, address)
@@ -309,7 +332,7 @@ async def _endpoint(
     former = report.endpoints.get(key.id)
     if former is not None and await _found_at(session, key, [Address(former.host, former.port)]):
         return former
-    registered = (await _registered_controllers(session, report)).get(key.id)
+    registered = (await registered_controllers(session, report)).get(key.id)
     places = [] if registered is None else [Address(registered.host, registered.port)]
     found = await _found_at(session, key, [*places, *session.servers])
     if found is not None:
@@ -342,19 +365,32 @@ async def _found_at(session: Session, key: ReplicaKey, addresses: Sequence[Addre
 # ---- changes -----------------------------------------------------------------------------------------
 
 
+def working_voters(view: QuorumView) -> set[int]:
+    """Returns the voters that count for a commit. One that responds to this client may still not reach the leader."""
+    return {voter.id for voter in view.voters if voter.id is not None and _failure(voter) is None}
+
+
+def _failure(voter: Replica) -> str | None:
+    if not voter.can_vote:
+        return voter.error or voter.no_vote
+    if voter.disk_stalled:
+        return "its disk has stalled"
+    if voter.state == "silent":
+        return "it does not fetch from the leader"
+    return voter.not_asked if voter.fetched_ms_ago is None else None
+
+
 async def check_majority(session: Session, steps: tuple[Step, ...]) -> None:
     """Refuses a removal if the remaining voters that respond are not a majority: it could never be committed."""
     view = await quorum_view(session)
-    alive = {one.id for one in view.voters if one.can_vote}
+    alive = working_voters(view)
     for left, removed in _voters_after_removals(view, steps):
         reachable = len(left & alive)
         if reachable < len(left) // 2 + 1:
             raise Refused(
                 f"Without controller {removed} there would be no majority.",
                 where=f"{len(left)} voters would remain, and {reachable} of them respond",
-                why="\n".join(
-                    f"{one.id}: {one.error or one.no_vote}" for one in view.voters if not one.can_vote
-                )
+                why="\n".join(f"{one.id}: {_failure(one)}" for one in view.voters if one.id not in alive)
                 or None,
                 remedy="restart the voters that do not respond, or remove one of them instead",
             )
@@ -455,7 +491,7 @@ async def check_stopped(session: Session, node_id: int) -> bool:
                 f"Controller {node_id} is running.",
                 where=str(address),
                 why="it would register again at once",
-                remedy="stop it first",
+                remedy="stop it first; restart a node in combined mode with process.roles=broker instead",
             )
         return True
     return False

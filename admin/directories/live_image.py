@@ -9,7 +9,12 @@ from quorate.metadata.image.image import MetadataImage
 
 async def committed_image(session: Session) -> MetadataImage:
     """The metadata at the leader's high watermark. Raises as `LiveLog.next`."""
-    builder, log = ImageBuilder(), LiveLog(session)
+    return await replayed(LiveLog(session))
+
+
+async def replayed(log: LiveLog) -> MetadataImage:
+    """Reads the log up to the high watermark, and returns the metadata there."""
+    builder = ImageBuilder()
     while (piece := await log.next(wait=False)) is not None:
         if isinstance(piece, LoadedSnapshot):
             builder.load_snapshot(piece.id, piece.batches)

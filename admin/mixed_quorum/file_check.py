@@ -12,16 +12,18 @@ from collections.abc import Iterator, Sequence
 import attrs
 
 from quorate.admin.client.quorum_health import Kind
-from quorate.admin.client.quorum_voters import VoterReport, describe_voters
+from quorate.admin.client.quorum_view import quorum_view
+from quorate.admin.client.quorum_voters import VoterReport, describe_voters, working_voters
 from quorate.admin.client.session import Session, open_session
 from quorate.admin.directories import kraft_log
-from quorate.admin.directories.live_image import committed_image
 from quorate.admin.mixed_quorum.kafka_files import KafkaFile
 from quorate.admin.mixed_quorum.nodes import AskedNode, ask_voters, place_findings, unasked
 from quorate.admin.mixed_quorum.stores import settings_with_stores
+from quorate.admin.mixed_quorum.trial_fetch import fetched_image
 from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.compared_settings import (
     ACCEPTED,
+    AUTO_JOIN,
     ISSUER,
     ComparedSettings,
     file_texts,
@@ -35,10 +37,11 @@ from quorate.controller.mixed.findings import (
     unreadable_log,
     worst_first,
 )
+from quorate.controller.mixed.scram_login import SCRAM_LOGIN, check_voters_login
 from quorate.controller.mixed.settings_check import Handover, settings_findings, unless_accepted
 from quorate.controller.policy_loading import load_policies
 from quorate.metadata.clock import wall_ms
-from quorate.metadata.errors import RequestRejected
+from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.network.addresses import Address
@@ -100,6 +103,8 @@ def load_file(path: pathlib.Path, accepted: Sequence[str] = ()) -> ControllerFil
         load_policies(config)
         load_hook(config)
         certificates = NodeCertificates(config)
+        if config.auto_join:
+            check_voters_login(config)
     except InvalidSettings as error:
         # A problem's value is left out: a misspelt key may have a password.
         problems = [(f"{problem.key} in {problem.origin}", problem.why) for problem in error.problems]
@@ -164,7 +169,8 @@ async def check_file(session: Session, file: ControllerFile, kafka_files: Sequen
     voters = await ask_voters(session, report)
     verdict = _compare(settings, voters, kafka_files)
     cluster_id = await session.cluster_id()
-    findings = [*verdict.findings, *_own_findings(file, report)]
+    findings = [*verdict.findings, *_own_findings(file, report), *_among_partitions(file, kafka_files)]
+    findings += await _stop_findings(session, report, voters, settings.node_id)
     if verdict.allows(voting=False):  # otherwise the controller's own connection would only time out
         is_mixed = any(voter.kind is not Kind.QUORATE for voter in voters)
         findings += await _log_findings(session, file, cluster_id, is_mixed=is_mixed)
@@ -199,6 +205,16 @@ def _own_findings(file: ControllerFile, report: VoterReport) -> Iterator[MixedFi
     yield from file.certificate_findings
     if report.is_static:
         yield static_voters()
+    if report.is_static and file.config.node_id in report.voters:
+        yield MixedFinding(
+            "voter-id",
+            Severity.REFUSED,
+            f"A static voter has the node.id {file.config.node_id}.",
+            why="the controller cannot take over its vote, so the quorum has a voter less if you stop it",
+            remedy="keep that voter running. Write a standby's file with --node-id and --address",
+        )
+    if file.config.logs_in_by_scram:
+        yield SCRAM_LOGIN
     yield from place_findings(file.settings, file.address, report, voting=False)
     name = file.config.controller_listener_names[0]
     known_names = {endpoint.name for endpoint in report.listeners.get(report.leader_id, ())}
@@ -221,6 +237,53 @@ def _own_findings(file: ControllerFile, report: VoterReport) -> Iterator[MixedFi
         )
 
 
+def _among_partitions(file: ControllerFile, kafka_files: Sequence[KafkaFile]) -> Iterator[MixedFinding]:
+    directory = pathlib.Path(os.path.realpath(file.config.metadata_log_dir))
+    for kafka in kafka_files:
+        if kafka.has_partitions_around(directory):
+            yield MixedFinding(
+                "kafkas-directory",
+                Severity.REFUSED,
+                f"metadata.log.dir is {directory}, inside a log directory of Kafka's broker.",
+                why="at its next start, the broker takes that folder for a partition, or fails",
+                remedy="name a directory outside its log.dirs",
+            )
+
+
+async def _stop_findings(
+    session: Session, report: VoterReport, voters: Sequence[AskedNode], node_id: int
+) -> list[MixedFinding]:
+    """Judges the step after this check, which stops Kafka's voter with this id."""
+    replaced = next((voter for voter in voters if voter.node_id == node_id), None)
+    if replaced is None or replaced.kind is Kind.QUORATE or report.is_static:
+        return []
+    findings = []
+    working = working_voters(await quorum_view(session))
+    remedy = report.instead_of_stop(node_id, working)
+    if remedy is not None:
+        findings.append(
+            MixedFinding(
+                "no-majority",
+                Severity.NO_VOTE,
+                f"Without voter {node_id}, {len(working - {node_id})} of {len(report.voters)} voters would work.",
+                why="without a majority there is no leader that could give the new controller its vote",
+                remedy=remedy,
+            )
+        )
+    auto_join = (replaced.texts or {}).get(AUTO_JOIN) or ""
+    if auto_join.strip().lower() == "true":
+        findings.append(
+            MixedFinding(
+                "auto-join",
+                Severity.WARNING,
+                f"Kafka's controller {node_id} has {AUTO_JOIN}.",
+                why="whenever it runs again, it removes its replacement from the voters, and takes the vote back",
+                remedy="when you stop it, disable its service, or remove that key from its file",
+            )
+        )
+    return findings
+
+
 async def _log_findings(
     session: Session, file: ControllerFile, cluster_id: str | None, *, is_mixed: bool
 ) -> list[MixedFinding]:
@@ -229,23 +292,22 @@ async def _log_findings(
         async with open_session(
             servers, reporter=session.reporter, timeout_ms=session.timeout_ms, security=file.login
         ) as own_session:
-            found_id = await own_session.cluster_id()
-            if found_id != cluster_id:
-                return [_other_cluster(found_id, cluster_id)]
-            image = await committed_image(own_session)
+            image = await fetched_image(session, own_session, file.config.controller_listener_names[0])
     except (ReplayError, CorruptBatch, MalformedRecord) as error:
         return [unreadable_log(str(error))]
     except ExplainedError as error:
+        if isinstance(error, RequestRejected) and error.code is ErrorCode.inconsistent_cluster_id:
+            return [_other_cluster(cluster_id)]
         return [_cannot_fetch(error)]
     findings = image_findings(image, file.config.node_id)
     return [finding for finding in findings if is_mixed or finding.severity is Severity.REFUSED]
 
 
-def _other_cluster(found_id: str | None, cluster_id: str | None) -> MixedFinding:
+def _other_cluster(cluster_id: str | None) -> MixedFinding:
     return MixedFinding(
         "other-cluster",
         Severity.REFUSED,
-        f"controller.quorum.bootstrap.servers leads to the cluster {found_id}, and --bootstrap to {cluster_id}.",
+        f"controller.quorum.bootstrap.servers has a server of another cluster than {cluster_id}.",
         why="the controller would join another cluster than the one that was checked",
         remedy="correct that key, or --bootstrap",
     )

@@ -1,5 +1,6 @@
 """Reads the file of one of Apache Kafka's controllers, and writes the file of Quorate's controller from it."""
 
+import contextlib
 import os
 import pathlib
 from collections.abc import Mapping, Sequence
@@ -8,6 +9,7 @@ from typing import Any, Final
 import attrs
 
 from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.mixed_quorum.new_directory import choose_directory
 from quorate.admin.text.config_text import properties_text, toml_text
 from quorate.admin.text.wording import printable
 from quorate.controller.config import ControllerConfig
@@ -20,7 +22,8 @@ from quorate.controller.mixed.compared_settings import (
     Texts,
 )
 from quorate.metadata.configs.placeholders import has_placeholder
-from quorate.metadata.network.addresses import Address, servers_of_voters
+from quorate.metadata.ids import Endpoint
+from quorate.metadata.network.addresses import Address, is_wildcard, parse_server, servers_of_voters
 from quorate.metadata.network.security.settings import listener_prefix
 from quorate.metadata.server.config import providers
 from quorate.metadata.server.config.files import read_as_kafka
@@ -71,6 +74,22 @@ class KafkaFile:
             )
         return [member.strip() for member in text.split(",") if member.strip()]
 
+    @property
+    def log_directories(self) -> list[str]:
+        return self.listed("log.dirs") or self.listed("log.dir") or [_DEFAULT_DIRECTORY]
+
+    @property
+    def metadata_directory(self) -> pathlib.Path:
+        directories = self.listed(_DIRECTORY) or self.log_directories
+        return pathlib.Path(os.path.realpath(directories[0]))
+
+    def has_partitions_around(self, directory: pathlib.Path) -> bool:
+        """Tells whether this resolved path is known to be in a log directory of the node's broker."""
+        is_known = all(self.texts.get(key, "") is not None for key in ("log.dirs", "log.dir"))
+        if "broker" not in self.listed("process.roles") or not is_known:
+            return False
+        return any(directory.is_relative_to(os.path.realpath(own)) for own in self.log_directories)
+
 
 @attrs.frozen(kw_only=True)
 class Place:
@@ -80,6 +99,8 @@ class Place:
     addresses: Sequence[Address] = ()
     """One for each controller listener, in their order."""
     directory: pathlib.Path | None = None
+    logged: Sequence[Endpoint] = ()
+    """The endpoints that the quorum has for the voter that it replaces."""
 
 
 @attrs.frozen(kw_only=True)
@@ -90,6 +111,9 @@ class WrittenFile:
     changed: Mapping[str, str]
     dropped: Mapping[str, str]
     """The reason for each key."""
+    directory: pathlib.Path
+    lacks_host: bool
+    """A listener has no advertised host, so the controller would use its machine's name."""
 
     def document(self) -> dict[str, Any]:
         return {
@@ -166,7 +190,7 @@ def write_from(
         Refused: the file exists.
         WrongUsage: `place` does not fit.
     """
-    own = _own_keys(kafka, place)
+    own = _own_keys(kafka, path, place)
     own |= _equivalent_keys(kafka)
     if accepted:
         own[ACCEPTED] = ",".join(accepted)
@@ -183,10 +207,16 @@ def write_from(
     )
     _create(path, as_text(kept, [comment]))
     changed = {key: value for key, value in own.items() if value != kafka.written.get(key, "").strip()}
-    return WrittenFile(source=kafka.path, changed=changed, dropped=dict(sorted(dropped.items())))
+    return WrittenFile(
+        source=kafka.path,
+        changed=changed,
+        dropped=dict(sorted(dropped.items())),
+        directory=pathlib.Path(own[_DIRECTORY]),
+        lacks_host=not place.addresses and any(map(_lacks_host, _advertised(kafka, place))),
+    )
 
 
-def _own_keys(kafka: KafkaFile, place: Place) -> dict[str, str]:
+def _own_keys(kafka: KafkaFile, path: pathlib.Path, place: Place) -> dict[str, str]:
     """Returns the keys that say who and where the controller is. A broker's listeners are left out."""
     names = [name.upper() for name in kafka.listed(_NAMES)]
     _check_place(kafka, place, names)
@@ -197,7 +227,9 @@ def _own_keys(kafka: KafkaFile, place: Place) -> dict[str, str]:
         advertised = []
     else:
         listeners = _of_listeners(kafka, "listeners", names)
-        advertised = _of_listeners(kafka, "advertised.listeners", names)
+        advertised = _advertised(kafka, place)
+        if advertised == listeners and "advertised.listeners" not in kafka.written:
+            advertised = []
     own = {
         "process.roles": "controller",
         "node.id": str(node_id),
@@ -206,7 +238,9 @@ def _own_keys(kafka: KafkaFile, place: Place) -> dict[str, str]:
         _NAMES: ",".join(names),
         _PROTOCOLS: ",".join(_of_listeners(kafka, _PROTOCOLS, names)),
         _SERVERS: ",".join(kafka.listed(_SERVERS)) or servers_of_voters(kafka.listed(_VOTERS)) or "",
-        _DIRECTORY: str(place.directory.absolute()) if place.directory else _new_directory(kafka, node_id),
+        _DIRECTORY: str(place.directory.absolute())
+        if place.directory
+        else _new_directory(kafka, path, node_id),
     }
     return {key: value for key, value in own.items() if value}
 
@@ -236,11 +270,44 @@ def _of_listeners(kafka: KafkaFile, key: str, names: Sequence[str]) -> list[str]
     return [member for member in kafka.listed(key) if member.partition(":")[0].strip().upper() in names]
 
 
-def _new_directory(kafka: KafkaFile, node_id: int) -> str:
-    """The new directory is beside Kafka's: inside it, a broker would take it for a partition."""
-    directories = kafka.listed(_DIRECTORY) or kafka.listed("log.dirs") or kafka.listed("log.dir")
-    kafkas = directories[0] if directories else _DEFAULT_DIRECTORY
-    return f"{kafkas.rstrip('/')}-quorate-{node_id}"
+def _advertised(kafka: KafkaFile, place: Place) -> list[str]:
+    """Returns what each controller listener advertises. The voter's known address fills in a host that is left open.
+
+    Kafka would use its machine's canonical name there, and Quorate the short one, which other hosts may not resolve.
+    """
+    names = [name.upper() for name in kafka.listed(_NAMES)]
+    known = place.logged or _static_endpoints(kafka, names[0])
+    advertised = []
+    for name in names:
+        given = _of_listeners(kafka, "advertised.listeners", [name])
+        for member in given or _of_listeners(kafka, "listeners", [name]):
+            if known and _lacks_host(member):
+                on_same_host = Endpoint(name, known[0].host, int(member.rpartition(":")[2]))
+                advertised.append(str(next((one for one in known if one.name == name), on_same_host)))
+            else:
+                advertised.append(member)
+    return advertised
+
+
+def _lacks_host(listener: str) -> bool:
+    host, _, port = listener.partition("://")[2].rpartition(":")
+    return port.isdecimal() and is_wildcard(host.strip("[]"))
+
+
+def _static_endpoints(kafka: KafkaFile, listener: str) -> list[Endpoint]:
+    """Returns the node's own entry in controller.quorum.voters, if it has one."""
+    for voter in (kafka.texts.get(_VOTERS) or "").split(","):
+        voter_id, _, text = voter.strip().partition("@")
+        if voter_id == str(kafka.node_id):
+            with contextlib.suppress(ValueError):
+                address = parse_server(text)
+                return [Endpoint(listener, address.host, address.port)]
+    return []
+
+
+def _new_directory(kafka: KafkaFile, path: pathlib.Path, node_id: int) -> str:
+    kafkas = kafka.metadata_directory
+    return str(choose_directory(kafkas, path, node_id, has_partitions=kafka.has_partitions_around(kafkas)))
 
 
 def _equivalent_keys(kafka: KafkaFile) -> dict[str, str]:

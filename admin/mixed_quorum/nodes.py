@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping
 import attrs
 
 from quorate.admin.client.quorum_health import Kind
-from quorate.admin.client.quorum_view import call_nodes, kind_of
+from quorate.admin.client.quorum_view import call_nodes, is_from_another_node, kind_of
 from quorate.admin.client.quorum_voters import VoterReport
 from quorate.admin.client.session import Session
 from quorate.controller.mixed.compared_settings import (
@@ -41,6 +41,7 @@ class AskedNode:
     """Why it has not described its settings."""
     is_denied: bool = False
     """That reason is a denial of this client."""
+    has_another_id: bool = False
 
     @property
     def kind(self) -> Kind | None:
@@ -96,7 +97,10 @@ def _asked(
     if result.error_code is not ErrorCode.none:
         error = f"DescribeConfigs returned {result.error_code.name.upper()}"
         return attrs.evolve(
-            node, error=error, is_denied=result.error_code is ErrorCode.cluster_authorization_failed
+            node,
+            error=error,
+            has_another_id=is_from_another_node(configs),
+            is_denied=result.error_code is ErrorCode.cluster_authorization_failed,
         )
     if node.kind is Kind.KAFKA:
         return attrs.evolve(node, texts=described_texts(result))
@@ -121,7 +125,7 @@ def unasked(nodes: Iterable[AskedNode]) -> Iterator[MixedFinding]:
 def place_findings(
     settings: ComparedSettings, address: Address, report: VoterReport, *, voting: bool
 ) -> Iterator[MixedFinding]:
-    """Judges the id and the address of a new controller against the voters."""
+    """Judges the id and the advertised address of a new controller against the voters."""
     node_id = settings.node_id
     known = report.endpoints.get(node_id) if node_id in report.voters else None
     if known is None and not voting and settings.values[AUTO_JOIN] == "true":
@@ -132,12 +136,21 @@ def place_findings(
             why="the standby would make itself a voter, without this check",
             remedy="remove that key, unless the controller is meant to vote",
         )
+    for other_id in sorted(report.voters.keys() - {node_id}):
+        if any(Address(one.host, one.port) == address for one in report.listeners.get(other_id, ())):
+            yield MixedFinding(
+                "wrong-address",
+                Severity.NO_VOTE,
+                f"Controller {node_id} advertises {address}, the address of voter {other_id}.",
+                why="no voter and no broker would reach it",
+                remedy="give it its own address in listeners and advertised.listeners",
+            )
     if known is not None and Address(known.host, known.port) != address:
         yield MixedFinding(
             "new-address",
             Severity.WARNING,
-            f"Voter {node_id} is at {Address(known.host, known.port)}, and its replacement at {address}.",
+            f"Voter {node_id} is at {Address(known.host, known.port)}, and its replacement advertises {address}.",
             why="Kafka's brokers look for a new leader only at their bootstrap servers",
-            remedy="keep the address, or add the new one to controller.quorum.bootstrap.servers of all nodes. "
-            "A standby needs an unused node.id",
+            remedy=f"put {known} into advertised.listeners, or add the new address to "
+            "controller.quorum.bootstrap.servers of all nodes. A standby needs an unused node.id",
         )

@@ -17,6 +17,7 @@ from quorate.admin.errors import Refused, TimedOut
 from quorate.admin.mixed_quorum.nodes import AskedNode, ask_nodes, ask_voters, place_findings, unasked
 from quorate.controller.mixed.compared_settings import ComparedSettings
 from quorate.controller.mixed.findings import MixedFinding, Severity, denied_voters, worst_first
+from quorate.controller.mixed.scram_login import SCRAM_LOGIN
 from quorate.controller.mixed.settings_check import settings_findings
 from quorate.metadata.ids import ReplicaKey, uuid_to_text
 from quorate.metadata.network.addresses import Address
@@ -32,6 +33,8 @@ class _Survey:
     report: VoterReport
     joining: AskedNode
     others: Sequence[AskedNode]
+    advertised: AskedNode | None = None
+    """The process at the address that the joining controller advertises, if it was found at another one."""
 
     @property
     def involves_kafka(self) -> bool:
@@ -101,11 +104,16 @@ async def check_new_voter(
         others = [voter for voter in await ask_voters(session, report) if voter.node_id != step.key.id]
         survey = _Survey(key=step.key, report=report, joining=joining, others=others)
         if survey.involves_kafka:
+            survey = attrs.evolve(
+                survey, advertised=await _ask_advertised(session, joining, step.endpoint.name)
+            )
             # A refusal comes first: it may be the reason why the controller never catches up.
             findings = worst_first(_findings(survey)) if _wrong_process(survey) is None else []
             _refuse(step.key.id, findings)
             obstacle = _wrong_process(survey) or _undescribed(survey) or _not_caught_up(survey)
         else:
+            if joining.report is not None and SCRAM_LOGIN in (joining.report.findings or ()):
+                _refuse(step.key.id, [SCRAM_LOGIN])
             findings = [_unknown_kinds()] if survey.is_blind else []
             obstacle = _obstacle_to_removal(survey) if guards_removal else None
         if obstacle is None:
@@ -120,6 +128,37 @@ async def check_new_voter(
         waiting(obstacle)
         await trio.sleep(_RETRY_INTERVAL_S)
         report = await describe_voters(session)
+
+
+async def _ask_advertised(session: Session, joining: AskedNode, listener: str) -> AskedNode | None:
+    for endpoint in () if joining.report is None else joining.report.advertised:
+        address = Address(endpoint.host, endpoint.port or joining.address.port)
+        if endpoint.name == listener and address != joining.address:
+            (node,) = await ask_nodes(session, {joining.node_id: address})
+            return node
+    return None
+
+
+def _address_findings(survey: _Survey) -> Iterator[MixedFinding]:
+    """A voter asks the leader to log the address that it advertises, whichever it was added with."""
+    joining, advertised = survey.joining, survey.advertised
+    if joining.report is not None:
+        address = (advertised or joining).address
+        yield from place_findings(joining.report.settings, address, survey.report, voting=True)
+    if advertised is None:
+        return
+    what = f"Controller {joining.node_id} responds at {joining.address}, but advertises {advertised.address}."
+    remedy = f"put {joining.address} into its advertised.listeners, and restart it"
+    if advertised.versions is None:
+        why = f"nothing responds there: {advertised.error}"
+        yield MixedFinding("wrong-address", Severity.NO_VOTE, what, why=why, remedy=remedy)
+    elif advertised.versions.replica_directory_id != survey.key.directory_id:
+        yield MixedFinding(
+            "wrong-address", Severity.NO_VOTE, what, why="another node responds there", remedy=remedy
+        )
+    elif joining.node_id not in survey.report.voters:
+        why = "all voters and brokers will have to reach it at the advertised address"
+        yield MixedFinding("new-address", Severity.WARNING, what, why=why, remedy=f"if they cannot, {remedy}")
 
 
 def _obstacle_to_removal(survey: _Survey) -> str | None:
@@ -137,8 +176,9 @@ def _wrong_process(survey: _Survey) -> str | None:
     if joining.kind is Kind.KAFKA:
         former = survey.report.voters.get(key.id)
         if former is not None and _is_running(joining, former, survey.report):
-            return f"the former voter {former} still runs there; stop it first"
-        return None
+            advice = survey.report.instead_of_stop(key.id) or "stop it first"
+            return f"the former voter {former} still runs there; {advice}"
+        return "the process there is another controller of Kafka" if joining.has_another_id else None
     found = (joining.versions.replica_id, joining.versions.replica_directory_id)
     if found != (key.id, key.directory_id):
         return (
@@ -177,6 +217,7 @@ def _undescribed(survey: _Survey) -> str | None:
 
 def _findings(survey: _Survey) -> Iterator[MixedFinding]:
     yield from _denials(survey)
+    yield from _address_findings(survey)
     if survey.joining.kind is Kind.KAFKA:
         kafkas, quorates = [survey.joining], survey.of_kind(Kind.QUORATE)
     else:
@@ -186,7 +227,11 @@ def _findings(survey: _Survey) -> Iterator[MixedFinding]:
     if not kafkas:  # the last voter of Kafka is leaving, or is down
         if survey.joining.report is not None:
             findings = survey.joining.report.findings or ()
-            yield from (finding for finding in findings if finding.severity is Severity.REFUSED)
+            yield from (
+                finding
+                for finding in findings
+                if finding.severity is Severity.REFUSED or finding == SCRAM_LOGIN
+            )
         yield from unasked(survey.others)
         return
     settings = [ComparedSettings.of(node.node_id, node.texts) for node in kafkas if node.texts is not None]
@@ -198,10 +243,6 @@ def _findings(survey: _Survey) -> Iterator[MixedFinding]:
         if node.kind is Kind.QUORATE and node.report is None and node.error is None:
             yield _earlier_release(node.node_id)
     yield from unasked((survey.joining, *survey.others))
-    if survey.joining.report is not None:
-        yield from place_findings(
-            survey.joining.report.settings, survey.joining.address, survey.report, voting=True
-        )
 
 
 def _unknown_kinds() -> MixedFinding:

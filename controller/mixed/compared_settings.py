@@ -17,6 +17,7 @@ from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.configs.effective import NodeConfigs, topic_defaults
 from quorate.metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigKey, InvalidConfigValue, base_name
+from quorate.metadata.ids import Endpoint
 from quorate.metadata.network.addresses import SecurityProtocol, parse_protocol_map
 from quorate.metadata.network.security.jaas import parse_login
 from quorate.metadata.network.security.principals import parse_rules
@@ -180,13 +181,20 @@ class NodeReport:
     """What its log says against a mixed quorum; None until it has replayed that log."""
     unmarked_voters: tuple[int, ...] = ()
     """The voters that have registered without Quorate's mark. So a voter of Kafka is known while it is stopped."""
+    advertised: tuple[Endpoint, ...] = ()
+    """The endpoints that it will ask for as a voter. Release 0.4.0 does not report them."""
 
     def text(self) -> str:
         """Returns the value of `OBSERVED_REPORT`, which has no secrets."""
         findings = None if self.findings is None else [finding.document() for finding in self.findings]
         settings = attrs.asdict(self.settings.without_secrets())
         return json.dumps(
-            {"settings": settings, "findings": findings, "unmarked_voters": self.unmarked_voters}
+            {
+                "settings": settings,
+                "findings": findings,
+                "unmarked_voters": self.unmarked_voters,
+                "advertised": [(one.name, one.host, one.port) for one in self.advertised],
+            }
         )
 
     @classmethod
@@ -204,7 +212,12 @@ class NodeReport:
         )
         listed = document["findings"]
         findings = None if listed is None else tuple(map(MixedFinding.from_document, listed))
-        return cls(settings=settings, findings=findings, unmarked_voters=tuple(document["unmarked_voters"]))
+        return cls(
+            settings=settings,
+            findings=findings,
+            unmarked_voters=tuple(document["unmarked_voters"]),
+            advertised=tuple(Endpoint(*parts) for parts in document.get("advertised", ())),
+        )
 
 
 def settings_request(node_id: int, keys: tuple[str, ...] | None = None) -> DescribeConfigsRequest:

@@ -78,8 +78,8 @@ def static_voters() -> MixedFinding:
         Severity.NO_VOTE,
         "The quorum has static voters (kraft.version 0).",
         why="controller.quorum.voters fixes its voters, so none can be added or replaced",
-        remedy="a standby needs nothing. For a vote, run `quorate features upgrade --feature kraft.version=1` on "
-        "Kafka 4.1 or newer; that cannot be undone",
+        remedy="for a vote, run `quorate features upgrade --feature kraft.version=1` on Kafka 4.1 or newer; that "
+        "cannot be undone. A standby needs only a node.id and an address that no voter has",
     )
 
 

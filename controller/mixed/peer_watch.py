@@ -32,6 +32,7 @@ from quorate.controller.mixed.findings import (
     unreadable_log,
     worst_first,
 )
+from quorate.controller.mixed.scram_login import SCRAM_LOGIN
 from quorate.controller.mixed.settings_check import settings_findings
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -97,6 +98,7 @@ class MixedQuorumWatch:
             settings=self._settings,
             findings=None if findings is None else tuple(findings),
             unmarked_voters=tuple(unmarked),
+            advertised=self._config.advertised_listeners,
         )
         return {OBSERVED_REPORT: report.text()}
 
@@ -165,6 +167,8 @@ class MixedQuorumWatch:
         findings = list(image_findings(image, self._config.node_id))
         if self._is_static():
             findings.append(static_voters())
+        if self._config.logs_in_by_scram:
+            findings.append(SCRAM_LOGIN)
         if self._is_recovered:
             findings.append(recovered_quorum())
         return findings

@@ -5,6 +5,7 @@ replica. When the leader changes, it finds the next one and continues at its off
 """
 
 from collections import deque
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 import trio
@@ -45,9 +46,18 @@ class LiveLog:
     """Begins with the leader's newest snapshot, or with `oldest` at the oldest state that the leader serves.
 
     With `not_after`, it begins at the oldest state only if that is needed, and helps, to pass this offset.
+    `find` replaces the session's own search for the leader.
     """
 
-    def __init__(self, session: Access, *, oldest: bool = False, not_after: Offset | None = None) -> None:
+    def __init__(
+        self,
+        session: Access,
+        *,
+        oldest: bool = False,
+        not_after: Offset | None = None,
+        find: Callable[[], Awaitable[Leader]] | None = None,
+    ) -> None:
+        self._find_leader = find or (lambda: find_leader(session))
         self._session = session
         self._oldest = oldest
         self._not_after = not_after
@@ -116,7 +126,7 @@ class LiveLog:
         deadline = None
         while True:
             try:
-                self._leader = self._leader or await find_leader(self._session)
+                self._leader = self._leader or await self._find_leader()
                 self.is_kafka, self.is_ensemble = self._leader.is_kafka, self._leader.is_member
                 return await self._read(self._leader)
             except LeaderMoved as moved:

@@ -1,9 +1,12 @@
 """`quorate quorum check-controller`: what Quorate does not support in a quorum of Kafka's controllers."""
 
+import contextlib
+import os
 import pathlib
 from collections.abc import Callable, Iterator, Sequence
 from typing import Annotated, Any, Final
 
+import attrs
 import trio
 import typer
 
@@ -11,13 +14,16 @@ from quorate.admin.cli.command import CLUSTER_OPTIONS, command_session
 from quorate.admin.cli.make_command import make_command
 from quorate.admin.cli.options import AcceptOption, ConfigArgument
 from quorate.admin.cli.output import Printer
+from quorate.admin.client.quorum_voters import describe_voters
 from quorate.admin.errors import Unhealthy, WrongUsage, option_value
 from quorate.admin.mixed_quorum.file_check import ControllerFile, Verdict, check_file, load_file
 from quorate.admin.mixed_quorum.kafka_files import KafkaFile, Place, WrittenFile, read_kafka_file, write_from
+from quorate.admin.mixed_quorum.new_directory import unit_advice
 from quorate.admin.text.wording import printable
 from quorate.controller.mixed.findings import Severity
 from quorate.library.cluster.access import ClientSettings
-from quorate.metadata.explained import error_text
+from quorate.metadata.explained import ExplainedError, error_text
+from quorate.metadata.ids import Endpoint
 from quorate.metadata.network.addresses import parse_server
 
 _LABELS: Final = {
@@ -58,7 +64,7 @@ DirectoryOption = Annotated[
     typer.Option(
         "--metadata-log-dir",
         metavar="DIRECTORY",
-        help="With --write-from: a new directory. Default: beside Kafka's.",
+        help="With --write-from: a new directory. Default: on the volume of Kafka's.",
     ),
 ]
 
@@ -103,10 +109,56 @@ def check_controller(
     written = None
     if source is not None:
         kafka_files.append(read_kafka_file(source))
-        written = write_from(kafka_files[-1], config, place, accept or ())
+        written = _write(printer, common, kafka_files[-1], config, place, accept or ())
         if printer.for_people:  # now, because the cluster may not respond
             printer.show({}, *_written_lines(config, written))
     _report(printer, _verdict(printer, common, config, kafka_files, accept or ()), written)
+
+
+def _write(
+    printer: Printer,
+    common: dict[str, Any],
+    kafka: KafkaFile,
+    config: pathlib.Path,
+    place: Place,
+    accepted: Sequence[str],
+) -> WrittenFile:
+    """Writes the file twice if only the quorum knows the voter's address: the login to ask it is in the file."""
+    written = write_from(kafka, config, place, accepted)
+    is_derived = written.lacks_host or "advertised.listeners" in written.changed
+    file = load_file(config) if is_derived else None
+    if isinstance(file, ControllerFile):
+        logged = trio.run(_logged_endpoints, printer, common, file)
+        config.unlink()
+        written = write_from(kafka, config, attrs.evolve(place, logged=logged), accepted)
+    printer.warn(_guesses(kafka, written, place))
+    return written
+
+
+def _guesses(kafka: KafkaFile, written: WrittenFile, place: Place) -> Iterator[str]:
+    if written.lacks_host:
+        yield (
+            f"neither Kafka's file nor the quorum told the host of controller {kafka.node_id}, so it would advertise "
+            "this machine's name. Set advertised.listeners to the address that the other nodes use"
+        )
+    if place.directory is None and not os.path.isdir(kafka.metadata_directory):
+        yield (
+            f"Kafka's directory {kafka.metadata_directory} is not on this machine, so its volume is unknown. "
+            f"Make sure that {written.directory} is on a durable volume, or change metadata.log.dir"
+        )
+
+
+async def _logged_endpoints(
+    printer: Printer, common: dict[str, Any], file: ControllerFile
+) -> tuple[Endpoint, ...]:
+    with contextlib.suppress(ExplainedError):  # the check reports it
+        async with command_session(printer, common, _as_node(file)) as session:
+            return (await describe_voters(session)).listeners.get(file.config.node_id, ())
+    return ()
+
+
+def _as_node(file: ControllerFile) -> ClientSettings:
+    return ClientSettings(servers=file.config.bootstrap_servers, security=file.config.controller_security)
 
 
 def _verdict(
@@ -126,8 +178,7 @@ def _verdict(
 async def _check(
     printer: Printer, common: dict[str, Any], file: ControllerFile, kafka_files: Sequence[KafkaFile]
 ) -> Verdict:
-    as_node = ClientSettings(servers=file.config.bootstrap_servers, security=file.config.controller_security)
-    async with command_session(printer, common, as_node) as session:
+    async with command_session(printer, common, _as_node(file)) as session:
         return await check_file(session, file, kafka_files)
 
 
@@ -159,6 +210,7 @@ def _written_lines(config: pathlib.Path, written: WrittenFile) -> Iterator[str]:
         keys_by_reason.setdefault(why, []).append(key)
     for why, keys in keys_by_reason.items():
         yield printable(f"  dropped {', '.join(keys)}: {why}")
+    yield from map(printable, unit_advice(config, written.directory))
     yield ""
 
 

@@ -10,6 +10,7 @@ from quorate.admin.client import quorum_voters as voters
 from quorate.admin.client.quorum_voters import check_stopped
 from quorate.admin.client.results import check_response, error_document
 from quorate.admin.errors import Refused, option_value
+from quorate.admin.mixed_quorum.removal_check import check_removal
 from quorate.admin.mixed_quorum.voter_check import check_new_voter, wait_for_observer
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ZERO_UUID, uuid_from_text, uuid_to_text
@@ -38,7 +39,8 @@ Force = Annotated[
     bool,
     typer.Option(
         "--force",
-        help="Proceed even if the remaining voters do not respond. The change may then never be committed.",
+        help="Proceed even if the remaining voters do not respond, brokers would not find them, or the node would "
+        "join again. The change may then never be committed.",
     ),
 ]
 
@@ -61,7 +63,9 @@ async def add_controller(
     report = await wait_for_observer(session, report, node_id, where)
     steps = await voters.plan_to_add(session, report, node_id, disk, where)
     await _check_new_voter(session, report, steps[-1], guards_removal=False)
-    await _change(session, steps, f"Controller {node_id} is already a voter.", dry_run=dry_run, force=True)
+    await _change(
+        session, report, steps, f"Controller {node_id} is already a voter.", dry_run=dry_run, force=True
+    )
 
 
 @cluster_command
@@ -75,11 +79,14 @@ async def remove_controller(
     """Removes a controller from the voters.
 
     It continues as an observer. A leader resigns. Waits until the change is committed. Refuses to run if the
-    remaining voters that respond are not a majority.
+    remaining voters that respond are not a majority, if a broker of Kafka has none of them among its bootstrap servers,
+    or if the controller would join again by itself.
     """
     report = await voters.describe_for_change(session, node_id, adds=False)
     steps = voters.plan_to_remove(report, node_id, _directory_id(directory_id))
-    await _change(session, steps, f"Controller {node_id} is not a voter.", dry_run=dry_run, force=force)
+    await _change(
+        session, report, steps, f"Controller {node_id} is not a voter.", dry_run=dry_run, force=force
+    )
 
 
 @cluster_command
@@ -105,6 +112,7 @@ async def replace_controller(
     await _check_new_voter(session, report, steps[-1], guards_removal=removes and not force)
     await _change(
         session,
+        report,
         steps,
         f"Controller {node_id} is already a voter with that directory id.",
         dry_run=dry_run,
@@ -160,10 +168,17 @@ async def _check_new_voter(
 
 
 async def _change(
-    session: CommandSession, steps: tuple[voters.Step, ...], nothing: str, *, dry_run: bool, force: bool
+    session: CommandSession,
+    before: voters.VoterReport,
+    steps: tuple[voters.Step, ...],
+    nothing: str,
+    *,
+    dry_run: bool,
+    force: bool,
 ) -> None:
     if not force:
         await voters.check_majority(session, steps)
+    session.printer.warn(await check_removal(session, before, steps, force=force))
     if not dry_run:
         with session.printer.progress("Waiting for the quorum") as progress:
             for step in steps:

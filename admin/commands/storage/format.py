@@ -18,6 +18,7 @@ from quorate.admin.text import parsing
 from quorate.admin.text.scram_text import password_warnings, salt_and_hash, scram_text
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.credentials import scram_record
+from quorate.controller.mixed.scram_login import check_voters_login
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.metadata.records import UserScramCredentialRecord
@@ -133,6 +134,8 @@ def format_storage(
         first_records=(*format_records(metadata_version, dict(others)), *_credentials(add_scram)),
         ignore_formatted=ignore_formatted,
     )
+    if isinstance(node, ControllerConfig) and plan.quorum is not Quorum.NONE:
+        check_voters_login(node)
     done = format_directory(plan, random.SystemRandom())
     if not done.already:
         warn_about_voters(plan.initial, node)

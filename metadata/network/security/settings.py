@@ -284,15 +284,11 @@ def listener_settings(given: SecurityValues, name: str, protocol: SecurityProtoc
 
 
 def controller_client_settings(
-    given: SecurityValues, listener: str, protocol: SecurityProtocol, *, is_controller: bool
+    given: SecurityValues, listener: str, protocol: SecurityProtocol
 ) -> ClientSettings:
     """The settings for connections to the controllers, from the node's settings for their listener."""
-    refuse_scram = (
-        "A controller cannot look up SCRAM credentials before it is in the quorum, and cannot join the quorum before "
-        "it has authenticated. Use PLAIN over TLS, or certificates, between controllers."
-    )
     key = "sasl.mechanism.controller.protocol"
-    return _node_client_settings(given, listener, protocol, key, refuse_scram if is_controller else None)
+    return _node_client_settings(given, listener, protocol, key, refuse_scram=None)
 
 
 def broker_client_settings(
@@ -567,7 +563,11 @@ def _login(given: SecurityValues, module: str) -> LoginEntry | None:
     key = "sasl.jaas.config"
     text = given.text(key)
     if text is None:
-        given.problem(key, f'It is missing. It must be: {module} required option="value" ...;')
+        given.problem(
+            key,
+            f'It is missing. It must be: {module} required option="value" ...; '
+            "A JAAS file of the JVM (java.security.auth.login.config) is not read: copy its entry into this key.",
+        )
         return None
     try:
         entry = parse_login(text, MODULES if module in MODULES else (module,))

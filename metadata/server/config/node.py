@@ -353,7 +353,7 @@ class NodeConfig:
     @classmethod
     def check_security(cls, reader: Reader) -> dict[str, Any]:
         """Checks the TLS and SASL keys, and returns the fields that are built from them."""
-        listener_security, controller_security = node_checks.security_settings(reader, cls.ROLE)
+        listener_security, controller_security = node_checks.security_settings(reader)
         return {"listener_security": listener_security, "controller_security": controller_security}
 
     @classmethod

@@ -244,7 +244,7 @@ def _check_protocols(reader: Reader, names: Iterable[str], protocols: Mapping[st
             )
 
 
-def security_settings(reader: Reader, role: str) -> tuple[Mapping[str, ListenerSettings], ClientSettings]:
+def security_settings(reader: Reader) -> tuple[Mapping[str, ListenerSettings], ClientSettings]:
     """The security settings of this node's listeners, and of its connections to the controllers."""
     protocols = reader.values.get("listener.security.protocol.map") or {}
     listeners = reader.values.get("listeners") or ()
@@ -265,9 +265,7 @@ def security_settings(reader: Reader, role: str) -> tuple[Mapping[str, ListenerS
     )
     if not names or names[0] not in protocols:
         return own, ClientSettings()
-    client = controller_client_settings(
-        given, names[0], protocols[names[0]], is_controller=role == "controller"
-    )
+    client = controller_client_settings(given, names[0], protocols[names[0]])
     if (why := client.password_warning()) is not None:
         reader.warn("sasl.jaas.config", why)
     return own, client

@@ -80,6 +80,14 @@ class DescribedKafka(RecordedKafka):
     def address(self):
         return f"127.0.0.1:{self.port}"
 
+    def with_followers(self, *, fetched_ms_ago=0):
+        """Lists two more voters, without addresses, so that the leader may stop."""
+        self.voters += [
+            replica(71, uuid.UUID(int=71)),
+            replica(72, uuid.UUID(int=72), fetched_ms_ago=fetched_ms_ago),
+        ]
+        return self
+
     def make_static(self):
         self.batches.pop()
         self.voters = [replica(LEADER_ID, ZERO_UUID)]
@@ -117,6 +125,12 @@ class DescribedKafka(RecordedKafka):
 
     def _configs(self, resource):
         """Like Kafka, it hides passwords and the keys that its broker does not define."""
+        if resource.resource_name not in ("", self.file["node.id"]):
+            return configs.DescribeConfigsResult(
+                error_code=ErrorCode.invalid_request,
+                resource_type=resource.resource_type,
+                resource_name=resource.resource_name,
+            )
         described = []
         for key, text in self.file.items():
             definition = BROKER_KEYS.by_name.get(key)

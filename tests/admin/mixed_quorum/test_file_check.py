@@ -13,11 +13,16 @@ SECRET = "s3cret-of-kafka"
 CHECK = ("quorum", "check-controller")
 
 
+def leader_of_three(**settings):
+    return DescribedKafka(**settings).with_followers()
+
+
 def own_file(tmp_path, kafka, node_id=70, **settings):
     """Writes the file of a controller that replaces the leader, or that has another id."""
     values = {
         **kafka.file,
         "node.id": node_id,
+        "listeners": kafka.file["listeners"] if node_id == 70 else f"C0://127.0.0.1:{free_port()}",
         "metadata.log.dir": tmp_path / "quorate",
         **{name.replace("_", "."): value for name, value in settings.items()},
     }
@@ -31,7 +36,7 @@ def codes(document):
 
 
 async def test_a_file_that_is_written_from_kafkas_passes_and_a_difference_is_a_warning(run, tmp_path):
-    kafka = DescribedKafka(num_io_threads="4", num_partitions="3", log_dirs=str(tmp_path / "kafka"))
+    kafka = leader_of_three(num_io_threads="4", num_partitions="3", log_dirs=str(tmp_path / "kafka"))
     source = kafka.saved(tmp_path / "kafka.properties")
     kafka.file["num.partitions"] = "5"  # the file was edited after the controller's start
     async with kafka.serving():
@@ -47,7 +52,7 @@ async def test_a_file_that_is_written_from_kafkas_passes_and_a_difference_is_a_w
 
 @pytest.mark.parametrize(("node_id", "expected"), [(4, 0), (70, 10)])
 async def test_static_voters_rule_out_a_replacement_but_not_a_standby(run, tmp_path, node_id, expected):
-    kafka = DescribedKafka()
+    kafka = leader_of_three()
     kafka.make_static()
     async with kafka.serving():
         ran = await run_beside(run, *CHECK, own_file(tmp_path, kafka, node_id))
@@ -55,10 +60,11 @@ async def test_static_voters_rule_out_a_replacement_but_not_a_standby(run, tmp_p
     assert ran.code == expected
     assert "Cannot vote yet: The quorum has static voters" in ran.out
     assert ("Controller 4 can be a standby. It cannot vote yet" in ran.out) == (node_id == 4)
+    assert ("Refused: A static voter has the node.id 70" in ran.out) == (node_id == 70)
 
 
 async def test_hidden_settings_are_asked_for_and_compared_by_the_file_without_being_printed(run, tmp_path):
-    kafka = DescribedKafka(
+    kafka = leader_of_three(
         delegation_token_secret_key=SECRET, authorizer_class_name=STANDARD_AUTHORIZER, super_users="User:a"
     )
     path = own_file(tmp_path, kafka, delegation_token_secret_key=SECRET + "2", super_users="User:b")
@@ -74,7 +80,7 @@ async def test_hidden_settings_are_asked_for_and_compared_by_the_file_without_be
 
 
 async def test_a_controller_that_denies_its_configs_is_asked_for_and_its_file_stands_in(run, tmp_path):
-    kafka = DescribedKafka()
+    kafka = leader_of_three()
     path = own_file(tmp_path, kafka)
     kafka.file["create.topic.policy.class.name"] = "com.example.Policy"
     source = kafka.saved(tmp_path / "kafka.properties")
@@ -88,7 +94,7 @@ async def test_a_controller_that_denies_its_configs_is_asked_for_and_its_file_st
 
 
 async def test_a_record_that_cannot_be_replayed_is_refused_before_any_controller_runs(run, tmp_path):
-    kafka = DescribedKafka()
+    kafka = leader_of_three()
     end = kafka.end
     empty = KafkaBatch(
         base_offset=end.offset, epoch=end.epoch, append_time_ms=5, is_control=False, records=()
@@ -101,7 +107,7 @@ async def test_a_record_that_cannot_be_replayed_is_refused_before_any_controller
 
 
 async def test_bootstrap_servers_that_do_not_lead_to_the_log_are_refused(run, tmp_path):
-    kafka = DescribedKafka()
+    kafka = leader_of_three()
     path = own_file(tmp_path, kafka, controller_quorum_bootstrap_servers=f"127.0.0.1:{free_port()}")
     async with kafka.serving():
         code, document = await json_beside(run, *CHECK, path, "--bootstrap", kafka.address, "--timeout", "3")
@@ -110,7 +116,7 @@ async def test_bootstrap_servers_that_do_not_lead_to_the_log_are_refused(run, tm
 
 
 async def test_kafkas_directory_a_new_address_and_auto_join_are_found(run, tmp_path):
-    kafka = DescribedKafka()
+    kafka = leader_of_three()
     (tmp_path / "kafka" / "__cluster_metadata-0").mkdir(parents=True)
     moved = {"listeners": f"C0://127.0.0.1:{free_port()}", "controller_quorum_auto_join_enable": "true"}
     async with kafka.serving():
@@ -123,7 +129,7 @@ async def test_kafkas_directory_a_new_address_and_auto_join_are_found(run, tmp_p
 
 
 def test_a_java_authorizer_stays_in_the_written_file_which_is_then_refused(run, tmp_path):
-    kafka = DescribedKafka(authorizer_class_name="org.example.Authorizer")
+    kafka = leader_of_three(authorizer_class_name="org.example.Authorizer")
     path = tmp_path / "quorate.properties"
 
     ran = run(*CHECK, str(path), "--write-from", kafka.saved(tmp_path / "kafka.properties"))
@@ -134,7 +140,7 @@ def test_a_java_authorizer_stays_in_the_written_file_which_is_then_refused(run, 
 
 
 async def test_a_controller_that_alone_allows_everyone_gets_no_vote(run, tmp_path):
-    kafka = DescribedKafka(authorizer_class_name=STANDARD_AUTHORIZER, super_users="User:a")
+    kafka = leader_of_three(authorizer_class_name=STANDARD_AUTHORIZER, super_users="User:a")
     path = own_file(tmp_path, kafka, allow_everyone_if_no_acl_found="true")
     source = kafka.saved(tmp_path / "kafka.properties")
     async with kafka.serving():

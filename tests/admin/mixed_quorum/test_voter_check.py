@@ -5,6 +5,7 @@ import urllib.error
 import urllib.request
 import uuid
 
+import pytest
 import trio
 
 from quorate.admin.client.quorum_health import Replica
@@ -93,7 +94,28 @@ async def test_replace_does_not_take_kafkas_running_voter_for_the_new_controller
         ran = await run_beside(run, *words)
 
     assert (ran.code, kafka.changes) == (3, [])
-    assert "still runs there" in ran.err
+    assert "still runs there; keep voter 70 running" in ran.err
+
+
+@pytest.mark.parametrize("is_leaders", [False, True])
+async def test_replace_refuses_a_controller_that_is_not_at_its_advertised_address(run, tmp_path, is_leaders):
+    kafka = DescribedKafka()
+    advertised = kafka.address if is_leaders else f"127.0.0.1:{free_port()}"
+    async with replacement(kafka, tmp_path, advertised_listeners=f"C0://{advertised}") as (address, _):
+        ran = await run_beside(run, *REPLACE, kafka.address)
+
+    assert (ran.code, kafka.changes) == (1, [])
+    assert f"responds at {address}, but advertises {advertised}" in ran.err
+
+
+async def test_status_reports_a_voter_that_has_the_address_of_kafkas_leader(run):
+    kafka = DescribedKafka().with_followers()
+    kafka.listeners[71] = kafka.listeners[70]
+    async with kafka.serving():
+        ran = await run_beside(run, "quorum", "status", "--bootstrap", kafka.address)
+
+    assert ran.code == 10
+    assert f"the process at {kafka.address} is another node" in ran.out + ran.err
 
 
 def fetch(url):

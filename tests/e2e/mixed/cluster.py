@@ -26,7 +26,7 @@ _KAFKAS_OWN: Final = {
     "num.io.threads": "2",
     "background.threads": "2",
 }
-_BROKERS_OWN: Final = {
+BROKERS_OWN: Final = {
     "log.cleaner.dedupe.buffer.size": "2097152",
     "offsets.topic.num.partitions": "1",
     "offsets.topic.replication.factor": "1",
@@ -38,6 +38,8 @@ class Cell(Layout):
     is_secured: bool = False
     """The controllers' listener has SASL_SSL."""
     has_proxies: bool = False
+    has_auto_join: bool = False
+    """Nodes in combined mode begin with auto-join, and return with it."""
 
 
 class MixedCluster(Cluster):
@@ -69,7 +71,7 @@ class MixedCluster(Cluster):
         if node.kind is Kind.KAFKA:
             settings |= _KAFKAS_OWN | {"metadata.log.dir": str(node.files.data)}
         if node.kind is Kind.BROKER:
-            settings |= _KAFKAS_OWN | _BROKERS_OWN
+            settings |= _KAFKAS_OWN | BROKERS_OWN
         return settings
 
     @property
@@ -89,15 +91,17 @@ def party(node: Node) -> Party:
 
 
 @contextlib.asynccontextmanager
-async def mixed_cluster(directory: pathlib.Path, cell: Cell) -> AsyncIterator[MixedCluster]:
+async def mixed_cluster(
+    directory: pathlib.Path, cell: Cell, cluster_type: type[MixedCluster] = MixedCluster
+) -> AsyncIterator[MixedCluster]:
     """Yields a running cluster of Kafka's nodes alone. All nodes are killed at the end."""
-    async with MixedCluster(directory, cell) as cluster, background() as proxies:
+    async with cluster_type(directory, cell) as cluster, background() as proxies:
         for place in cluster.places.values() if cell.has_proxies else ():
             target = Party(f"controller-{place.id}")
             await proxies.start(cluster.network.serve, target, place.advertised_port, place.port)
         await cluster.start()
         yield cluster
-    for broker in cluster.brokers[:1]:
+    for broker in cluster.of_kind(Kind.BROKER)[:1]:
         await jvms.share_classes(cell.version, broker.files.home)
 
 

@@ -26,26 +26,26 @@ class Journey:
         self.cluster = cluster
         self.writes = Writes(cluster)
         self.judge = Judge(cluster, self.writes)
-        self.traffic = Traffic(cluster) if cluster.cell.brokers else None
+        self.traffic = Traffic(cluster) if cluster.brokers else None
         self._began = time.monotonic()
 
     async def attach_standby(self) -> None:
         leader = await self.cluster.leader()
         await self.cluster.until(lambda: _has_snapshot(leader), f"{leader} has a snapshot")
         standby = await manual.attach_standby(self.cluster)
-        await self._check("a standby follows")
+        await self.check("a standby follows")
         assert standby.has_logged("installs snapshot")
         if self.cluster.is_static:
             await manual.make_dynamic(self.cluster)
-            await self._check("the voters are dynamic")
+            await self.check("the voters are dynamic")
 
     async def replace_one(self) -> None:
         """Replaces a voter, and lets each kind lead in turn."""
         ours = await self._replace_next()
-        await self._check(f"{ours} votes")
+        await self.check(f"{ours} votes")
         for successor in (ours, self.cluster.of_kind(Kind.KAFKA)[0]):
             await hand_over(self.cluster, self.writes, successor)
-            await self._check(f"{successor} has won an election")
+            await self.check(f"{successor} has won an election")
 
     async def detach_standby(self) -> None:
         """A registration is all that a controller writes by itself, and Kafka's log must have none of the standby."""
@@ -56,23 +56,23 @@ class Journey:
     async def replace_all(self) -> None:
         while self.cluster.of_kind(Kind.KAFKA):
             ours = await self._replace_next()
-            await self._check(f"{ours} votes")
+            await self.check(f"{ours} votes")
 
     async def roll_back(self) -> None:
         while self.cluster.of_kind(Kind.QUORATE):
-            kafkas = await manual.roll_back(self.cluster, await self._next(Kind.QUORATE))
-            await self._check(f"{kafkas} votes again")
+            kafkas = await manual.roll_back(self.cluster, await self.next_voter(Kind.QUORATE))
+            await self.check(f"{kafkas} votes again")
 
     async def _replace_next(self) -> Node:
-        old = await self._next(Kind.KAFKA)
+        old = await self.next_voter(Kind.KAFKA)
         return await manual.replace(self.cluster, old, await manual.configured_from(self.cluster, old))
 
-    async def _next(self, kind: Kind) -> Node:
+    async def next_voter(self, kind: Kind) -> Node:
         """Returns a voter of this kind, the leader last."""
         leader = await self.cluster.leader()
         return min(self.cluster.of_kind(kind), key=lambda voter: voter is leader)
 
-    async def _check(self, stage: str) -> None:
+    async def check(self, stage: str) -> None:
         if self.traffic is not None:
             await self.traffic.exercise()
         await self.judge.check()
@@ -88,17 +88,19 @@ def _has_snapshot(node: Node) -> bool:
 
 
 @contextlib.asynccontextmanager
-async def journey_in(directory: pathlib.Path, cell: Cell) -> AsyncIterator[Journey]:
+async def journey_in(
+    directory: pathlib.Path, cell: Cell, cluster_type: type[MixedCluster] = MixedCluster
+) -> AsyncIterator[Journey]:
     """Yields a journey at its beginning. Metadata and messages are written throughout the block."""
     cell = attrs.evolve(cell, settings={**_FREQUENT_SNAPSHOTS, **cell.settings})
-    async with mixed_cluster(directory, cell) as cluster:
+    async with mixed_cluster(directory, cell, cluster_type) as cluster:
         journey = Journey(cluster)
         streaming = contextlib.nullcontext() if journey.traffic is None else journey.traffic.streaming()
         async with streaming, journey.writes.continuing():
             yield journey
         await journey.judge.check()
     by_kind = collections.Counter(kind.value for kind in journey.writes.acknowledged.values())
-    assert set(by_kind) == {Kind.KAFKA.value, Kind.QUORATE.value}
+    assert set(by_kind) - {Kind.BROKER.value} == {Kind.KAFKA.value, Kind.QUORATE.value}
     message_count = 0 if journey.traffic is None else journey.traffic.message_count
     journey.say(
         f"nothing is lost of {message_count} messages, and of the writes that each kind acknowledged: "

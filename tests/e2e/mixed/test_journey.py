@@ -5,6 +5,7 @@ import pathlib
 import pytest
 
 from tests.e2e.mixed.cluster import Cell
+from tests.e2e.mixed.combined import CombinedCluster, CombinedSteps
 from tests.e2e.mixed.journey import journey_in
 
 pytestmark = pytest.mark.e2e
@@ -40,3 +41,16 @@ async def test_all_voters_are_replaced_and_rolled_back_while_brokers_carry_messa
         await journey.detach_standby()
         await journey.replace_all()
         await journey.roll_back()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("has_auto_join", [False, True], ids=["by-command", "auto-join"])
+async def test_three_nodes_in_combined_mode_give_up_their_votes_and_get_them_back(
+    tmp_path: pathlib.Path, has_auto_join: bool
+) -> None:
+    async with journey_in(tmp_path, Cell(has_auto_join=has_auto_join), CombinedCluster) as journey:
+        steps = CombinedSteps(journey)
+        await steps.prepare()
+        await steps.swap()
+        await steps.restart_controllers()
+        await steps.roll_back()

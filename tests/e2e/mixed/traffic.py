@@ -23,7 +23,7 @@ class Traffic:
 
     def __init__(self, cluster: MixedCluster) -> None:
         self._cluster = cluster
-        self._first, self._second = cluster.brokers
+        self._first, self._second = cluster.brokers[:2]
         self._bootstrap = f"{self._first.place.advertised},{self._second.place.advertised}"
         self._numbers = itertools.count()
         self._produced: dict[str, list[str]] = {}

@@ -160,11 +160,7 @@ TLS_MAP = {"listener.security.protocol.map": "CONTROLLER:SSL"}
             "sasl.mechanism.controller.protocol",
             "one of PLAIN",
         ),
-        (
-            SASL | {"sasl.mechanism.controller.protocol": "SCRAM-SHA-256"},
-            "sasl.mechanism.controller.protocol",
-            "before it is in the quorum",
-        ),
+        (SASL | {"sasl.jaas.config": ""}, "sasl.jaas.config", "A JAAS file of the JVM"),
         (SASL | {"sasl.jaas.config": ""}, "sasl.jaas.config", "It is missing"),
         (
             SASL | {"sasl.jaas.config": f'{MODULE} required username="n" password="hush";'},

@@ -1,0 +1,64 @@
+"""Chooses the metadata directory of a controller whose file is written from Kafka's.
+
+A default never moves the log to another volume: beside a mount point lies the root disk, or a container's own layer.
+It is never inside a broker's log directory either, because a broker takes each folder there for a partition.
+"""
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from quorate.admin.errors import WrongUsage
+from quorate.metadata.system import mount_point
+
+UNIT_FILE: Final = Path("/etc/quorate/controller.toml")
+UNIT_DIRECTORY: Final = Path("/var/lib/quorate/controller")
+"""The shipped systemd unit reads that file, and can write only in this directory."""
+
+
+def choose_directory(kafkas: Path, file: Path, node_id: int, *, has_partitions: bool) -> Path:
+    """Returns the first suitable directory on the volume of Kafka's. `file` is the new controller's configuration.
+
+    Raises:
+        WrongUsage: there is none.
+    """
+    kafkas = Path(os.path.realpath(kafkas))
+    beside = Path(f"{kafkas}-quorate-{node_id}")
+    is_for_unit = file.absolute() == UNIT_FILE
+    if not os.path.isdir(kafkas):
+        return UNIT_DIRECTORY if is_for_unit else beside
+    volume = mount_point(kafkas)
+    if is_for_unit:
+        if mount_point(UNIT_DIRECTORY) == volume:
+            return UNIT_DIRECTORY
+        why = f"the unit quorate@controller writes only in {UNIT_DIRECTORY}, which is on another volume"
+    elif mount_point(beside) == volume:
+        return beside
+    elif has_partitions:
+        why = "it is a mount point, and Kafka's broker would take a folder inside it for a partition"
+    else:
+        return kafkas / f"quorate-{node_id}"
+    raise WrongUsage(
+        "There is no default for the new directory on the volume of Kafka's log.",
+        where=str(kafkas),
+        why=why,
+        remedy="add --metadata-log-dir with a new directory on a durable volume",
+    )
+
+
+def unit_advice(file: Path, directory: Path) -> Iterator[str]:
+    """Yields the lines that say what the shipped unit needs to run this file; none if it does so as it is."""
+    lines = []
+    if file.absolute() != UNIT_FILE:
+        lines += ["ExecStart=", f"ExecStart=/opt/quorate/bin/quorate controller start {_quoted(file)}"]
+    if not directory.is_relative_to(UNIT_DIRECTORY):
+        lines += [f"ReadWritePaths={_quoted(directory)}", "[Unit]", f"RequiresMountsFor={_quoted(directory)}"]
+    if lines:
+        yield "For the shipped systemd unit, add these lines with `systemctl edit quorate@controller`:"
+        yield from (f"  {line}" for line in ("[Service]", *lines))
+
+
+def _quoted(path: Path) -> str:
+    text = str(path.absolute()).replace("%", "%%")
+    return f'"{text}"' if " " in text else text

@@ -1,0 +1,281 @@
+"""Counts what the removal of a voter leaves: the brokers' ways to the leader, and a node that would join again.
+
+Kafka's brokers look for a leader only at their bootstrap servers. Kafka's controller with auto-join asks for a vote
+whenever it has none, and first removes a voter that has its id. `quorum_voters.check_majority` counts the majority.
+
+Only a harm that is certain refuses the removal. An unknown server may be a load balancer, so it gives a warning.
+"""
+
+import contextlib
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Final
+
+import attrs
+import trio
+
+from quorate.admin.client.quorum_view import call_nodes
+from quorate.admin.client.quorum_voters import Step, VoterReport, registered_controllers
+from quorate.admin.client.session import Session
+from quorate.admin.directories.live_image import committed_image
+from quorate.admin.errors import Refused
+from quorate.controller.mixed.compared_settings import AUTO_JOIN, settings_request
+from quorate.controller.wording import listed
+from quorate.library.cluster.node_client import API_VERSIONS
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.explained import ExplainedError
+from quorate.metadata.ids import Endpoint, ReplicaKey
+from quorate.metadata.image.replay import ReplayError
+from quorate.metadata.network.addresses import Address, is_wildcard, parse_server
+from quorate.metadata.network.connection import Failure
+from quorate.metadata.protocol.cluster import ApiVersionsResponse
+from quorate.metadata.records.batch import CorruptBatch
+from quorate.metadata.records.codec import MalformedRecord
+
+_SERVERS: Final = "controller.quorum.bootstrap.servers"
+_VOTERS: Final = "controller.quorum.voters"
+_ROLES: Final = "process.roles"
+_LISTENERS: Final = ("listeners", "advertised.listeners")
+_KEYS: Final = (_SERVERS, _VOTERS, _ROLES, AUTO_JOIN, *_LISTENERS)
+_LIST_OFFSETS: Final = 2
+"""The key of an API that Kafka's brokers offer, and lightweight brokers do not."""
+_AT_ONCE: Final = 100
+_LOOKUP_TIMEOUT_S: Final = 3.0
+_ADD_SERVERS: Final = f"add the remaining voters to {_SERVERS} of these brokers, and restart them in turn"
+
+
+@attrs.frozen(kw_only=True)
+class _Harm:
+    what: str
+    remedy: str
+    is_certain: bool = False
+
+
+@attrs.frozen(kw_only=True)
+class _Node:
+    """A running node that has described its settings."""
+
+    is_kafkas: bool
+    values: Mapping[str, str]
+
+    @property
+    def joins_again(self) -> bool:
+        return self.is_kafkas and self.values.get(AUTO_JOIN, "").strip().lower() == "true"
+
+    @property
+    def servers(self) -> list[Address]:
+        """A node of a quorum that was static runs with its list of voters until it restarts."""
+        return self.addresses(_SERVERS) or self.addresses(_VOTERS)
+
+    def addresses(self, key: str, own_host: str = "") -> list[Address]:
+        """Returns the addresses in a list of servers, voters or listeners."""
+        found = []
+        for member in self.values.get(key, "").split(","):
+            text = member.strip().rpartition("@")[2].rpartition("://")[2]
+            host, _, port = text.rpartition(":")
+            with contextlib.suppress(ValueError):
+                is_open = is_wildcard(host.strip("[]"))
+                found.append(Address(own_host, int(port)) if is_open else parse_server(text))
+        return found
+
+
+async def check_removal(
+    session: Session, report: VoterReport, steps: Sequence[Step], *, force: bool
+) -> list[str]:
+    """Returns the warnings for the steps that remove a voter, or replace it.
+
+    Raises:
+        Refused: a harm is certain, and `force` is not set.
+    """
+    removed = next((step.key for step in steps if not step.adds), None)
+    if removed is None or report.is_ensemble:
+        return []
+    added = [step.endpoint for step in steps if step.endpoint is not None]
+    keeps_address = report.endpoints.get(removed.id) in added
+    endpoints = dict(report.endpoints)
+    controllers = await _ask(session, _addresses(endpoints))
+    if report.leader_id in controllers:  # otherwise the request would only time out
+        with contextlib.suppress(ExplainedError):
+            registered = await registered_controllers(session, report)
+            others = {id: endpoint for id, endpoint in registered.items() if id not in endpoints}
+            controllers |= await _ask(session, _addresses(others))
+            endpoints |= others
+    harms = list(_rejoining(removed, controllers, has_successor=keeps_address))
+    if not keeps_address:
+        places = _places(report, endpoints, controllers)
+        left = [place for id in report.voters if id != removed.id for place in places.get(id, ())]
+        left += [Address(endpoint.host, endpoint.port) for endpoint in added]
+        # The removal of a stopped voter takes nothing from the brokers.
+        known = [place for own in places.values() for place in own] if removed.id in controllers else []
+        brokers, unasked = await _brokers(session, report, removed, controllers)
+        harms += [*await _stranded(brokers, left, known), *unasked]
+    certain = [harm for harm in harms if harm.is_certain]
+    if certain and not force:
+        raise Refused(
+            f"Controller {removed.id} cannot leave the voters yet; nothing was changed.",
+            why="\n".join(harm.what for harm in certain),
+            remedy="\n".join([*(harm.remedy for harm in certain), "--force proceeds anyway"]),
+        )
+    return [f"{harm.what} What to do: {harm.remedy}." for harm in harms]
+
+
+def _rejoining(
+    removed: ReplicaKey, controllers: Mapping[int, _Node], *, has_successor: bool
+) -> Iterator[_Harm]:
+    """`has_successor`: the process at the voter's address is the one that replaces it."""
+    there = controllers.get(removed.id)
+    if there is not None and not has_successor:
+        if there.joins_again:
+            yield _Harm(
+                what=f"Kafka's controller {removed.id} has {AUTO_JOIN}, so it would join again at once.",
+                remedy="remove that key from its file, and restart it while the other voters are a majority",
+                is_certain=True,
+            )
+    elif there is not None and there.is_kafkas:
+        return  # a rollback
+    elif any(node.joins_again for node in controllers.values()):
+        yield _Harm(
+            what=f"Kafka's controllers have {AUTO_JOIN}. If the former voter {removed.id} is one of them, it takes "
+            "its vote back whenever it runs.",
+            remedy="remove that key from its file, or disable its service",
+        )
+
+
+def _places(
+    report: VoterReport, endpoints: Mapping[int, Endpoint], controllers: Mapping[int, _Node]
+) -> dict[int, list[Address]]:
+    """Returns all addresses of each controller. Brokers may use a listener that Kafka's leader does not report."""
+    places = {}
+    for id, first in endpoints.items():
+        places[id] = [
+            Address(endpoint.host, endpoint.port) for endpoint in report.listeners.get(id, (first,))
+        ]
+        if id in controllers:
+            places[id] += [
+                place for key in _LISTENERS for place in controllers[id].addresses(key, first.host)
+            ]
+    return places
+
+
+async def _stranded(
+    brokers: Mapping[int, _Node], left: Collection[Address], known: Collection[Address]
+) -> list[_Harm]:
+    """Finds the brokers without a server in `left`. That is certain if all their servers are `known`."""
+    doubtful = {
+        id: node for id, node in brokers.items() if node.servers and set(node.servers).isdisjoint(left)
+    }
+    if not doubtful:
+        return []
+    spellings = await _spellings(
+        {*left, *known, *(server for node in doubtful.values() for server in node.servers)}
+    )
+
+    def is_among(server: Address, places: Iterable[Address]) -> bool:
+        return any(spellings[server] & spellings[place] for place in places)
+
+    ids_by_servers: dict[tuple[Address, ...], list[int]] = {}
+    for id, node in sorted(doubtful.items()):
+        if not any(is_among(server, left) for server in node.servers):
+            ids_by_servers.setdefault(tuple(node.servers), []).append(id)
+    return [
+        _Harm(
+            what=f"The bootstrap servers of broker {listed(ids)} name no remaining voter, only "
+            f"{', '.join(map(str, servers))}. A broker looks for the leader there.",
+            remedy=_ADD_SERVERS,
+            is_certain=any(brokers[id].is_kafkas for id in ids)
+            and all(is_among(one, known) for one in servers),
+        )
+        for servers, ids in ids_by_servers.items()
+    ]
+
+
+async def _spellings(addresses: Collection[Address]) -> dict[Address, set[Address]]:
+    """Returns each address together with the IP addresses that its name has here."""
+    spellings = {address: {address} for address in addresses}
+
+    async def look_up(address: Address) -> None:
+        with trio.move_on_after(_LOOKUP_TIMEOUT_S), contextlib.suppress(OSError, UnicodeError):
+            for *_, found in await trio.socket.getaddrinfo(address.host, address.port):
+                spellings[address].add(Address(str(found[0]), address.port))
+
+    async with trio.open_nursery() as nursery:
+        for address in addresses:
+            nursery.start_soon(look_up, address)
+    return spellings
+
+
+async def _brokers(
+    session: Session, report: VoterReport, removed: ReplicaKey, controllers: Mapping[int, _Node]
+) -> tuple[dict[int, _Node], list[_Harm]]:
+    """Asks the brokers that will have no vote, and reports those that do not tell.
+
+    Only those that fetch count: the copy of a cluster has the original's registrations.
+    """
+    ids = {key.id for key in report.observers if key in report.fetching and key.id not in report.voters}
+    combined = {
+        id: node
+        for id, node in controllers.items()
+        if id in {*ids, removed.id} and "broker" in node.values.get(_ROLES, "")
+    }
+    ids -= controllers.keys()
+    addresses = await _broker_addresses(session) if ids else {}
+    brokers = {}
+    if addresses is not None:
+        ids &= addresses.keys()
+        brokers = await _ask(session, {id: addresses[id] for id in ids})
+    silent = sorted(ids - brokers.keys())
+    if not silent:
+        return combined | brokers, []
+    unasked = _Harm(
+        what=f"The bootstrap servers of node {listed(silent)} were not checked: this client cannot ask for them.",
+        remedy=f"make sure that {_SERVERS} of each broker names a remaining voter",
+    )
+    return combined | brokers, [unasked]
+
+
+async def _broker_addresses(session: Session) -> dict[int, Address] | None:
+    """Returns None if they are unknown. Kafka's controllers list no brokers, but their log does."""
+    with contextlib.suppress(ExplainedError):
+        cluster, _ = await session.brokers()
+        if cluster.error_code is ErrorCode.none:
+            return {broker.broker_id: Address(broker.host, broker.port) for broker in cluster.brokers}
+    with (
+        trio.move_on_after(session.timeout_ms / 1000),
+        contextlib.suppress(ExplainedError, ReplayError, CorruptBatch, MalformedRecord),
+    ):
+        brokers = (await committed_image(session)).cluster.brokers.values()
+        return {
+            broker.id: Address(first.host, first.port) for broker in brokers for first in broker.listeners[:1]
+        }
+    return None
+
+
+def _addresses(endpoints: Mapping[int, Endpoint]) -> dict[int, Address]:
+    return {id: Address(endpoint.host, endpoint.port) for id, endpoint in endpoints.items()}
+
+
+async def _ask(session: Session, addresses: Mapping[int, Address]) -> dict[int, _Node]:
+    """Leaves out the nodes that do not describe their settings."""
+    nodes = {}
+    ids = sorted(addresses)
+    for first in range(0, len(ids), _AT_ONCE):
+        requests = {id: (addresses[id], settings_request(id, _KEYS)) for id in ids[first : first + _AT_ONCE]}
+        described = {
+            id: {config.name: config.value or "" for config in result.configs}
+            for id, response in (await call_nodes(requests, session.request_options)).items()
+            if not isinstance(response, Failure)
+            for result in response.results
+            if result.error_code is ErrorCode.none
+        }
+        versions = await call_nodes(
+            {id: (addresses[id], API_VERSIONS) for id in described}, session.request_options
+        )
+        for id, values in described.items():
+            if not isinstance(versions[id], Failure):
+                nodes[id] = _Node(is_kafkas=_is_kafkas(versions[id]), values=values)
+    return nodes
+
+
+def _is_kafkas(versions: ApiVersionsResponse) -> bool:
+    return versions.is_from_kafkas_controller or any(
+        api.api_key == _LIST_OFFSETS for api in versions.api_keys
+    )

@@ -1,0 +1,33 @@
+"""A controller that logs in by SCRAM can be a standby, and never a voter (pure).
+
+The credentials are in the log, which a voter replays only once there is a leader. So after a stop of all voters, none
+could log in to another. A standby can wait until they have elected one.
+"""
+
+from typing import Final
+
+from quorate.controller.config import ControllerConfig
+from quorate.controller.mixed.findings import MixedFinding, Severity
+from quorate.metadata.server.config.settings import InvalidSettings, Reader
+
+SCRAM_LOGIN: Final = MixedFinding(
+    "scram-login",
+    Severity.NO_VOTE,
+    "The controller logs in by SCRAM.",
+    why="a controller cannot look up SCRAM credentials before it is in the quorum, so voters that have all stopped "
+    "could not elect a leader",
+    remedy="for a vote, use certificates, or PLAIN over TLS in sasl.mechanism.controller.protocol",
+)
+
+
+def check_voters_login(config: ControllerConfig) -> None:
+    """Checks the file of a controller that is a voter, or would make itself one.
+
+    Raises:
+        InvalidSettings: it logs in by SCRAM.
+    """
+    if config.logs_in_by_scram:
+        reader = Reader(config.source.raw)
+        why = f"Only a standby may use SCRAM: {SCRAM_LOGIN.why}. Use PLAIN over TLS, or certificates, between voters."
+        reader.problem("sasl.mechanism.controller.protocol", why)
+        raise InvalidSettings(reader.problems)
