@@ -102,7 +102,8 @@ class Beginning:
         warning = (
             "the disks of Kafka's brokers were not compared. If this copy lacks later changes of ISRs, replicas or "
             "topics, the brokers will cut or set aside messages. If a broker is lost, its partitions can stay "
-            "without a leader. --inventory prevents both (docs/recovery.md)"
+            "without a leader. --inventory prevents both. If they still run, add --brokers-running "
+            "(docs/recovery.md)"
         )
         return [warning]
 
@@ -182,9 +183,10 @@ def _without_a_stop(
     snapshot_id: OffsetAndEpoch,
 ) -> Beginning:
     absent, lost = running.absent_brokers, running.lost_brokers
-    state = attrs.evolve(
-        state, running_brokers=running.checked_brokers(copy, end), holds_absent_brokers=False
-    )
+    brokers = running.checked_brokers(copy, end)
+    # No unclean election may take a partition from a fenced broker before that one is unfenced.
+    fenced = [one.id for one in copy.cluster.brokers.values() if one.fenced and one.id in brokers]
+    state = attrs.evolve(state, running_brokers=brokers, awaited_brokers=(*state.awaited_brokers, *fenced))
     state = missing_brokers.recorded(state, copy, absent=absent, lost=lost, epoch=snapshot_id.epoch)
     _check_room(state)
     image = missing_brokers.out_of_service(attrs.evolve(copy, recovery_state=state), absent=absent, lost=lost)
@@ -203,7 +205,7 @@ def _compared(
     absent, lost = disks.absent_brokers, disks.lost_brokers
     missing_brokers.check_named_once(copy, absent, lost)
     was_held = recovery.holds_kafka_brokers(copy) or absence.holds_absent_brokers(copy)
-    is_current = disks.show_as_current(end) and not was_held
+    is_current = disks.show_as_current(copy, end) and not was_held
     image, remarks = disks_comparison.compare(copy, disks, now_ms, is_current=is_current)
     state = attrs.evolve(_above_disks(state, disks), holds_absent_brokers=bool(absent) and not is_current)
     state = missing_brokers.recorded(state, copy, absent=absent, lost=lost, epoch=snapshot_id.epoch)

@@ -44,6 +44,11 @@ class StoredReplica:
         of_later_epochs = [start.offset for start in starts if start.epoch > epoch]
         return min([self.replica.end_offset, *of_later_epochs])
 
+    def has_later_leader_than(self, copy: MetadataImage) -> bool:
+        topic = copy.topics.by_name(self.replica.topic)
+        partition = None if topic is None else topic.partition(self.replica.partition)
+        return partition is not None and self.replica.leader_epoch > partition.leader_epoch
+
     @property
     def place(self) -> str:
         return f"{self.log_dir}/{self.replica.name} on broker {self.broker_id}"
@@ -66,10 +71,12 @@ class Disks:
     def missing_brokers(self) -> frozenset[int]:
         return self.lost_brokers | self.absent_brokers
 
-    def show_as_current(self, end: OffsetAndEpoch) -> bool:
-        """Tells whether the brokers' metadata logs vouch for a copy that ends there: some exist, and none is newer."""
+    def show_as_current(self, copy: MetadataImage, end: OffsetAndEpoch) -> bool:
+        """Tells whether the disks vouch for a copy: they have a metadata log, no newer one, and no later leader."""
         ends = [(one.metadata_epoch or 0, one.metadata_end) for one in self.inventories if one.metadata_end]
-        return bool(ends) and max(ends) <= (end.epoch, end.offset)
+        if not ends or max(ends) > (end.epoch, end.offset):
+            return False
+        return not any(one.has_later_leader_than(copy) for stored in self.by_topic.values() for one in stored)
 
     @cached_property
     def directory_ids(self) -> frozenset[uuid.UUID]:

@@ -262,10 +262,11 @@ class _Comparison:
         complete_absent = tuple(one for one in complete if one in absent)
         if not holders:
             return complete_absent or absent
+        has_later_leader = any(one.has_later_leader_than(self._image) for one in holders.values())
+        if complete_absent and holders.keys().isdisjoint(complete) and not has_later_leader:
+            return complete_absent
         if not self._is_current:
             return (*absent, *best)
-        if complete_absent and holders.keys().isdisjoint(complete):
-            return complete_absent
         leader = absence.last_leader(before)
         return (leader, *best) if leader in absent else best
 

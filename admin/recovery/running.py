@@ -90,7 +90,8 @@ def running_remarks(image: MetadataImage, running: Running) -> Iterator[Remark]:
         Kind.LEADER_ALONE,
         "acks=all",
         "with min.insync.replicas=1, a message of that moment is on one disk only. With more, producers get "
-        "NOT_ENOUGH_REPLICAS and retry. Stop no broker until the final check passes",
+        "NOT_ENOUGH_REPLICAS and retry. Stop no broker until the final check passes: a leader that fails "
+        "in that moment has no clean successor, and the others lose what its disk loses",
     )
     yield Remark(
         Kind.LEADER_ALONE,

@@ -119,7 +119,8 @@ class CounterRaise:
         state = context.image.recovery_state
         assert state is not None
         if not state.is_decided:
-            silent = self._roll_call.silent(context.image)
+            ended = [one for one in state.running_brokers if _has_ended(context, one)]
+            silent = sorted({*self._roll_call.silent(context.image), *ended})
             decision = _decide(_with_absent(state, silent), context.wall_ms)
             return ControllerResult([*decision, *_fenced(context, silent)], None)
         row_count = len(context.image.topics.table.pages) * PAGE_ROWS
@@ -131,6 +132,14 @@ class CounterRaise:
             # Only the image proves that a slice was written, so a step that has failed is repeated.
             self._checked_rows = rows.stop
         return ControllerResult(records, None, atomic=False)
+
+
+def _has_ended(context: Context, broker_id: int) -> bool:
+    """A broker can answer the roll call, and die while the controller waits for the others."""
+    broker = context.broker(broker_id)
+    if broker is None or context.sessions.is_disconnected(broker_id, same_address=True):
+        return True
+    return not context.sessions.is_alive(broker_id, broker.epoch, context.now_ms)
 
 
 def _with_absent(state: RecoveryStateRecord, broker_ids: Sequence[int]) -> RecoveryStateRecord:

@@ -7,12 +7,17 @@ import struct
 import attrs
 
 from quorate.admin.directories.backup import write_backup
+from quorate.admin.directories.kraft_directory import KraftPlan, make_kraft_directory
+from quorate.admin.directories.new_directory import sealed
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.entry import main
 from quorate.controller.engine.events import SnapshotLoaded, Turn
 from quorate.controller.handlers.recovery import CLOCK_START_MS
-from quorate.metadata.ids import OffsetAndEpoch, uuid_to_text
+from quorate.controller.recovery_guard import RecoveryGuard
+from quorate.metadata.ids import OffsetAndEpoch, ReplicaKey, uuid_to_text
+from quorate.metadata.raft.core.messages import FetchRequest
 from quorate.metadata.records import ConfigRecord
+from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
 from tests.admin.offline_migration.hosts import CLUSTER, FIRST, batch, id_of
 from tests.controller.cluster_state import ClusterState, directory
 from tests.controller.stepped_controller import SteppedController, registration
@@ -107,6 +112,30 @@ class Site:
         document = self.restore(*self.inventories(*brokers), "--yes", *options)
         return {(one["kind"], one["subject"]): one["text"] for one in document["remarks"]}
 
+    def copied_log(self, broker):
+        """Returns a copy of a running broker's metadata log, which has the cluster's present state."""
+        image = self.cluster.image
+        end = OffsetAndEpoch(image.offset + 1, image.provenance.epoch)
+        plan = KraftPlan(
+            directory=self.root / f"copy-{next(self._numbers)}",
+            cluster_id=CLUSTER,
+            node_id=broker,
+            directory_id=directory(broker),
+            bootstrap=b"",
+            snapshot=(end, map(in_kafkas_form, sealed(end, image, None))),
+            log_start=end.offset,
+            log=(),
+            epochs=((end.epoch, end.offset),),
+            epoch=end.epoch,
+            static_voters=(3000,),
+        )
+        make_kraft_directory(plan)
+        return plan.directory
+
+    def recover_running(self, *options, brokers=(1, 2, 3), code=0):
+        words = [*map(self.copied_log, brokers), "--config", self.controller_config(), *options]
+        return self.run("storage", "recover", *words, "--brokers-running", "--yes", code=code)
+
     def image(self):
         return LogFiles.at(self.directory).image()
 
@@ -147,10 +176,42 @@ class RecoveredController(SteppedController):
     def partition(self, topic, index=0):
         return self.image.topics.by_name(topic).partition(index)
 
+    def finish(self, request):
+        """Returns the response to a request that may take several turns."""
+        token = self.submit(request)
+        self.pass_time(100)
+        return self.responses[token]
+
+    def hear(self, *brokers, seconds=1):
+        """These brokers have the whole log, and send a heartbeat every second."""
+        for _ in range(seconds):
+            for broker in brokers:
+                self.submit(self.heartbeat(broker))
+            self.pass_time(1_000)
+
+    def leader_and_isr(self, topic, index=0):
+        partition = self.partition(topic, index)
+        return partition.leader, partition.isr
+
     def start_broker(self, broker):
         """A new process that was killed before registers, and is unfenced. Returns its epoch."""
-        epoch = self.call(registration(broker, life=self.wall_ms)).broker_epoch
+        epoch = self.finish(registration(broker, life=self.wall_ms)).broker_epoch
         self.pass_time(100)
-        assert not self.call(self.heartbeat(broker)).is_fenced
+        assert not self.finish(self.heartbeat(broker)).is_fenced
         self.pass_time(100)
         return epoch
+
+
+def fetch(offset=0, epoch=0, broker=1, disk=None):
+    return FetchRequest(
+        replica=ReplicaKey(broker, disk),
+        epoch=epoch,
+        offset=offset,
+        last_fetched_epoch=epoch,
+        max_wait_ms=0,
+        max_bytes=1,
+    )
+
+
+def guard_of(image):
+    return RecoveryGuard(image.recoveries[-1].recovery_id)

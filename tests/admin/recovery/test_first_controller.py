@@ -4,17 +4,14 @@ import attrs
 import pytest
 
 from quorate.controller.handlers.recovery import CLOCK_START_MS, EPOCHS, HELD, is_raising
-from quorate.controller.recovery_guard import RecoveryGuard
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.ids import ReplicaKey
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import brokers
 from quorate.metadata.protocol.brokers import AllocateProducerIdsRequest, UnregisterBrokerRequest
 from quorate.metadata.protocol.topics import ElectLeadersRequest
-from quorate.metadata.raft.core.messages import FetchRequest
 from quorate.metadata.records.features import ELR_VERSION, format_records
 from tests.admin.offline_migration.hosts import id_of
-from tests.admin.recovery.site import DAY_MS, NOW_MS, RecoveredController
+from tests.admin.recovery.site import DAY_MS, NOW_MS, RecoveredController, fetch, guard_of
 from tests.controller.cluster_state import SESSION_MS, directory
 from tests.controller.stepped_controller import registration
 
@@ -185,21 +182,6 @@ def test_unclean_elections_resume_when_the_awaited_brokers_are_given_up(site):
 
 
 # --- holding brokers back
-
-
-def fetch(offset=0, epoch=0, broker=1):
-    return FetchRequest(
-        replica=ReplicaKey(broker, None),
-        epoch=epoch,
-        offset=offset,
-        last_fetched_epoch=epoch,
-        max_wait_ms=0,
-        max_bytes=1,
-    )
-
-
-def guard_of(image):
-    return RecoveryGuard(image.recoveries[-1].recovery_id)
 
 
 def test_without_inventories_kafkas_brokers_are_held_back_also_by_a_successor(site):
