@@ -33,6 +33,8 @@ class ReplicaReader:
     has_started: bool
     drops_lost_epochs: bool = False
     """After a power loss the checkpoint may have an epoch that begins beyond the log's end. Kafka drops it too."""
+    up_since_ms: int | None = None
+    """The disks have lost no write since then (`segments.read_log_end`)."""
     blockers: list[Blocker] = attrs.field(factory=list)
     warnings: list[str] = attrs.field(factory=list)
 
@@ -50,7 +52,7 @@ class ReplicaReader:
                         starts[name] = min(max(start, 0), replicas[-1].end_offset)
                 except Unreadable as error:
                     self.blockers.append(log_dirs.unreadable(error))
-                advance(done)
+                advance(done + 1)
         if old := sum(replica.message_format in (0, 1) for replica in replicas):
             self.warnings.append(
                 f"{directory.path} has {plural(old, 'replica')} with messages of format v0 or v1. They stay "
@@ -83,7 +85,7 @@ class ReplicaReader:
             and name in directory.journal.topic_id_files
         )
         topic_id = None if prepared else segments.read_topic_id(path)
-        end = segments.read_log_end(path, files, recovery_point)
+        end = segments.read_log_end(path, files, recovery_point, self.up_since_ms)
         if self.drops_lost_epochs:
             epoch = max([-1, *(one for one, start in segments.read_epochs(path) if start <= end.end_offset)])
         epoch = max(epoch, end.batch_epoch)

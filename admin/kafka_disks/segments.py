@@ -36,6 +36,9 @@ _TOPIC_ID: Final = re.compile(rb"version: +0\r?\ntopic_id: +([A-Za-z0-9_-]{22})[
 _PREFIX: Final = Struct(">qiIb")
 """Offset, size, then the leader epoch (v2) or the checksum (v0, v1), and the format."""
 _V2: Final = Struct(">Ihiqqqhii")
+_V2_SUMMARY: Final = Struct(">qiibI2xi16xq")
+"""Offset, size, leader epoch, format, checksum, the last record's offset delta, and the producer id."""
+_V2_CHECKED_FROM: Final = 21
 _UNCOUNTED: Final = 12
 _V2_HEADER: Final = _PREFIX.size + _V2.size
 _SMALLEST: Final = (26, 34, _V2_HEADER)
@@ -195,8 +198,14 @@ def _last_indexed_time_ms(segment: str) -> int:
     return 0
 
 
-def read_log_end(replica: str, names: Sequence[str], recovery_point: int | None) -> LogEnd:
-    """`names`: the replica's files. `recovery_point`: None after a clean stop, when only the tail is read."""
+def read_log_end(
+    replica: str, names: Sequence[str], recovery_point: int | None, up_since_ms: int | None = None
+) -> LogEnd:
+    """`names`: the replica's files. `recovery_point`: None after a clean stop, when only the tail is read.
+
+    A power loss can leave a hole anywhere after the recovery point, but a killed process tears only its last write. So
+    of a segment that was written after `up_since_ms` only the tail is read too, and only its producers are seen.
+    """
     bases = numbered(names, ".log")
     if not bases:
         return LogEnd(end_offset=0, batch_epoch=-1, producer_id=-1, torn=None, dropped_segments=0)
@@ -209,7 +218,9 @@ def read_log_end(replica: str, names: Sequence[str], recovery_point: int | None)
         path, end = segment_path(replica, bases[at]), bases[at]
         with open(path, "rb") as file:
             position = _indexed(file, path, end, start) if at == first and recovery_point is None else 0
-            for piece in pieces(file, path, position):
+            if recovery_point is not None and _was_written_since(file, up_since_ms):
+                position = _indexed(file, path, end, LAST_SEGMENT)
+            for piece in _runs_and_pieces(file, path, position, end):
                 if isinstance(piece, Torn):
                     torn = piece
                 elif piece.end_offset <= end:
@@ -232,6 +243,36 @@ def read_log_end(replica: str, names: Sequence[str], recovery_point: int | None)
         torn=torn,
         dropped_segments=len(bases) - 1 - at,
     )
+
+
+def _was_written_since(file: BinaryIO, time_ms: int | None) -> bool:
+    return time_ms is not None and os.fstat(file.fileno()).st_mtime_ns // 1_000_000 > time_ms
+
+
+def _runs_and_pieces(file: BinaryIO, path: str, position: int, end: int) -> Iterator[Batch | Torn]:
+    """As `pieces`, but one batch stands for a whole run. `end` is the offset that the first batch must exceed."""
+    while (run := _run(os.pread(file.fileno(), _CHUNK, position), position, end)) is not None:
+        yield run
+        position, end = position + run.size, run.end_offset
+    yield from pieces(file, path, position)
+
+
+def _run(data: bytes, position: int, end: int) -> Batch | None:
+    """Sums up the intact, ascending batches of format v2 with which the data begins. Returns None if there is none.
+
+    It takes one read and one object for a megabyte, where `pieces` takes three reads and an object for each batch.
+    """
+    view, at, highest_epoch, highest_producer = memoryview(data), 0, -1, -1
+    while at + _V2_HEADER <= len(data):
+        offset, counted, epoch, magic, checksum, last, producer_id = _V2_SUMMARY.unpack_from(data, at)
+        following = at + counted + _UNCOUNTED
+        if magic != 2 or not at + _V2_HEADER <= following <= len(data):
+            break
+        if offset + last < end or crc32c(view[at + _V2_CHECKED_FROM : following]) != checksum:
+            break
+        at, end = following, offset + last + 1
+        highest_epoch, highest_producer = max(highest_epoch, epoch), max(highest_producer, producer_id)
+    return Batch(position, at, 2, end, highest_epoch, highest_producer) if at else None
 
 
 def content_mark(replica: str, names: Sequence[str]) -> tuple[object, ...]:
@@ -302,7 +343,7 @@ def _batch(file: BinaryIO, position: int, left: int) -> Batch | str:
     else:
         head += file.read(_V2_HEADER - len(head))
         expected, attributes, last, _, _, producer_id, _, _, count = _V2.unpack_from(head, _PREFIX.size)
-        checksum, epoch = crc32c(head[21:]), -1 if epoch_or_crc >> 31 else epoch_or_crc
+        checksum, epoch = crc32c(head[_V2_CHECKED_FROM:]), -1 if epoch_or_crc >> 31 else epoch_or_crc
         batch = Batch(position, size, magic, offset + last + 1, epoch, producer_id, attributes, count)
     for start in range(len(head), size, _CHUNK):
         chunk = file.read(min(_CHUNK, size - start))

@@ -38,7 +38,9 @@ _UNREADABLE: Final = (
 )
 
 
-def inspect_kraft_broker(config: pathlib.Path, *, host: str, now_ms: int, progress: Progress) -> Inspection:
+def inspect_kraft_broker(
+    config: pathlib.Path, *, host: str, now_ms: int, progress: Progress, up_since_ms: int | None = None
+) -> Inspection:
     """Reads the disks of a broker that was stopped or killed, and writes nothing there.
 
     Raises:
@@ -46,7 +48,7 @@ def inspect_kraft_broker(config: pathlib.Path, *, host: str, now_ms: int, progre
     """
     broker = _read_broker(config)
     raise_if_any(broker.id, log_dirs.running(broker))
-    reader = ReplicaReader(progress, has_started=True, drops_lost_epochs=True)
+    reader = ReplicaReader(progress, has_started=True, drops_lost_epochs=True, up_since_ms=up_since_ms)
     directories = tuple(_with_extents(reader.directory(one), one) for one in broker.directories)
     raise_if_any(broker.id, log_dirs.running(broker))  # it may have started meanwhile
     raise_if_any(broker.id, _blockers(broker, reader, directories))

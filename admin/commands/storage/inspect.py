@@ -1,19 +1,33 @@
 """`quorate storage inspect`: the inventory of one of Kafka's brokers, for `recover` and `restore`."""
 
+import contextlib
 import os
 import pathlib
 import socket
-from typing import Annotated
+import sys
+import time
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Annotated, Final
 
 import typer
 
 from quorate.admin.cli.make_command import offline_command
-from quorate.admin.cli.output import Printer
+from quorate.admin.cli.output import Printer, announce
 from quorate.admin.kafka_disks.inspection import check_outside, check_replaceable
 from quorate.admin.kafka_disks.inventory import write_inventory
 from quorate.admin.recovery.inventories import inspect_kraft_broker, metadata_log_of
 from quorate.admin.text.table import Table
 from quorate.metadata.clock import wall_ms
+
+_LINE_EVERY_MS: Final = 10_000
+_StayedUpOption = Annotated[
+    bool,
+    typer.Option(
+        "--host-stayed-up",
+        help="Read only the ends of the logs: the broker was killed on this host, and its disks have stayed mounted.",
+    ),
+]
 
 
 @offline_command
@@ -23,16 +37,23 @@ def inspect_storage(
         pathlib.Path, typer.Argument(metavar="SERVER_PROPERTIES", help="The configuration of Kafka's broker.")
     ],
     out: Annotated[pathlib.Path, typer.Option("--out", metavar="FILE", help="The inventory to write.")],
+    host_stayed_up: _StayedUpOption = False,
 ) -> None:
     """Writes the inventory of a stopped Kafka broker.
 
     Run it on each broker's host, and give all inventories to `storage recover` or `storage restore`. It only reads the
-    log directories. The file has no passwords and no messages.
+    log directories. The file has no passwords and no messages. After an unclean stop it checks each partition's
+    unflushed segments, as Kafka will, because a power loss can leave holes in them.
     """
     check_replaceable(out)
     config = pathlib.Path(os.path.abspath(server_properties))
+    booted_ms = wall_ms() - time.monotonic_ns() // 1_000_000
     found = inspect_kraft_broker(
-        config, host=socket.gethostname(), now_ms=wall_ms(), progress=printer.progress
+        config,
+        host=socket.gethostname(),
+        now_ms=wall_ms(),
+        progress=partial(_progress, printer),
+        up_since_ms=booted_ms if host_stayed_up else None,
     )
     inventory = found.inventory
     check_outside(out, inventory)
@@ -62,3 +83,18 @@ def inspect_storage(
         + (f"ends at {end}." if end else "is missing, empty or damaged."),
         f"Wrote {out}. Keep the broker stopped until the new quorum runs.",
     )
+
+
+@contextlib.contextmanager
+def _progress(printer: Printer, title: str, total: int) -> Iterator[Callable[[int], None]]:
+    """The cluster is down meanwhile, so an operator without a terminal, as behind ssh or kubectl, gets lines."""
+    began_ms = printed_ms = wall_ms()
+
+    def print_line(done: int) -> None:
+        nonlocal printed_ms
+        if (time_ms := wall_ms()) >= printed_ms + _LINE_EVERY_MS:
+            printed_ms = time_ms
+            announce(f"{title}: {done:,} of {total:,} replicas after {(time_ms - began_ms) // 1000:,} s")
+
+    with printer.progress(title, total) as advance_bar:
+        yield advance_bar if sys.stderr.isatty() else print_line
