@@ -25,6 +25,7 @@ from quorate.controller.mixed.unreachable_leader import hand_over_if_unreachable
 from quorate.controller.partition_health import IsrCounter, health_samples
 from quorate.controller.policy_loading import load_policies
 from quorate.controller.recovery_guard import RecoveryGuard
+from quorate.controller.refused_logs import RefusedLogs
 from quorate.controller.self_registration import keep_registered
 from quorate.controller.server import ControllerServer
 from quorate.controller.state_machine import ControllerMachine
@@ -151,7 +152,8 @@ async def _run(
     migration = _migration(config, certificates, zookeeper, directory, machine, rng)
     scheduler = ReadScheduler()
     guard = RecoveryGuard(directory.meta.recovery_id)
-    kafka = _kafka_broker_service(config, parts, machine, guard, succession)
+    refused = RefusedLogs(machine, directory.path)
+    kafka = _kafka_broker_service(config, parts, machine, guard, succession, refused)
     older_readers = OlderReaderService(parts.node, config.metadata_log_dir)
     watch = FindingsWatch(config, machine, guard)
     mixed = MixedQuorumWatch(config, machine, is_recovered=directory.meta.recovery_id is not None)
@@ -164,7 +166,7 @@ async def _run(
         older_readers=older_readers,
         cluster_id=parts.cluster_id,
         migration_requests=migration,
-        findings=lambda: [*watch.findings(), *mixed.status_findings()],
+        findings=lambda: [*watch.findings(), *refused.findings(), *mixed.status_findings()],
         observed=mixed.observed,
         audit=audit.trail,
         denied=mixed.denied,
@@ -175,8 +177,7 @@ async def _run(
         await certificates.start(nursery, lambda: machine.image)
         await _start_node(nursery, config, parts, bound, succession)
         _watch_kafkas_voters(nursery, config, parts, machine, identity, mixed)
-        nursery.start_soon(scheduler.run)
-        _start_background_work(nursery, machine, kafka, older_readers, watch, audit)
+        _start_background_work(nursery, machine, scheduler, kafka, older_readers, watch, audit)
         if migration is not None:
             nursery.start_soon(migration.run)
         await _start_listeners(nursery, listeners, bound)
@@ -237,11 +238,13 @@ def _watch_kafkas_voters(
 def _start_background_work(
     nursery: trio.Nursery,
     machine: ControllerMachine,
+    scheduler: ReadScheduler,
     kafka: KafkaBrokerService,
     older_readers: OlderReaderService,
     watch: FindingsWatch,
     audit: AuditLog,
 ) -> None:
+    nursery.start_soon(scheduler.run)
     supervise(nursery, "serving Kafka's brokers", kafka.run)
     supervise(nursery, "converting snapshots for earlier releases", older_readers.run)
     supervise(nursery, "collecting garbage", freeze_as_topics_change, machine.complete_image)
@@ -310,13 +313,14 @@ def _kafka_broker_service(
     machine: ControllerMachine,
     guard: RecoveryGuard,
     succession: Succession,
+    refused: RefusedLogs,
 ) -> KafkaBrokerService:
     """Returns the service for nodes of Kafka. The machine learns from it which replicas are Kafka's."""
 
     def refusal(asked: FetchRequest | FetchSnapshotRequest) -> str | None:
         if not succession.has_asked and not parts.node.voters.last.contains(asked.replica):
             return "This controller is still asking whether its quorum has been replaced."
-        why = guard.judge(machine.image, asked, parts.node.now_ms())
+        why = guard.judge(machine.image, asked, parts.node.now_ms()) or refused.judge(asked)
         return machine.on_fetch_in_kafkas_form(asked.replica) if why is None else why
 
     snapshots = KafkaSnapshots(parts.directory.log, config.metadata_log_dir, parts.node.space)

@@ -39,7 +39,7 @@ from quorate.metadata.raft.core.events import (
 from quorate.metadata.raft.core.log_interface import Log, StorageFailed
 from quorate.metadata.raft.core.messages import FetchRequest, LeaderAndEpoch, Request, Response
 from quorate.metadata.raft.core.roles import Leader
-from quorate.metadata.raft.core.state import QuorumConfig
+from quorate.metadata.raft.core.state import LogState, QuorumConfig
 from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.disk.free_space import FreeSpace, NoRoom
 from quorate.metadata.raft.effects_executor import effect_steps
@@ -389,6 +389,11 @@ class Replica(ABC):
     @property
     def high_watermark(self) -> Offset | None:
         return self._core.high_watermark
+
+    @property
+    def log_state(self) -> LogState:
+        """The offsets, epochs and voters of the log. Only the core may change them."""
+        return self._core.log
 
     @property
     def voters(self) -> VoterHistory:

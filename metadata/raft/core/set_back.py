@@ -12,7 +12,7 @@ then has other records at equal offsets and epochs, and Raft's log matching no l
 - A replica whose committed records the leader lacks objects, instead of truncating them.
 
 The side without a majority stops, and keeps its log: it may be the last copy of acknowledged records. Kafka's brokers
-and earlier releases send none of these fields, and are served unchecked.
+and earlier releases send none of these fields. A controller judges the former by `lacks_record`, before Raft sees them.
 
 Writes: `fetch_at_ms`, `role`.
 """
@@ -22,17 +22,20 @@ from typing import Final
 import attrs
 
 from quorate.metadata.errors import ErrorCode, LogSetBack
-from quorate.metadata.ids import FIRST_OFFSET, Offset
+from quorate.metadata.ids import FIRST_OFFSET, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core import read_index
 from quorate.metadata.raft.core.effects import Peer
 from quorate.metadata.raft.core.events import RequestReceived
 from quorate.metadata.raft.core.messages import UNKNOWN_TIME, FetchRequest, FetchResponse
+from quorate.metadata.raft.core.recovery_ids import EPOCHS_SKIPPED
 from quorate.metadata.raft.core.roles import Follower, Leader
-from quorate.metadata.raft.core.state import CoreState
+from quorate.metadata.raft.core.state import CoreState, LogState
 
 _OTHER_RECORDS: Final = ErrorCode.offset_out_of_range
 _OTHER_LEADERSHIP: Final = ErrorCode.invalid_fetch_session_epoch
 _ASK_AGAIN_MS: Final = 250
+_FIRST_BATCH_END: Final = 3
+"""A log begins with LeaderChange, KRaftVersion and Voters."""
 _SEE: Final = (
     'Voters may be on older copies of their disks: see "Disks that were set back" in docs/recovery.md'
 )
@@ -104,6 +107,38 @@ def _reject(core: CoreState, role: Leader, request: FetchRequest) -> None:
             f"it leads epoch {core.election.epoch}, but no majority can follow it: these voters have other "
             f"records at the offsets of its log: {others}"
         )
+
+
+# ---- what an offset and an epoch show ----------------------------------------------------------------
+
+
+def lacks_record(log: LogState, certain_end: Offset, other_end: OffsetAndEpoch) -> bool:
+    """Tells whether the last record of another log can never be in this one, which is final below `certain_end`.
+
+    A log from before a recovery or an import is not judged here: the operator has chosen where that history ends.
+    """
+    if other_end.offset <= 0 or certain_end <= log.start:
+        return False
+    if other_end.offset <= log.start:
+        return other_end.epoch > log.epoch_before(Offset(log.start + 1))
+    own_epoch = log.epoch_before(min(other_end.offset, certain_end))
+    if own_epoch < other_end.epoch:
+        return other_end.offset <= certain_end
+    return 0 < own_epoch - other_end.epoch < EPOCHS_SKIPPED
+
+
+def has_kept_its_voters(log: LogState, other_end: OffsetAndEpoch) -> bool:
+    """Tells whether all who may have led since the two logs parted still vote, so that their kind is known."""
+    shared = [
+        one.offset
+        for one in log.epochs.starts
+        if one.epoch <= other_end.epoch and one.offset < other_end.offset
+    ]
+    since = Offset(max(log.start, _FIRST_BATCH_END, *shared))
+    _, first = log.voters.at(since)
+    later = [voters for offset, voters in log.voters.sets if offset >= since]
+    former_keys = {key for voters in (first, *later) for key in voters.keys.values()}
+    return len(first) > 0 and former_keys <= set(log.voters.last.keys.values())
 
 
 # ---- the follower's side -----------------------------------------------------------------------------

@@ -1,0 +1,150 @@
+"""Keeps the log from those of Kafka's brokers that would cut the last copy of committed records for it (shell).
+
+Controllers that were formatted again, or set back to older disks, use epochs and offsets a second time. Kafka's broker
+sends nothing else, and cuts its log where it is told to. `set_back.lacks_record` has what those two numbers can show.
+
+A refusal must outlast its evidence. A log that is too short in the leader's epoch would grow past the broker's, so the
+leader ends that epoch, and every later leader finds the same contradiction. Retention removes even that, so each
+controller also stores where the refused logs end. A broker is served again as soon as its log ends elsewhere.
+"""
+
+import contextlib
+import re
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from quorate.controller.engine.rejected_brokers import RejectedBrokers
+from quorate.controller.findings import Finding
+from quorate.controller.state_machine import ControllerMachine
+from quorate.controller.wording import listed
+from quorate.metadata.ids import FIRST_OFFSET, Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.raft.core import set_back
+from quorate.metadata.raft.core.messages import FetchRequest, FetchSnapshotRequest
+from quorate.metadata.raft.log.files import RealFiles, failing_storage, replace_file
+from quorate.metadata.raft.log.layout import REFUSED_LOGS
+from quorate.metadata.server.voter_kinds import VoterKind, voter_kinds
+
+_MAX_BROKERS: Final = 1_000
+_LINE: Final = re.compile(rb"^(\d{1,10}) (\d{1,19}) (\d{1,10})$", re.MULTILINE)
+_REFUSED: Final = "This broker's metadata log has records that the quorum lacks, and may be their last copy."
+_UNDECIDED: Final = "This controller cannot compare the broker's metadata log with its own yet."
+
+_log = structlog.get_logger("controller")
+
+
+class RefusedLogs:
+    """Each controller has one. A refused broker asks them all in turn, so followers learn of it too."""
+
+    def __init__(self, machine: ControllerMachine, directory: Path) -> None:
+        self._machine = machine
+        self._node = machine.node
+        self._path = directory / REFUSED_LOGS
+        self._ends = _read(self._path)
+        self._recent = RejectedBrokers()
+        self._is_confirming = False
+
+    def judge(self, asked: FetchRequest | FetchSnapshotRequest) -> str | None:
+        """Returns why a request in Kafka's form is not served, or None. Only a Fetch leads to a snapshot."""
+        node, broker_id = self._node, asked.replica.id
+        if not isinstance(asked, FetchRequest) or broker_id < 0 or node.voters.last.contains(asked.replica):
+            return None
+        end = OffsetAndEpoch(asked.offset, asked.last_fetched_epoch)
+        if self._ends.get(broker_id, end) != end:
+            self._forget(broker_id)
+        if node.leads and end.epoch == node.election.epoch and end.offset > node.log_state.end.offset:
+            self._refuse(broker_id, end)
+            if not self._has_kafkas_voter():  # as a leader, that one would have the broker cut its log
+                node.resign(end.epoch, f"broker {broker_id} has more records of this epoch than its leader")
+        elif broker_id in self._ends:
+            self._refuse(broker_id, end)
+        elif node.leads and end.epoch > node.election.epoch:
+            self._if_still_leading(partial(self._refuse, broker_id, end))
+        elif set_back.lacks_record(node.log_state, self._certain_end(asked), end):
+            if self._machine.caught_up_image is None:
+                return _UNDECIDED
+            if self._was_committed(asked, end):
+                self._refuse(broker_id, end)
+        return _REFUSED if broker_id in self._ends else None
+
+    def findings(self) -> Iterator[Finding]:
+        if refused := sorted(self._recent.recent(self._node.now_ms())):
+            yield Finding("refused logs", self._explanation(listed(refused)), is_outage=True)
+
+    def _certain_end(self, asked: FetchRequest) -> Offset:
+        """A leader's log has all that was committed up to its epoch. Otherwise only the committed part counts."""
+        node = self._node
+        if node.leads and asked.epoch <= node.election.epoch:
+            return node.log_state.end.offset
+        return node.high_watermark or FIRST_OFFSET
+
+    def _was_committed(self, asked: FetchRequest, end: OffsetAndEpoch) -> bool:
+        """Our leaders give a broker only committed records. Kafka's give it all, and a deposed one's must be cut."""
+        log = self._node.log_state
+        shared = log.epochs.end_for(end.epoch, log.end.offset)
+        if shared is not None and shared.offset < (asked.high_watermark or 0) <= end.offset:
+            return True
+        cluster = self._machine.image.cluster
+        is_controller = asked.replica.id in cluster.controllers and cluster.broker(asked.replica.id) is None
+        if is_controller or self._has_kafkas_voter():
+            return False
+        return set_back.has_kept_its_voters(log, end)
+
+    def _has_kafkas_voter(self) -> bool:
+        node, machine = self._node, self._machine
+        kinds = voter_kinds(node.id, node.voters.last, machine.image.cluster, machine.fetchers())
+        return VoterKind.KAFKA in kinds.values()
+
+    def _if_still_leading(self, action: Callable[[], None]) -> None:
+        """Records of a later epoch are no contradiction if this leader has been deposed."""
+
+        def on_result(leads: bool) -> None:
+            self._is_confirming = False
+            if leads:
+                action()
+
+        if not self._is_confirming:
+            self._is_confirming = True
+            self._node.confirm_read(on_result, needs_state=False)
+
+    def _refuse(self, broker_id: int, end: OffsetAndEpoch) -> None:
+        if self._recent.add(broker_id, "", _REFUSED, self._node.now_ms()):
+            _log.warning(self._explanation(str(broker_id)), its_log_ends_at=str(end))
+        if self._ends.get(broker_id) != end:
+            if len(self._ends) >= _MAX_BROKERS:
+                del self._ends[next(iter(self._ends))]
+            self._ends[broker_id] = end
+            self._store()
+
+    def _forget(self, broker_id: int) -> None:
+        del self._ends[broker_id]
+        self._recent.accepted(broker_id)
+        self._store()
+
+    def _store(self) -> None:
+        lines = [f"{broker_id} {end.offset} {end.epoch}\n" for broker_id, end in self._ends.items()]
+        try:
+            replace_file(RealFiles(), self._path, "".join(lines).encode())
+        except OSError as error:  # the refusal still holds in this process
+            _log.error("cannot store the refused logs", file=str(self._path), why=error.strerror)
+
+    def _explanation(self, brokers: str) -> str:
+        return (
+            f"Broker {brokers} gets no metadata, because its log has records that this quorum lacks: the controllers "
+            "were formatted again, or set back to older disks. Stop them, and run `quorate storage recover` with the "
+            "brokers' logs (docs/recovery.md). To give up those records, and the topics that only they name, stop the "
+            f"broker and run `quorate storage set-aside server.properties --epoch {self._node.election.epoch}`."
+        )
+
+
+def _read(path: Path) -> dict[int, OffsetAndEpoch]:
+    content = b""
+    with failing_storage("Reading the refused logs", path), contextlib.suppress(FileNotFoundError):
+        content = path.read_bytes()
+    return {
+        int(broker_id): OffsetAndEpoch(Offset(int(offset)), Epoch(int(epoch)))
+        for broker_id, offset, epoch in _LINE.findall(content)[-_MAX_BROKERS:]
+    }
