@@ -10,8 +10,10 @@ import trio
 
 from quorate.admin.client.quorum_health import Replica
 from quorate.admin.client.quorum_view import with_identity
+from quorate.controller.mixed.compared_settings import settings_request
 from quorate.library.cluster.node_client import API_VERSIONS, RequestOptions, call_node
 from quorate.metadata.ids import NodeId, ReplicaKey
+from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol import raft
 from quorate.metadata.protocol.table import encode_request
 from quorate.metadata.raft.core.messages import BeginQuorumEpochRequest
@@ -203,3 +205,25 @@ async def test_a_controller_that_denies_kafkas_voters_says_so_and_gets_no_vote(r
         id=5, role="voter", address=str(address), directory_id=after_the_leader.replica_directory_id
     )
     assert "correct its super.users" in with_identity(voter, after_the_leader, None).no_vote
+
+
+async def test_a_listed_host_is_served_where_all_others_are_refused(run, tmp_path):
+    limits = {"max_connections_per_ip": "0", "max_connections_per_ip_overrides": "localhost:50"}
+    kafka = DescribedKafka(**limits)
+    async with replacement(kafka, tmp_path, **limits):
+        ran = await run_beside(run, *REPLACE, kafka.address)
+
+    assert (ran.code, len(kafka.changes)) == (0, 2), ran.err
+
+
+async def test_a_controller_that_cannot_be_asked_gets_no_vote(run, tmp_path):
+    kafka = DescribedKafka()
+    async with (
+        replacement(kafka, tmp_path, max_connections_per_ip="1") as (address, _),
+        open_client([address]) as occupant,
+    ):
+        await occupant.call_at(address, settings_request(5), WITHIN_S * 1000)
+        ran = await run_beside(run, *REPLACE, kafka.address, "--timeout", "3")
+
+    assert kafka.changes == []
+    assert "it does not describe its settings" in ran.err

@@ -177,3 +177,12 @@ def test_a_python_authorizer_takes_the_place_of_a_java_one(load):
 
     assert "--controller-set authorizer.class.name=MODULE:CLASS" in repr(converted(file).issues)
     assert load(converted(file, choices=ControllerChoices(settings=chosen))).authorizer_configs == chosen
+
+
+def test_the_safer_number_wins_and_a_protection_that_is_given_up_is_named():
+    key = "default.replication.factor"
+
+    assert converted({key: "2"}, {key: "3"}).of_controllers[key] == "3"
+    assert warned(converted({key: "3"}, choices=ControllerChoices(settings={key: ""}))) == {
+        "accepted-difference"
+    }

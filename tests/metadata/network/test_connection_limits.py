@@ -233,3 +233,11 @@ def test_replicas_have_a_limited_reserve_of_unread_bytes_beyond_that_of_clients(
     limiter.add_unread(peer, 1)
     assert peer.why
     assert not client.why
+
+
+def test_only_listed_addresses_are_accepted_if_the_limit_is_zero() -> None:
+    limits = Limits(connections_per_address=0, connections_of_addresses={"10.0.0.1": 1}, spare_connections=2)
+    limiter = ConnectionLimiter(limits)
+
+    assert limiter.refusal("10.0.0.1") is None
+    assert limiter.refusal("10.0.0.2") is not None

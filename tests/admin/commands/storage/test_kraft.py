@@ -352,3 +352,22 @@ def test_import_kraft_and_export_kraft_commands_report_the_same_digest(run, kraf
     )
     assert ran.code == 2
     assert pathlib.Path(tmp_path / "b").exists() is False
+
+
+def test_an_import_that_loses_a_protection_writes_nothing_unless_that_is_accepted(run, kraft, tmp_path):
+    common = (
+        "process.roles=controller\ncontroller.listener.names=C\nlisteners=C://127.0.0.1:9093\n"
+        "controller.quorum.bootstrap.servers=127.0.0.1:9093\n"
+    )
+    ours, kafkas = tmp_path / "ours.properties", tmp_path / "kafka.properties"
+    ours.write_text(f"{common}node.id=11\nmetadata.log.dir={tmp_path / 'ours'}")
+    kafkas.write_text(f"{common}node.id=1\ndelete.topic.enable=false\nnum.partitions=3")
+    words = ("storage", "import-kraft", str(kraft("3.9.2")), f"--config={ours}", f"--kafka-config={kafkas}")
+
+    refused = run(*words)
+    assert (refused.code, (tmp_path / "ours").exists()) == (1, False)
+    assert "--accept delete.topic.enable" in refused.err
+
+    accepted = run(*words, "--accept", "delete.topic.enable")
+    assert accepted.code == 0
+    assert "warning: num.partitions is 1" in accepted.err
