@@ -149,6 +149,8 @@ class BeginQuorumEpochResponse:
     """The response to the voter's last fetch is still arriving."""
     short_of_space: bool = own_tag(10_003, "bool", default=False)
     """The voter's disk is below its free-space floor."""
+    unfit: bool = own_tag(10_004, "bool", default=False)
+    """The voter would not serve as the active controller."""
 
 
 @attrs.frozen(kw_only=True)

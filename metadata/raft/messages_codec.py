@@ -7,7 +7,7 @@ its recovery id as topic id in Fetch responses: in Kafka, too, the topic id dist
 
 import uuid
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, TypeVar, assert_never
+from typing import Final, assert_never
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated, RemoteProtocolError, RequestRejected
 from quorate.metadata.ids import (
@@ -24,6 +24,7 @@ from quorate.metadata.ids import (
 )
 from quorate.metadata.protocol import raft as wire
 from quorate.metadata.raft.core import messages as raft
+from quorate.metadata.raft.single_partition import check_index, check_name, only, only_response
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch, decode_batches
 
 WireRequest = (
@@ -50,9 +51,6 @@ WireResponse = (
 _NONE: Final = -1
 _NOWHERE: Final = wire.FetchPartitionData(partition_index=0)
 """Its fields are the writer's default objects for "none", which are omitted."""
-
-
-_One = TypeVar("_One")
 
 
 # ---- requests ----------------------------------------------------------------------------------------
@@ -149,10 +147,10 @@ def _vote_to_wire(request: raft.VoteRequest, cluster_id: str) -> wire.VoteReques
 
 
 def _vote_from_wire(request: wire.VoteRequest) -> raft.VoteRequest:
-    topic = _only(request.topics)
-    _check_name(topic.topic_name, METADATA_TOPIC)
-    partition = _only(topic.partitions)
-    _check_index(partition.partition_index)
+    topic = only(request.topics)
+    check_name(topic.topic_name, METADATA_TOPIC)
+    partition = only(topic.partitions)
+    check_index(partition.partition_index)
     return raft.VoteRequest(
         epoch=Epoch(partition.replica_epoch),
         candidate=_key(partition.replica_id, partition.replica_directory_id),
@@ -184,10 +182,10 @@ def _begin_to_wire(request: raft.BeginQuorumEpochRequest, cluster_id: str) -> wi
 
 
 def _begin_from_wire(request: wire.BeginQuorumEpochRequest) -> raft.BeginQuorumEpochRequest:
-    topic = _only(request.topics)
-    _check_name(topic.topic_name, METADATA_TOPIC)
-    partition = _only(topic.partitions)
-    _check_index(partition.partition_index)
+    topic = only(request.topics)
+    check_name(topic.topic_name, METADATA_TOPIC)
+    partition = only(topic.partitions)
+    check_index(partition.partition_index)
     return raft.BeginQuorumEpochRequest(
         epoch=Epoch(partition.leader_epoch),
         leader_id=NodeId(partition.leader_id),
@@ -212,21 +210,25 @@ def _end_to_wire(request: raft.EndQuorumEpochRequest, cluster_id: str) -> wire.E
     )
     topic = wire.EndQuorumEpochRequestTopicData(topic_name=METADATA_TOPIC, partitions=(partition,))
     return wire.EndQuorumEpochRequest(
-        cluster_id=cluster_id, topics=(topic,), history_id=_time_to_wire(request.history_id)
+        cluster_id=cluster_id,
+        topics=(topic,),
+        leader_endpoints=_listeners(request.endpoints),
+        history_id=_time_to_wire(request.history_id),
     )
 
 
 def _end_from_wire(request: wire.EndQuorumEpochRequest) -> raft.EndQuorumEpochRequest:
-    topic = _only(request.topics)
-    _check_name(topic.topic_name, METADATA_TOPIC)
-    partition = _only(topic.partitions)
-    _check_index(partition.partition_index)
+    topic = only(request.topics)
+    check_name(topic.topic_name, METADATA_TOPIC)
+    partition = only(topic.partitions)
+    check_index(partition.partition_index)
     return raft.EndQuorumEpochRequest(
         epoch=Epoch(partition.leader_epoch),
         leader_id=NodeId(partition.leader_id),
         preferred=tuple(
             _key(one.candidate_id, one.candidate_directory_id) for one in partition.preferred_candidates
         ),
+        endpoints=_endpoints(request.leader_endpoints),
         history_id=_time_from_wire(request.history_id),
     )
 
@@ -258,14 +260,14 @@ def _fetch_to_wire(request: raft.FetchRequest, cluster_id: str) -> wire.FetchReq
 
 def fetch_from_wire(request: wire.FetchRequest, topic_id: uuid.UUID = QUORATE_TOPIC_ID) -> raft.FetchRequest:
     """Raises: RequestRejected: it does not ask for exactly the one partition of that topic."""
-    topic = _only(request.topics)
+    topic = only(request.topics)
     if topic.topic_id != topic_id:
         raise RequestRejected(
             ErrorCode.unknown_topic_id,
             f"topic {topic.topic_id} is unknown: this node serves the metadata log only",
         )
-    partition = _only(topic.partitions)
-    _check_index(partition.partition)
+    partition = only(topic.partitions)
+    check_index(partition.partition)
     high_watermark = partition.high_watermark
     return raft.FetchRequest(
         replica=_key(request.replica_state.replica_id, partition.replica_directory_id),
@@ -302,10 +304,10 @@ def _fetch_snapshot_to_wire(request: raft.FetchSnapshotRequest, cluster_id: str)
 
 
 def _fetch_snapshot_from_wire(request: wire.FetchSnapshotRequest) -> raft.FetchSnapshotRequest:
-    topic = _only(request.topics)
-    _check_name(topic.name, QUORATE_TOPIC)
-    partition = _only(topic.partitions)
-    _check_index(partition.partition)
+    topic = only(request.topics)
+    check_name(topic.name, QUORATE_TOPIC)
+    partition = only(topic.partitions)
+    check_index(partition.partition)
     return raft.FetchSnapshotRequest(
         replica=_key(request.replica_id, partition.replica_directory_id),
         epoch=Epoch(partition.current_leader_epoch),
@@ -377,6 +379,7 @@ def response_to_wire(response: raft.Response) -> WireResponse:
                 replaying=response.replaying,
                 receiving=response.receiving,
                 short_of_space=response.short_of_space,
+                unfit=response.unfit,
             )
         case raft.FetchResponse():
             records = b"".join(batch.data for batch in response.batches)
@@ -459,14 +462,14 @@ def response_from_wire(response: WireResponse, listener: str) -> raft.Response:
         raise RemoteProtocolError(f"the peer responded with {response.error_code.name}")
     match response:
         case wire.VoteResponse():
-            vote = _only_response(_only_response(response.topics).partitions)
+            vote = only_response(only_response(response.topics).partitions)
             return raft.VoteResponse(
                 leader=_leader(vote.leader_id, vote.leader_epoch, response.node_endpoints, listener),
                 granted=vote.vote_granted,
                 error=vote.error_code,
             )
         case wire.BeginQuorumEpochResponse():
-            begun = _only_response(_only_response(response.topics).partitions)
+            begun = only_response(only_response(response.topics).partitions)
             leader = _leader(begun.leader_id, begun.leader_epoch, response.node_endpoints, listener)
             return raft.BeginQuorumEpochResponse(
                 leader=leader,
@@ -475,9 +478,10 @@ def response_from_wire(response: WireResponse, listener: str) -> raft.Response:
                 replaying=response.replaying,
                 receiving=response.receiving,
                 short_of_space=response.short_of_space,
+                unfit=response.unfit,
             )
         case wire.EndQuorumEpochResponse():
-            ended = _only_response(_only_response(response.topics).partitions)
+            ended = only_response(only_response(response.topics).partitions)
             leader = _leader(ended.leader_id, ended.leader_epoch, response.node_endpoints, listener)
             return raft.EndQuorumEpochResponse(leader=leader, error=ended.error_code)
         case wire.FetchResponse():
@@ -494,8 +498,8 @@ def fetched_from_wire(
     read: Callable[[bytes], Iterable[RecordBatch]] = decode_batches,
 ) -> raft.FetchResponse:
     """Converts a response that is no error as a whole. `read` cuts its records into batches."""
-    topic = _only_response(response.responses)
-    data = _only_response(topic.partitions)
+    topic = only_response(response.responses)
+    data = only_response(topic.partitions)
     current, diverging, snapshot = data.current_leader, data.diverging_epoch, data.snapshot_id
     try:
         batches = tuple(read(data.records or b""))
@@ -521,7 +525,7 @@ def fetched_from_wire(
 
 
 def _snapshot_from_wire(response: wire.FetchSnapshotResponse, listener: str) -> raft.FetchSnapshotResponse:
-    data = _only_response(_only_response(response.topics).partitions)
+    data = only_response(only_response(response.topics).partitions)
     current, snapshot = data.current_leader, data.snapshot_id
     return raft.FetchSnapshotResponse(
         leader=_leader(current.leader_id, current.leader_epoch, response.node_endpoints, listener),
@@ -624,32 +628,3 @@ def _leader(
         return raft.LeaderAndEpoch(Epoch(epoch), NodeId(leader_id))
     endpoint = Endpoint(listener, node.host, node.port)
     return raft.LeaderAndEpoch(Epoch(epoch), NodeId(leader_id), endpoint, _known(node.directory_id))
-
-
-def _only(items: Sequence[_One]) -> _One:
-    if len(items) != 1:
-        raise RequestRejected(
-            ErrorCode.invalid_request,
-            f"exactly one topic with one partition is served here, {len(items)} were asked for",
-        )
-    return items[0]
-
-
-def _only_response(items: Sequence[_One]) -> _One:
-    if len(items) != 1:
-        raise RemoteProtocolError(
-            f"the request named one topic and partition, but the response has {len(items)}"
-        )
-    return items[0]
-
-
-def _check_name(name: str, expected: str) -> None:
-    if name != expected:
-        raise RequestRejected(ErrorCode.invalid_request, f"topic {name!r} is not {expected}")
-
-
-def _check_index(index: int) -> None:
-    if index != 0:
-        raise RequestRejected(
-            ErrorCode.invalid_request, f"the metadata log has partition 0 only, not {index}"
-        )

@@ -13,7 +13,7 @@ from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch, ReplicaK
 from quorate.metadata.raft import retention
 from quorate.metadata.raft.append_times import AppendTimes
 from quorate.metadata.raft.applier import Applier
-from quorate.metadata.raft.core import pacing, replication
+from quorate.metadata.raft.core import fitness, pacing, replication
 from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.disk_health import is_draining
 from quorate.metadata.raft.core.effects import Flush, ReadResult, SendRequest, SnapshotChunk
@@ -21,6 +21,7 @@ from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import (
     CommitAwaited,
     Event,
+    Fitness,
     LogFlushed,
     Proposed,
     ReadId,
@@ -260,7 +261,7 @@ class Replica(ABC):
         core = self._core
         role = core.role
         is_ready = isinstance(role, Leader) and role.high_watermark_known and self._applier.is_current
-        if is_ready and self.active_epoch is None:
+        if is_ready and self.active_epoch is None and core.fitness is Fitness.FIT:
             self.active_epoch = core.election.epoch
             self._machine.on_active(core.election.epoch, core.log.end.offset)
 
@@ -443,6 +444,14 @@ class Replica(ABC):
     def was_removed(self) -> bool:
         """It was a voter, and does not ask to become one again."""
         return self._core.election.was_voter and not self._core.is_voter
+
+    @property
+    def fitness(self) -> Fitness:
+        return self._core.fitness
+
+    def fit_followers(self) -> list[ReplicaKey]:
+        """Returns the voters that fetch from this leader, and would serve in its place."""
+        return [progress.key for progress in fitness.fit_followers(self._core, self.now_ms())]
 
     @property
     def is_draining(self) -> bool:

@@ -6,8 +6,11 @@ from quorate.metadata.errors import ErrorCode, check
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.messages import (
+    BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
+    EndQuorumEpochRequest,
     EndQuorumEpochResponse,
+    Request,
     UpdateVoterResponse,
 )
 from quorate.metadata.records import NO_LEADER
@@ -30,6 +33,12 @@ def check_harmless(sender: str, receiver_id: NodeId, response: Any) -> None:
         leader.leader_id != receiver_id or isinstance(response, _TO_LEADERS),
         f"{sends} that tells it to follow itself",
     )
+
+
+def check_names_endpoints(sender: str, receiver_id: NodeId, request: Request) -> None:
+    """Checks that a request would not end a controller of Kafka whose log does not name its sender yet."""
+    if isinstance(request, BeginQuorumEpochRequest | EndQuorumEpochRequest):
+        check(bool(request.endpoints), f"{sender} names itself to Kafka's n{receiver_id} without endpoints")
 
 
 def check_nothing_is_left_to_repair(image: MetadataImage) -> None:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import attrs
 
 from quorate.lab.sim.mixed.controllers import MixedController
-from quorate.lab.sim.mixed.laws import check_harmless
+from quorate.lab.sim.mixed.laws import check_harmless, check_names_endpoints
 from quorate.lab.sim.network import LISTENER, Call, Network
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.raft import service
@@ -33,7 +33,13 @@ if TYPE_CHECKING:
 _OWN_FIELDS: Final[dict[type, tuple[str, ...]]] = {
     messages.VoteRequest: ("endpoint", "history_id"),
     messages.BeginQuorumEpochRequest: ("new_endpoint", "leader_directory_id", "history_id"),
-    messages.BeginQuorumEpochResponse: ("new_endpoint_works", "replaying", "receiving", "short_of_space"),
+    messages.BeginQuorumEpochResponse: (
+        "new_endpoint_works",
+        "replaying",
+        "receiving",
+        "short_of_space",
+        "unfit",
+    ),
     messages.EndQuorumEpochRequest: ("history_id",),
     messages.FetchRequest: ("history_id", "accepted_by", "last_append_ms", "objects", "read_round"),
     messages.FetchResponse: ("recovery_id", "history_id", "began_ms", "read_round"),
@@ -60,6 +66,8 @@ class MixedNetwork(Network):
         target = self.nodes.get(message.peer.endpoint.port)
         if source.is_kafka or (target is not None and target.is_kafka):
             request = _without_own_fields(request)
+        if target is not None and target.is_kafka:
+            check_names_endpoints(source.name, target.id, request)
         if source.is_kafka and isinstance(request, messages.UpdateVoterRequest):
             request = attrs.evolve(request, is_from_kafka=True)
         super().request(source, attrs.evolve(message, request=request))

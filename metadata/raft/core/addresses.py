@@ -17,6 +17,7 @@ address that the voter advertises, the address in the log, the bootstrap servers
   replica has responded there: one wrong line, rolled out to all controllers, would leave no reachable address in the
   log. The leader tests its followers' new addresses. Another voter tests the leader's, because a host can reach itself
   at addresses that mean nothing elsewhere. Only a sole voter's address is accepted untested.
+  Kafka's leader tests nothing, and Raft knows one listener, so a controller also decides (`EndpointsApproved`).
 - *A leader reports one address for a whole epoch*: Kafka's brokers keep the first one. It is the address in the log,
   unless the leader has reached itself at its new address and not at the one in the log. If its new address enters the
   log and it has not reached itself at the reported one, it resigns: observers would never find it in this epoch.
@@ -262,7 +263,8 @@ def announced(core: CoreState, role: Leader) -> tuple[Endpoint, ...]:
     Kafka's controller exits if its leader announces no address for the listener that it uses itself.
     """
     entry = core.voters.voters.get(core.id)
-    others = [one for one in (entry.endpoints if entry else ()) if one.name != core.config.listener]
+    listed = entry.endpoints if entry else core.config.endpoints  # it leads until its removal is committed
+    others = [one for one in listed if one.name != core.config.listener]
     return (*others,) if role.endpoint is None else (role.endpoint, *others)
 
 

@@ -11,6 +11,7 @@ a second reading. A module imports only those below it:
 - `membership`    changes of the voter set · `joining` a controller adds itself to the voters
 - `snapshots`     FetchSnapshot, deletion of old log · `read_index` linearizable reads
 - `disk_health`   voters with a full or stalled disk do not lead · `recovery_ids` detection of a recovered log
+- `fitness`       voters that would do harm do not serve
 - `elections`     Vote, BeginQuorumEpoch, EndQuorumEpoch
 - `replication`   log replication, the leader's side; the high watermark
 - `resignation`   a leader steps down · `takeover` voters that still replay their log do not lead
@@ -33,6 +34,7 @@ from quorate.metadata.raft.core import (
     duplicates,
     elections,
     fetching,
+    fitness,
     joining,
     membership,
     pacing,
@@ -48,7 +50,10 @@ from quorate.metadata.raft.core.effects import Effects
 from quorate.metadata.raft.core.events import (
     CommitAwaited,
     Correlation,
+    EndpointsApproved,
     Event,
+    Fitness,
+    FitnessChanged,
     LogFlushed,
     PeerFailure,
     Proposed,
@@ -128,6 +133,8 @@ class RaftCore(CoreState):
             deadlines.append(self.log.flush_began_ms + self.flush_timeout_ms)
         if self.duplicate.is_passive:
             deadlines.append(self.duplicate.until_ms)
+        if self.stands_aside_until_ms is not None:
+            deadlines.append(self.stands_aside_until_ms)
         if self._may_change_voters():
             deadlines += [membership.deadline(self), joining.deadline(self)]
         if not isinstance(role, Leader):
@@ -199,6 +206,10 @@ class RaftCore(CoreState):
                 disk_health.on_space_changed(self, event, now_ms)
             case ReplayChanged():
                 self.replaying = event.behind
+            case FitnessChanged():
+                fitness.on_changed(self, event.fitness, now_ms)
+            case EndpointsApproved():
+                self.approve_endpoints(event.endpoints)
             case CommitAwaited():
                 self.prompt_until_ms = now_ms + pacing.PROMPT_FOR_MS
             case ShutdownRequested():
@@ -224,6 +235,8 @@ class RaftCore(CoreState):
             disk_health.poll_flush(self, now_ms)
         if self.short_of_space:
             disk_health.poll_space(self, now_ms)
+        if self.fitness is Fitness.UNFIT:
+            fitness.poll(self, now_ms)
         elections.poll(self, now_ms)
         if self._may_change_voters():
             membership.poll(self, now_ms)
@@ -299,6 +312,7 @@ class RaftCore(CoreState):
                 takeover.on_begin_response(self, pending.peer.id, response)
                 replication.on_begin_response(self, pending.peer.id, response, now_ms)
                 disk_health.on_begin_response(self, pending.peer.id, response)
+                fitness.on_begin_response(self, pending.peer.id, response)
                 read_index.on_response(self, pending.peer.id, correlation, response, now_ms)
             case EndQuorumEpochRequest():
                 elections.on_end_quorum_response(self, pending.peer, response, now_ms)

@@ -67,7 +67,8 @@ def is_draining(core: CoreState, now_ms: int) -> bool:
 
 def _may_succeed(role: Leader, voter_id: NodeId) -> bool:
     has_room = role.short_of_space.get(voter_id) is False
-    return has_room and not role.replaying.get(voter_id) and voter_id not in role.undialable
+    would_serve = not role.replaying.get(voter_id) and not role.unfit.get(voter_id)
+    return has_room and would_serve and voter_id not in role.undialable
 
 
 def _has_close_successor(core: CoreState, role: Leader, now_ms: int) -> bool:

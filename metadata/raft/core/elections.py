@@ -24,7 +24,7 @@ from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
 from quorate.metadata.raft.core import addresses, duplicates, replication, resignation, takeover
 from quorate.metadata.raft.core.effects import Peer
 from quorate.metadata.raft.core.election_state import ElectionState
-from quorate.metadata.raft.core.events import Correlation, PeerFailure, Token
+from quorate.metadata.raft.core.events import Correlation, Fitness, PeerFailure, Token
 from quorate.metadata.raft.core.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
@@ -357,7 +357,7 @@ def on_vote_request(core: CoreState, token: Token, request: VoteRequest, now_ms:
     last_allowed = request.epoch if request.pre_vote else request.epoch - 1
     if request.last.offset < 0 or not 0 <= request.last.epoch <= last_allowed or request.candidate.id < 0:
         return _respond_to_vote(core, token, error=ErrorCode.invalid_request)
-    if not request.voter.matches(core.config.replica):
+    if not core.answers_for(request.voter):
         core.note(f"was asked for the vote of {request.voter}, but is {core.config.replica}")
         return _respond_to_vote(core, token, error=ErrorCode.invalid_voter_key)
     addresses.on_advertised(core, request.candidate, request.endpoint)
@@ -494,7 +494,7 @@ def on_begin_quorum_epoch(
 ) -> None:
     """A leader announces itself. This replica follows it, unless the request is old or meant for another replica."""
     error, new_endpoint_works, receiving = ErrorCode.none, False, False
-    if not request.voter.matches(core.config.replica):
+    if not core.answers_for(request.voter):
         error = ErrorCode.invalid_voter_key
     elif request.epoch < core.election.epoch:
         error = ErrorCode.fenced_leader_epoch
@@ -523,6 +523,7 @@ def on_begin_quorum_epoch(
         replaying=core.replaying,
         receiving=receiving,
         short_of_space=core.short_of_space,
+        unfit=core.fitness is Fitness.UNFIT,
     )
     core.respond(token, response)
 

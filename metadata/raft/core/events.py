@@ -5,7 +5,7 @@ from typing import NewType
 
 import attrs
 
-from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.ids import Endpoint, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.log_interface import LogSummary
 from quorate.metadata.raft.core.messages import Request, Response
 from quorate.metadata.records.batch import RecordBatch
@@ -146,6 +146,27 @@ class ReplayChanged:
     behind: bool
 
 
+class Fitness(enum.Enum):
+    """Whether a replica's state machine may become active (`fitness`)."""
+
+    FIT = enum.auto()
+    UNDECIDED = enum.auto()
+    """The replica stands for election as usual, but its state machine waits for the decision."""
+    UNFIT = enum.auto()
+
+
+@attrs.frozen
+class FitnessChanged:
+    fitness: Fitness
+
+
+@attrs.frozen
+class EndpointsApproved:
+    """This voter may ask for these endpoints in its entry. Without any it keeps its entry."""
+
+    endpoints: tuple[Endpoint, ...]
+
+
 @attrs.frozen
 class CommitAwaited:
     """A client of this replica waits for a commit (`pacing`)."""
@@ -172,6 +193,8 @@ Event = (
     | ResignRequested
     | SpaceChanged
     | ReplayChanged
+    | FitnessChanged
+    | EndpointsApproved
     | CommitAwaited
     | ShutdownRequested
 )

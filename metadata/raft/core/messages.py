@@ -87,6 +87,8 @@ class BeginQuorumEpochResponse:
     """The response to the voter's last fetch is still arriving, so it cannot fetch again yet (`transfers`)."""
     short_of_space: bool = False
     """The voter's disk is below its free-space floor (`disk_health`)."""
+    unfit: bool = False
+    """The voter would not serve as the leader (`fitness`)."""
 
 
 @attrs.frozen(kw_only=True)
@@ -96,6 +98,8 @@ class EndQuorumEpochRequest:
     epoch: Epoch
     leader_id: NodeId
     preferred: tuple[ReplicaKey, ...]
+    endpoints: tuple[Endpoint, ...] = ()
+    """Kafka's controller exits if it learns of a leader whose endpoints neither the request nor its log has."""
     history_id: int | None = None
 
 

@@ -25,9 +25,10 @@ def resign(core: CoreState, now_ms: int, reason: str) -> None:
         progress = role.progress.get(core.voters.key(peer.id))
         return -1 if progress is None or progress.end_offset is None else progress.end_offset
 
-    def rank(peer: Peer) -> tuple[int, bool, bool, int]:
+    def rank(peer: Peer) -> tuple[int, bool, bool, bool, int]:
         return (
             -end_of(peer),
+            role.unfit.get(peer.id, False),
             role.replaying.get(peer.id, False),
             role.short_of_space.get(peer.id, False),
             peer.id,
@@ -38,6 +39,7 @@ def resign(core: CoreState, now_ms: int, reason: str) -> None:
         now_ms + core.election_timeout(),
         {peer.id for peer in others},
         tuple(core.voters.key(peer.id) for peer in ranked),
+        addresses.announced(core, role),
     )
     core.become(Why.RESIGNED, resigned, core.election, now_ms)
     for peer in others:
@@ -49,5 +51,6 @@ def end_request(core: CoreState, role: Resigned) -> EndQuorumEpochRequest:
         epoch=core.election.epoch,
         leader_id=core.id,
         preferred=role.preferred,
+        endpoints=role.endpoints,
         history_id=core.election.history_id,
     )

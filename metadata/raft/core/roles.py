@@ -106,6 +106,8 @@ class Leader:
     """Whether each voter still replays its log, as it last reported (`takeover`)."""
     short_of_space: dict[NodeId, bool] = attrs.Factory(dict)
     """Whether each voter is below its free-space floor, as it last reported (`disk_health`)."""
+    unfit: dict[NodeId, bool] = attrs.Factory(dict)
+    """Whether each voter is unfit, as it last reported (`fitness`)."""
     drains_until_ms: int = 0
     """Until then writes wait, so that a successor can fetch the whole log (`disk_health`)."""
     next_drain_ms: int = 0
@@ -181,6 +183,8 @@ class Resigned:
     unacknowledged: set[NodeId]
     preferred: tuple[ReplicaKey, ...] = ()
     """Its successors, the best one first."""
+    endpoints: tuple[Endpoint, ...] = ()
+    """It has announced these as the leader."""
     resend_at_ms: dict[NodeId, int] = attrs.Factory(dict)
     name = RoleName.RESIGNED
 

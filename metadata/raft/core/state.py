@@ -27,6 +27,7 @@ from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.epochs import EpochHistory
 from quorate.metadata.raft.core.events import (
     Correlation,
+    Fitness,
     RequestReceived,
     Token,
 )
@@ -110,6 +111,10 @@ class CoreState:
         """The running flush has taken too long: the replica does not stand for election."""
         self.replaying = False
         """The state machine is far behind the log."""
+        self.fitness = Fitness.FIT
+        self.stands_aside_until_ms: int | None = None
+        """Until then an unfit voter does not stand for election."""
+        self._approved_endpoints = config.endpoints
         self.prompt_until_ms = 0
         """Until then this observer's Fetches are not paced."""
         self.last_joining_note = ""
@@ -201,8 +206,10 @@ class CoreState:
     @property
     def may_stand(self) -> bool:
         """Whether it may start an election: not with a bad disk, during shutdown, or as a possible copy."""
-        unfit = self.disk_low or self.flush_overdue or self.shutting_down or self.duplicate.is_passive
-        return self.is_electable and not unfit
+        if self.stands_aside_until_ms is not None:
+            return False
+        is_hindered = self.disk_low or self.flush_overdue or self.shutting_down or self.duplicate.is_passive
+        return self.is_electable and not is_hindered
 
     @property
     def leads(self) -> bool:
@@ -232,13 +239,22 @@ class CoreState:
             return role.leader
         return self.voters.keys.get(role.leader_id, role.leader)
 
+    def answers_for(self, voter: ReplicaKey) -> bool:
+        """Tells whether a Vote or a BeginQuorumEpoch for that voter is meant for this replica.
+
+        Safety rule: a request without a directory id is only for a replica whose own log makes it a voter. Kafka's
+        static quorums send none. Otherwise: A commits x with B. An empty standby gets B's id and address, and A dies.
+        The standby votes for C, which lacks x.
+        """
+        return voter.matches(self.config.replica) and (voter.directory_id is not None or self.is_voter)
+
     def own_entry(self) -> Voter:
         known = self.voters.key(self.id)
-        return voter_entry(known, self.config.endpoints, self.config.kraft_versions)
+        return voter_entry(known, self._approved_endpoints, self.config.kraft_versions)
 
     def _own_entry_is_old(self) -> bool:
         """Whether this voter's entry in the log has an old address or old kraft.versions."""
-        if not self.config.endpoints or self.log.voters.kraft_version < 1:
+        if not self._approved_endpoints or self.log.voters.kraft_version < 1:
             return False
         return self.voters.voters[self.id] != self.own_entry()
 
@@ -312,6 +328,10 @@ class CoreState:
                 self.respond(read.token, self.fetch_error(error))
             else:
                 self.effects.reads.append(ReadResult(read.id, None))
+
+    def approve_endpoints(self, endpoints: tuple[Endpoint, ...]) -> None:
+        self._approved_endpoints = endpoints
+        self._cached_status = None
 
     def end_voter_change(self, role: Leader, error: ErrorCode, message: str | None) -> None:
         change, role.change = role.change, None

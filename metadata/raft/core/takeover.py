@@ -24,7 +24,7 @@ def on_begin_response(core: CoreState, voter_id: NodeId, response: Response) -> 
 
 
 def has_successor(core: CoreState, role: Leader) -> bool:
-    return bool(ready_voters(core, role))
+    return any(not role.unfit.get(voter_id) for voter_id in ready_voters(core, role))
 
 
 def ready_voters(core: CoreState, role: Leader) -> list[NodeId]:
