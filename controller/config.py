@@ -4,7 +4,7 @@ These are for sessions, periodic tasks, defaults of new topics, quotas, delegati
 """
 
 import pathlib
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Final
 
 import attrs
 
@@ -24,6 +24,8 @@ from quorate.metadata.server.config.settings import (
 from quorate.metadata.zookeeper.client.connect_settings import KEYS, SECRET, connect_settings
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
+
+LEADS_WHEN_UNFIT: Final = "quorate.lead.when.unfit"
 
 
 @attrs.frozen(kw_only=True)
@@ -147,6 +149,14 @@ class ControllerConfig(NodeConfig):
         "",
         "The keys, separated by commas, in which this controller differs on purpose from the nodes that it joins or "
         "succeeds. Such a difference only warns (docs/mixed-quorum.md#the-check).",
+    )
+
+    leads_when_unfit: bool = own_setting(
+        LEADS_WHEN_UNFIT.removeprefix("quorate."),
+        ConfigType.BOOLEAN,
+        "false",
+        "Whether this voter serves as the active controller even if it locks out a broker, or allows what other "
+        "voters deny (docs/unfit-voters.md).",
     )
 
     audit_log_file: pathlib.Path | None = own_setting(  # noqa: RUF009  it is attrs.field()

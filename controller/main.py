@@ -15,13 +15,13 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import BootstrapRead
 from quorate.controller.findings_watch import FindingsWatch
+from quorate.controller.fitness.watch import FitnessWatch
 from quorate.controller.founder_check import FounderCheck, explaining_second_founding
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.metrics import controller_samples
 from quorate.controller.mixed.peer_watch import MixedQuorumWatch
 from quorate.controller.mixed.scram_login import check_voters_login
 from quorate.controller.mixed.standby import StandbyIdentity
-from quorate.controller.mixed.unreachable_leader import hand_over_if_unreachable
 from quorate.controller.partition_health import IsrCounter, health_samples
 from quorate.controller.policy_loading import load_policies
 from quorate.controller.recovery_guard import RecoveryGuard
@@ -157,6 +157,7 @@ async def _run(
     older_readers = OlderReaderService(parts.node, config.metadata_log_dir)
     watch = FindingsWatch(config, machine, guard)
     mixed = MixedQuorumWatch(config, machine, is_recovered=directory.meta.recovery_id is not None)
+    fitness = FitnessWatch(config, machine, parts.node, mixed)
     server = ControllerServer(
         config=config,
         machine=machine,
@@ -166,17 +167,23 @@ async def _run(
         older_readers=older_readers,
         cluster_id=parts.cluster_id,
         migration_requests=migration,
-        findings=lambda: [*watch.findings(), *refused.findings(), *mixed.status_findings()],
+        findings=lambda: [
+            *watch.findings(),
+            *refused.findings(),
+            *mixed.status_findings(),
+            *fitness.findings(),
+        ],
         observed=mixed.observed,
         audit=audit.trail,
         denied=mixed.denied,
+        fitness=fitness,
         on_successor=succession.on_announcement,
     )
     listeners = _listeners(config, certificates, server, machine)
     async with trio.open_nursery() as nursery:
         await certificates.start(nursery, lambda: machine.image)
         await _start_node(nursery, config, parts, bound, succession)
-        _watch_kafkas_voters(nursery, config, parts, machine, identity, mixed)
+        _watch_other_voters(nursery, parts, listeners, identity, mixed, fitness)
         _start_background_work(nursery, machine, scheduler, kafka, older_readers, watch, audit)
         if migration is not None:
             nursery.start_soon(migration.run)
@@ -184,7 +191,7 @@ async def _run(
         registration = _registration(config, bound, rng)
         supervise(nursery, "registering", keep_registered, machine, registration, rng, parts.login)
         if metrics is not None:
-            samples = _start_sampling(nursery, config, machine, mixed, audit)
+            samples = _start_sampling(nursery, config, machine, mixed, fitness, audit)
             await _serve_metrics(
                 nursery, metrics, parts, machine, mixed, samples, listeners, certificates, stop
             )
@@ -221,18 +228,18 @@ async def _start_node(
     supervise(nursery, "comparing quorums", warn_of_other_quorums, config, parts.login, parts.node)
 
 
-def _watch_kafkas_voters(
+def _watch_other_voters(
     nursery: trio.Nursery,
-    config: ControllerConfig,
     parts: NodeParts,
-    machine: ControllerMachine,
+    listeners: list[Listener],
     identity: StandbyIdentity,
     mixed: MixedQuorumWatch,
+    fitness: FitnessWatch,
 ) -> None:
     supervise(nursery, "comparing its id with those of Kafka's voters", identity.run, parts.login)
-    supervise(nursery, "comparing its settings with those of Kafka's voters", mixed.run, parts.login)
-    hand_over = partial(hand_over_if_unreachable, machine, config.node_id, config.broker_session_timeout_ms)
-    supervise(nursery, "checking that brokers reach this leader", hand_over)
+    supervise(nursery, "comparing its settings with those of Kafka's voters", mixed.run)
+    supervise(nursery, "judging whether it is fit to lead", fitness.run, parts.login)
+    supervise(nursery, "testing its new addresses", fitness.entry.run, parts.login, listeners)
 
 
 def _start_background_work(
@@ -370,6 +377,7 @@ def _start_sampling(
     config: ControllerConfig,
     machine: ControllerMachine,
     mixed: MixedQuorumWatch,
+    fitness: FitnessWatch,
     audit: AuditLog,
 ) -> Source:
     """Returns the source of the metrics that only a controller has. Some are counted in the nursery."""
@@ -381,6 +389,7 @@ def _start_sampling(
         health_samples(machine.image.topics.table),
         isrs.samples(),
         mixed.samples(),
+        fitness.samples(),
         audit.samples(),
     )
 

@@ -1,6 +1,7 @@
 """The request handler of a controller: passes each kind of request to its part (shell).
 
-every request                    is authorized first, also the one inside an Envelope
+a node's request                 gets NOT_CONTROLLER unless this controller is active
+every other request              is authorized first, also the one inside an Envelope
 Raft requests                    to `RaftService`; `kafka_brokers.service` serves the log in Kafka's form
 an Envelope                      is opened, and its request handled like a direct one (KIP-590)
 writes, registrations            to the active controller, which responds when their records are committed
@@ -18,6 +19,7 @@ from quorate.controller.audit.trail import AuditTrail
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.requests import PendingRequest, timeout_ms
 from quorate.controller.findings import Finding
+from quorate.controller.fitness.watch import FitnessWatch
 from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.loggers import alter_log_levels, is_about_loggers
 from quorate.controller.mixed.denied_voters import DeniedVoters
@@ -28,6 +30,7 @@ from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.call import Call, handle_envelope, respond_to_read
 from quorate.metadata.protocol import brokers, cluster, configs, envelope, migration, raft, tokens, topics
+from quorate.metadata.raft.core.events import Fitness
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records import MigrationState
@@ -61,6 +64,19 @@ _HEARTBEAT_TIMEOUT_MS: Final = 1_000
 
 _ALLOWED_ON_FULL_DISK: Final = (brokers.BrokerHeartbeatRequest, brokers.ControllerRegistrationRequest)
 """Accepted on a full disk too: a rejection would fence healthy brokers and save almost no space."""
+
+_ONLY_FOR_ACTIVE: Final = frozenset(
+    {
+        brokers.BrokerRegistrationRequest,
+        brokers.ControllerRegistrationRequest,
+        brokers.BrokerHeartbeatRequest,
+        brokers.AlterPartitionRequest,
+        brokers.AllocateProducerIdsRequest,
+        brokers.AssignReplicasToDirsRequest,
+        envelope.EnvelopeRequest,
+    }
+)
+"""Kafka's nodes look for another controller after NOT_CONTROLLER, but stay with one that denies these requests."""
 
 _NAMING_NO_CONTROLLER: Final = (
     configs.DescribeConfigsRequest,
@@ -104,6 +120,7 @@ class ControllerServer:
         audit: AuditTrail | None = None,
         denied: DeniedVoters | None = None,
         on_successor: Callable[[raft.EndQuorumEpochRequest, str], None] = lambda request, host: None,
+        fitness: FitnessWatch | None = None,
     ) -> None:
         """`migration_requests`: handles requests for the migration from ZooKeeper; None: it is disabled here."""
         self._machine = machine
@@ -112,6 +129,7 @@ class ControllerServer:
         self._audit = audit
         self._on_successor = on_successor
         self._denied = denied or DeniedVoters(config, machine)
+        self._fitness = fitness
         self._node = node
         self._kafka = kafka
         self._older_readers = older_readers
@@ -124,7 +142,7 @@ class ControllerServer:
             at_controller=True,
             former_grants=config.former_spelling_grants,
             hook=load_hook(config),
-            on_denied=self._denied.on_denied,
+            on_denied=self._on_denied,
         )
         self._migration_requests = migration_requests
         self._quorum = QuorumService(node, lambda: self._shared_ids().values())
@@ -176,8 +194,10 @@ class ControllerServer:
         return self._raft.with_identity(response)
 
     def handle(self, call: Call) -> None:
-        if not self._authorizer.authorize(call, self.handle):
+        if self._sends_away(call) or not self._authorizer.authorize(call, self.handle):
             return
+        if self._fitness is not None:
+            self._fitness.on_authorized(call)
         request = call.request
         if call.raft_message is not None:
             self._raft.handle(call)
@@ -207,6 +227,20 @@ class ControllerServer:
         else:
             self._read(call)
 
+    def _sends_away(self, call: Call) -> bool:
+        """Rejects a node's request unless this controller is active, and tells whether it has."""
+        if type(call.request) not in _ONLY_FOR_ACTIVE or self._node.active_epoch is not None:
+            return False
+        if self._fitness is not None:
+            self._fitness.on_sent_away(call)
+        call.reject(ErrorCode.not_controller, "This controller is not the active one.")
+        return True
+
+    def _on_denied(self, call: Call) -> None:
+        self._denied.on_denied(call)
+        if self._fitness is not None:
+            self._fitness.on_denied(call)
+
     def _add_voter(self, call: Call, request: raft.AddRaftVoterRequest) -> None:
         """Passes the request to Raft, which knows neither brokers nor what Kafka's controllers cannot do."""
         voter = ReplicaKey(NodeId(request.voter_id), request.voter_directory_id)
@@ -219,7 +253,10 @@ class ControllerServer:
 
     def _change_voters(self, call: Call) -> None:
         """Passes the request to Raft, and tells the audit log who has asked."""
-        if self._audit is None:
+        if self._fitness is not None and self._node.leads and self._node.fitness is not Fitness.FIT:
+            # Its own authorizer may be the very fault.
+            call.reject(ErrorCode.not_leader_or_follower, "This controller leads, but is not the active one.")
+        elif self._audit is None:
             self._raft.handle(call)
         else:
             self._raft.handle(call, partial(self._audit.on_voter_response, call, self._node.leader.epoch))

@@ -12,7 +12,7 @@ import attrs
 from quorate.lab.sim import options
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.slow_lookups import SlowLookups
-from quorate.metadata.raft.core.events import PeerFailure, ResignRequested
+from quorate.metadata.raft.core.events import Fitness, PeerFailure, ResignRequested
 
 if TYPE_CHECKING:
     from quorate.lab.sim.world import World
@@ -53,6 +53,7 @@ class LastingFault:
             "low_disk": self._low_disk,
             "slow_lookups": self._slow_lookups,
             "leader_dies": self._leader_dies,
+            "one_fit_voter": self._one_fit_voter,
         }
 
     def run(self, fault: str) -> None:
@@ -105,6 +106,23 @@ class LastingFault:
         leader.crash()
         world.network.reconnect(cut)
         self._check_service("after the leader has died")
+
+    def _one_fit_voter(self, leader: SimNode) -> None:
+        """A bare majority is left. One of it is fit, and lacks the last commits. The others are unfit, or Kafka's."""
+        world = self._world
+        followers = self._other_voters(leader)
+        fit = self._rng.choice([voter for voter in followers if voter.is_kafka] or followers)
+        others = sorted([*(one for one in followers if one is not fit), leader], key=lambda one: one.is_kafka)
+        survivors = others[: leader.core.voters.majority - 1]
+        cut = world.network.split(frozenset([fit.id]), inward=True, outward=True)
+        world.run_until(world.schedule.now_ms + _BEHIND_FOR_MS)
+        for voter in others:
+            if voter not in survivors:
+                voter.crash()
+            elif not voter.is_kafka:
+                voter.set_fitness(Fitness.UNFIT)
+        world.network.reconnect(cut)
+        self._check_service("while only one voter is fit")
 
     def _other_voters(self, leader: SimNode) -> list[SimNode]:
         return [

@@ -21,6 +21,7 @@ from quorate.lab.sim.voter_changes import VoterChanges
 from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.core.effects import Effects, SendResponse
 from quorate.metadata.raft.core.events import (
+    Fitness,
     ResignRequested,
     ShutdownRequested,
 )
@@ -320,6 +321,7 @@ class Nemesis:
             node.flush_ms = (1, 5)
             node.resume()
             node.set_disk_low(is_low=False)
+            node.set_fitness(Fitness.FIT)
             if not node.up:
                 self._start(node)
         self._moves.correct()

@@ -27,6 +27,8 @@ from quorate.metadata.raft.core.effects import Effects, SendRequest
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import (
     Event,
+    Fitness,
+    FitnessChanged,
     RequestReceived,
     Token,
 )
@@ -88,6 +90,8 @@ class SimNode:
         self.disk = disk
         self.is_kafka = False
         """Whether it behaves like a node of Apache Kafka (`mixed`)."""
+        self.fitness = Fitness.FIT
+        """Its verdict on itself, which follows from its file and so outlasts a restart."""
         self.incarnation = 0
         """Incremented at each start and exit. Events for an earlier incarnation are dropped."""
         self.up = False
@@ -175,6 +179,8 @@ class SimNode:
         self.replica = SimReplica(self, self.core, self.machine)
         self.machine.attach(self.replica)
         self.run(self.replica.start)
+        if self.fitness is not Fitness.FIT:
+            self.deliver(FitnessChanged(self.fitness))
 
     def start_unless_up(self) -> None:
         """Starts the node unless another event has already done so."""
@@ -320,6 +326,12 @@ class SimNode:
         self.disk.log.room = FLOOR_BYTES * 3 // 4 if is_low else 100 * FLOOR_BYTES
         if self.up:
             self.when_running(self.replica.check_space)
+
+    def set_fitness(self, fitness: Fitness) -> None:
+        if fitness is not self.fitness:
+            self.fitness = fitness
+            self.trace.fault(self.name, f"finds itself {fitness.name.lower()}")
+            self.deliver(FitnessChanged(fitness))
 
     def note(self, text: str) -> None:
         self.trace.line(self.name, text)

@@ -132,6 +132,8 @@ class WorldOptions:
     """So many of the first voters behave like Kafka's."""
     kafka_has_pre_vote: bool = True
     """Kafka 3.9 has none."""
+    fitness_every_ms: int | None = None
+    """So often a controller of Quorate changes its verdict on itself."""
 
     # ---- addresses ---------------------------------------------------------------------------------------
     move_every_ms: int | None = None

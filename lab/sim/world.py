@@ -20,6 +20,7 @@ from quorate.lab.sim.images import ImageLaws
 from quorate.lab.sim.laws import Laws
 from quorate.lab.sim.machine import Machine, SimMachine, Values
 from quorate.lab.sim.minority import LastingFault
+from quorate.lab.sim.mixed.unfit import change_fitness
 from quorate.lab.sim.moves import Moves
 from quorate.lab.sim.nemesis import Nemesis
 from quorate.lab.sim.network import CLUSTER_ID, FIRST_PORT, LISTENER, Network
@@ -340,6 +341,8 @@ class World:
         """Runs the safety phase and the liveness phase."""
         steps = self.options.steps if steps is None else steps
         violation, leader_after = None, None
+        if self.options.fitness_every_ms is not None:
+            change_fitness(self, self.options.fitness_every_ms)
         try:
             while self.trace.events < steps and self.schedule.run_next():
                 pass

@@ -15,7 +15,6 @@ their client is not read from until it has the response. Envelopes are exempt: m
 A client that violates the protocol loses its connection; nothing else is affected. `supervision` has the rule for bugs.
 """
 
-import itertools
 from collections import deque
 from collections.abc import Callable, Sequence, Set
 from functools import partial
@@ -103,7 +102,8 @@ class Listener:
         self._warnings = RateLimitedWarnings(name)
         self._intake = Intake(self._limiter.limits.frame_bytes)
         self._connections: set[_Connection] = set()
-        self._ids = itertools.count(1)
+        self.accepted = 0
+        """The number of connections so far. It gives each its id."""
         self._accepting = trio.CancelScope()
         self._serving = trio.CancelScope()
         self._stopping = False
@@ -165,8 +165,9 @@ class Listener:
                     self._accept_stream(stream, nursery)
 
     def _accept_stream(self, stream: trio.abc.Stream, nursery: trio.Nursery) -> None:
+        self.accepted += 1
         connection = _Connection(
-            next(self._ids), stream, self.name, self._service, self._limiter, self._intake, self._decoder()
+            self.accepted, stream, self.name, self._service, self._limiter, self._intake, self._decoder()
         )
         refusal = self._limiter.refusal(connection.client_host)
         if refusal is not None:

@@ -18,6 +18,7 @@ from quorate.metadata.protocol.raft import RAFT_REQUESTS
 from quorate.metadata.protocol.table import offered
 from quorate.metadata.raft.core.messages import (
     FetchResponse,
+    LeaderAndEpoch,
     Request,
     Response,
     UpdateVoterRequest,
@@ -72,6 +73,8 @@ class RaftService:
             try:  # as `Call.guard`, without its cost for every Fetch
                 if observe is not None:
                     observe(response)
+                if call.listener_name != self._config.listener and response is not None:
+                    response = _for_listener(self._node, call, response)
                 if response is None:
                     call.reject(
                         ErrorCode.inconsistent_cluster_id, f"this is cluster {self._config.cluster_id}"
@@ -93,6 +96,18 @@ class RaftService:
         if isinstance(message, UpdateVoterRequest) and not call.own_tags:
             message = attrs.evolve(message, is_from_kafka=True)
         self._node.receive(message, call.request.cluster_id, respond)
+
+
+def leader_at(node: RaftNode, call: Call, leader: LeaderAndEpoch) -> LeaderAndEpoch:
+    """Returns the leader with its endpoint for the listener that the caller uses. Raft knows only the first."""
+    voters = node.voters.last
+    endpoint = None if leader.leader_id is None else voters.endpoint(leader.leader_id, call.listener_name)
+    return leader if endpoint is None else attrs.evolve(leader, endpoint=endpoint)
+
+
+def _for_listener(node: RaftNode, call: Call, response: Any) -> Response:
+    changed: Response = attrs.evolve(response, leader=leader_at(node, call, response.leader))
+    return changed
 
 
 def harmless_to_kafka(request: Request, response: Any) -> Response:

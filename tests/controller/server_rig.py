@@ -32,7 +32,7 @@ class FakeBackend(ReplicaQueries):
 
     def __init__(self) -> None:
         self.core = CoreRig().core
-        self.active_epoch: Epoch | None = None
+        self.active_epoch: Epoch | None = Epoch(0)
         self.is_stalled = False
         self.replay_problem = None
         self.node = self

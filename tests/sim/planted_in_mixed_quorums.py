@@ -6,7 +6,7 @@ import attrs
 
 from quorate.controller.state_machine import ControllerMachine
 from quorate.lab.sim import options
-from quorate.metadata.raft.core import elections
+from quorate.metadata.raft.core import elections, fitness
 from quorate.metadata.raft.core.events import PeerFailure
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.server.voter_kinds import Fetchers
@@ -73,4 +73,24 @@ def missing_pre_vote_blocks_the_election():
             real(core, peer, request, failure, now_ms)
 
     with patch.object(elections, "on_vote_failure", on_failure):
+        yield
+
+
+def one_fit_voter_is_left(seed):
+    return attrs.evolve(_MIXED, kafka_voters=2, lasting_fault="one_fit_voter")
+
+
+@planted(
+    "An unfit voter never stands, although it alone has the last commit.",
+    within=3,
+    worlds=one_fit_voter_is_left,
+)
+def unfit_voter_never_stands():
+    with patch.object(fitness, "_ELECTION_TIMEOUTS_OF_OTHERS", 10**6):
+        yield
+
+
+@planted("An unfit leader keeps the leadership.", within=3, worlds=one_fit_voter_is_left)
+def unfit_leader_stays():
+    with patch.object(fitness, "_is_done", lambda core, role, now_ms: False):
         yield

@@ -7,6 +7,7 @@ from quorate.broker import metrics as broker
 from quorate.controller import metrics as controller
 from quorate.controller import partition_health
 from quorate.controller.audit import file as audit_file
+from quorate.controller.fitness import watch as fitness_watch
 from quorate.controller.mixed import peer_watch
 from quorate.ensemble import metrics as member
 from quorate.metadata.server.metrics import (
@@ -51,7 +52,8 @@ _SECTIONS: Final[tuple[tuple[str, str, tuple[Family, ...]], ...]] = (
         declared_in(controller)
         + declared_in(partition_health)
         + declared_in(audit_file)
-        + declared_in(peer_watch),
+        + declared_in(peer_watch)
+        + declared_in(fitness_watch),
     ),
     ("broker", "Brokers only", declared_in(broker)),
     ("member", "Members of a ZooKeeper ensemble only", declared_in(member)),

@@ -1,6 +1,7 @@
 """The controllers of a mixed quorum: Quorate's, and ones that lead as Apache Kafka's do."""
 
 import uuid
+from collections.abc import Sequence
 from typing import Final
 
 import attrs
@@ -9,11 +10,13 @@ from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import BecameActive, ControllerEffects
 from quorate.controller.engine.tasks import Tasks
 from quorate.lab.sim.controllers import SimController
-from quorate.metadata.ids import ReplicaKey
+from quorate.metadata.errors import check
+from quorate.metadata.ids import Offset, ReplicaKey
 from quorate.metadata.protocol.brokers import ControllerRegistrationRequest
-from quorate.metadata.raft.core.events import Event
+from quorate.metadata.raft.core.events import Event, Fitness
 from quorate.metadata.raft.core.roles import Follower
 from quorate.metadata.raft.replica import Replica
+from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.features import supported_ranges
 from quorate.metadata.server.image_machine import SNAPSHOT_FORMATS
 from quorate.metadata.server.startup import registered_features
@@ -30,6 +33,11 @@ class MixedController(SimController):
         super().attach(replica)
         self._fetch_in_kafkas_form: set[ReplicaKey] = set()
         self.kafkas_replicas = lambda: self._fetch_in_kafkas_form
+
+    def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
+        if self._node.core.fitness is not Fitness.FIT:
+            check(self.active.active_epoch is None, f"{self._node.name} is active, although it is not fit")
+        return super().take_turn(log_end, now_ms)
 
     def may_fetch(self, replica: ReplicaKey) -> bool:
         """Takes note of a Fetch in Kafka's form, and returns whether Raft gets it."""

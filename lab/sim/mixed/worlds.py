@@ -11,7 +11,7 @@ from quorate.lab.sim.options import WorldOptions
 def draw_mixed(seed: int) -> WorldOptions:
     """Draws a whole cluster in which a broker's partitions take several slices, and brokers are fenced often.
 
-    A third of them end with the death of the leader, so no other fault may have cost a voter by then.
+    A third of them end with a lasting loss of voters, so no other fault may have cost one by then.
     """
     rng = random.Random(f"mixed {seed}")
     drawn = options.draw_whole(seed)
@@ -29,10 +29,12 @@ def draw_mixed(seed: int) -> WorldOptions:
         partitions_per_slice=rng.choice([1, 1, 2]),
         space_every_ms=None,
         restore_every_ms=None,
+        fitness_every_ms=random.Random(f"unfit {seed}").choice([None, 1000, 4000]),
     )
     if seed % 3 == 0:
+        fault = "leader_dies" if seed % 2 else "one_fit_voter"
         return attrs.evolve(
-            mixed, wipe_every_ms=None, rot_every_ms=None, members_every_ms=None, lasting_fault="leader_dies"
+            mixed, wipe_every_ms=None, rot_every_ms=None, members_every_ms=None, lasting_fault=fault
         )
     if seed % 3 == 1:
         return attrs.evolve(mixed, kafka_voters=rng.randint(0, 1), spares=2, members_every_ms=500)

@@ -398,7 +398,7 @@ def _ask_for_update(core: CoreState, role: Follower, now_ms: int) -> None:
     request = UpdateVoterRequest(
         epoch=core.election.epoch,
         voter=core.config.replica,
-        endpoints=core.config.endpoints,
+        endpoints=core.own_entry().endpoints,
         kraft_versions=core.config.kraft_versions,
         history_id=core.election.history_id,
     )

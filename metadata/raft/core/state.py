@@ -114,7 +114,8 @@ class CoreState:
         self.fitness = Fitness.FIT
         self.stands_aside_until_ms: int | None = None
         """Until then an unfit voter does not stand for election."""
-        self._approved_endpoints = config.endpoints
+        self._approved_endpoints: tuple[Endpoint, ...] | None = None
+        """None: the advertised endpoints need no approval."""
         self.prompt_until_ms = 0
         """Until then this observer's Fetches are not paced."""
         self.last_joining_note = ""
@@ -250,11 +251,14 @@ class CoreState:
 
     def own_entry(self) -> Voter:
         known = self.voters.key(self.id)
-        return voter_entry(known, self._approved_endpoints, self.config.kraft_versions)
+        return voter_entry(known, self._wanted_endpoints(), self.config.kraft_versions)
+
+    def _wanted_endpoints(self) -> tuple[Endpoint, ...]:
+        return self.config.endpoints if self._approved_endpoints is None else self._approved_endpoints
 
     def _own_entry_is_old(self) -> bool:
         """Whether this voter's entry in the log has an old address or old kraft.versions."""
-        if not self._approved_endpoints or self.log.voters.kraft_version < 1:
+        if not self._wanted_endpoints() or self.log.voters.kraft_version < 1:
             return False
         return self.voters.voters[self.id] != self.own_entry()
 

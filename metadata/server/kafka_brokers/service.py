@@ -25,7 +25,7 @@ import attrs
 import trio
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
-from quorate.metadata.ids import Endpoint, ReplicaKey
+from quorate.metadata.ids import ReplicaKey
 from quorate.metadata.image.kafka_runs import RecentBatches
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol import raft
@@ -34,10 +34,10 @@ from quorate.metadata.raft.core.messages import (
     FetchResponse,
     FetchSnapshotRequest,
     FetchSnapshotResponse,
-    LeaderAndEpoch,
     Response,
 )
 from quorate.metadata.raft.node import RaftNode
+from quorate.metadata.raft.service import leader_at
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.server.kafka_brokers.fetch import (
     KafkaBatches,
@@ -181,7 +181,9 @@ class KafkaBrokerService:
     def _send_fetched(
         self, call: Call, asked: FetchRequest, response: FetchResponse, batches: Sequence[RecordBatch]
     ) -> None:
-        sent = attrs.evolve(response, leader=self._leader_at(call, response.leader), batches=tuple(batches))
+        sent = attrs.evolve(
+            response, leader=leader_at(self._node, call, response.leader), batches=tuple(batches)
+        )
         call.respond(fetched_to_kafka(sent, asked, self._batches))
         if len(batches) < len(response.batches):
             self._ahead = self._batches.within(response.batches[len(batches) :], RECORDS_AHEAD)
@@ -194,16 +196,8 @@ class KafkaBrokerService:
         self._snapshots.fetch(self._node, call, asked, self._quorum_name(call), respond)
 
     def _send_chunk(self, call: Call, asked: FetchSnapshotRequest, response: FetchSnapshotResponse) -> None:
-        chunk = attrs.evolve(response, leader=self._leader_at(call, response.leader))
+        chunk = attrs.evolve(response, leader=leader_at(self._node, call, response.leader))
         call.respond(snapshot_to_kafka(chunk, asked.replica.id))
-
-    def _leader_at(self, call: Call, leader: LeaderAndEpoch) -> LeaderAndEpoch:
-        """The leader with its endpoint for the listener that the broker uses."""
-        voter = None if leader.leader_id is None else self._node.voters.last.voters.get(leader.leader_id)
-        for one in () if voter is None else voter.endpoints:
-            if one.name == call.listener_name:
-                return attrs.evolve(leader, endpoint=Endpoint(one.name, one.host, one.port))
-        return leader
 
     def _quorum_name(self, call: Call) -> str | None:
         """The quorum name: Kafka's brokers send the cluster id only, without the recovery id."""

@@ -1,0 +1,96 @@
+"""Dials this voter's changed addresses, and tells Raft what its entry among the voters may say (shell)."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import trio
+
+from quorate.controller.findings import Finding
+from quorate.controller.fitness import probes
+from quorate.controller.fitness.entry import OwnEntry
+from quorate.controller.mixed.peer_settings import PeerSettings
+from quorate.controller.state_machine import ControllerMachine
+from quorate.metadata.ids import Endpoint
+from quorate.metadata.network.connection import ClientSecurity
+from quorate.metadata.network.listener import Listener
+from quorate.metadata.raft.core.events import EndpointsApproved, Fitness
+from quorate.metadata.raft.node import RaftNode
+from quorate.metadata.server.voter_kinds import unmarked_voters
+
+_DIAL_INTERVAL_S: Final = 1.0
+_DEAD_INTERVAL_S: Final = 10.0
+
+
+class EntryWatch:
+    """Applies the rules of `OwnEntry` to the running node."""
+
+    def __init__(self, machine: ControllerMachine, node: RaftNode, peers: PeerSettings) -> None:
+        self._machine = machine
+        self._node = node
+        self._peers = peers
+        self._entry = OwnEntry(node.config.endpoints)
+        self._approved = node.config.endpoints
+
+    def on_dialled_by_kafka(self) -> None:
+        """Kafka's voters dial only the logged address. So it works, even if this host cannot dial it."""
+        logged = self._node.voters.last.endpoint(self._node.id, self._node.config.listener)
+        if logged is not None:
+            self._entry.on_dialled(logged, is_reached=True)
+
+    def tell_raft(self, fitness: Fitness) -> None:
+        if self._node.is_voter and len(self._node.voters.last) == 1:
+            approved = self._entry.advertised
+        elif fitness is Fitness.UNFIT or not self._node.is_voter or self._machine.caught_up_image is None:
+            approved = ()
+        else:
+            approved = self._entry.approved(self._logged(), self._may_be_in_use, is_mixed=self._is_mixed())
+        if approved != self._approved:
+            self._approved = approved
+            self._node.submit(EndpointsApproved(approved))
+
+    def withheld(self) -> dict[Endpoint, Endpoint]:
+        """Returns the advertised addresses that stay out of the log, each with the one that the log keeps."""
+        return self._entry.withheld(self._logged(), is_mixed=self._is_mixed())
+
+    def findings(self) -> Iterator[Finding]:
+        for new, old in self.withheld().items():
+            yield Finding(
+                new,
+                f"Controller {self._node.id} keeps {old} as its address among the voters, because no other host has "
+                f"reached it at the advertised {new}. Correct its advertised.listeners. If they are right and this "
+                "lasts, remove the voter and add it again.",
+            )
+
+    async def run(self, login: ClientSecurity, listeners: Sequence[Listener]) -> None:
+        """Runs until cancelled."""
+        config = self._node.config
+        by_name = {listener.name: listener for listener in listeners}
+        while True:
+            endpoints = self._entry.to_dial(self._logged(), is_mixed=self._is_mixed())
+            for endpoint in endpoints:
+                if endpoint.name == config.listener:
+                    is_reached = await probes.leads_to_process(
+                        endpoint, config.incarnation_id, login, config.request_timeout_ms
+                    )
+                else:
+                    is_reached = await probes.leads_to_listener(
+                        endpoint, by_name[endpoint.name], config.request_timeout_ms
+                    )
+                self._entry.on_dialled(endpoint, is_reached=is_reached)
+            are_dead = bool(endpoints) and all(map(self._entry.is_dead, endpoints))
+            await trio.sleep(_DEAD_INTERVAL_S if are_dead else _DIAL_INTERVAL_S)
+
+    def _logged(self) -> Sequence[Endpoint]:
+        voters = self._node.voters.last
+        return voters.voters[self._node.id].endpoints if self._node.is_voter and len(voters) > 1 else ()
+
+    def _is_mixed(self) -> bool:
+        """A voter's own answer counts more than its registration, which may be that of its predecessor."""
+        unmarked = unmarked_voters(self._machine.image.cluster, self._node.voters.last)
+        kinds = dict.fromkeys(unmarked, True) | {id: one.is_kafka for id, one in self._peers.answers.items()}
+        return any(is_kafka for id, is_kafka in kinds.items() if id != self._node.id)
+
+    def _may_be_in_use(self, listener: str) -> bool:
+        known = self._peers.settings()
+        others = [id for id in self._node.voters.last.ids if id != self._node.id]
+        return any(id not in known or listener in known[id].listeners for id in others)

@@ -1,0 +1,31 @@
+"""Voters of Quorate that find themselves unfit, and fit again, at drawn moments."""
+
+import random
+from typing import TYPE_CHECKING
+
+from quorate.lab.sim.node import SimNode
+from quorate.metadata.raft.core.events import Fitness
+
+if TYPE_CHECKING:
+    from quorate.lab.sim.world import World
+
+
+def change_fitness(world: "World", every_ms: int) -> None:
+    """Goes on until the faults end. Any number of voters may be unfit at once."""
+    rng = random.Random(f"fitness {world.seed}")
+
+    def change() -> None:
+        ours = [node for node in world.nodes if _can_be_unfit(node)]
+        if not world.nemesis.active or not ours:
+            return
+        node = rng.choice(ours)
+        node.set_fitness(
+            rng.choice([Fitness.FIT, Fitness.FIT, Fitness.UNFIT, Fitness.UNFIT, Fitness.UNDECIDED])
+        )
+        world.schedule.after(rng.randint(1, 2 * every_ms), change)
+
+    world.schedule.after(rng.randint(1, every_ms), change)
+
+
+def _can_be_unfit(node: SimNode) -> bool:
+    return not node.is_kafka and not node.is_broker

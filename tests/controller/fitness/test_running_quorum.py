@@ -1,0 +1,230 @@
+"""Three voters and a broker with a login of its own, in this process. One voter gets a wrong line, and may lead."""
+
+import contextlib
+import random
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from quorate.admin.clusters.in_process import NodeTask
+from quorate.admin.ports import HeldPorts
+from quorate.controller import main
+from quorate.controller.fitness.watch import FitnessWatch
+from quorate.metadata.network.background import background_tasks
+from quorate.metadata.raft.core.events import Fitness
+from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
+from tests.rigs.cluster import new_id
+from tests.rigs.commands import call_main
+from tests.rigs.waiting import until
+
+pytestmark = pytest.mark.slow
+
+VOTERS = (1, 2, 3)
+BROKER = 7
+LOGINS = "listener.name.brokers.plain.sasl.jaas.config"
+PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
+soon = partial(until, within_s=90, every_s=0.02)
+
+
+class Quorum:
+    """`watches` has the present process of each voter, through which a test sees its node and its image."""
+
+    def __init__(self, directory, nursery, ports):
+        self._directory = directory
+        self._nursery = nursery
+        self.new_address = lambda: f"127.0.0.1:{ports.reserve(random.Random())}"
+        self.first = {id: self.new_address() for id in (*VOTERS, BROKER)}
+        self.second = {id: self.new_address() for id in VOTERS}
+        self.tasks = {}
+        self.watches = {}
+        self.activations = []
+        self.fenced_states = []
+
+    def on_start(self, config, machine, node, mixed):
+        def note():
+            if machine.active.sessions is not None:
+                self.activations.append(node.id)
+                broker = machine.image.cluster.broker(BROKER)
+                self.fenced_states.append(broker is None or broker.fenced)
+
+        machine.follow(note)
+        watch = FitnessWatch(config, machine, node, mixed)
+        self.watches[node.id] = SimpleNamespace(node=node, machine=machine, findings=watch.findings)
+        return watch
+
+    def write(self, id, changes):
+        keys = {
+            "node.id": id,
+            "metadata.log.dir": self._directory / str(id),
+            "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,BROKERS:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT",
+            "quorate.free.space.floor.bytes": 0,
+        }
+        if id == BROKER:
+            keys |= {
+                "process.roles": "broker",
+                "listeners": f"PLAINTEXT://{self.first[id]}",
+                "controller.listener.names": "BROKERS",
+                "controller.quorum.bootstrap.servers": ",".join(self.second.values()),
+                "sasl.mechanism.controller.protocol": "PLAIN",
+                "broker.heartbeat.interval.ms": 300,
+                LOGINS: f'{PLAIN} username="broker" password="right";',
+            }
+        else:
+            keys |= {
+                "process.roles": "controller",
+                "listeners": f"CONTROLLER://{self.first[id]},BROKERS://{self.second[id]}",
+                "controller.listener.names": "CONTROLLER,BROKERS",
+                "controller.quorum.bootstrap.servers": ",".join(self.first[one] for one in VOTERS),
+                "authorizer.class.name": STANDARD_AUTHORIZER,
+                "super.users": "User:ANONYMOUS;User:broker",
+                "sasl.enabled.mechanisms": "PLAIN",
+                "broker.session.timeout.ms": 6000,
+                LOGINS: f'{PLAIN} user_broker="right";',
+            }
+        path = self._directory / f"{id}.properties"
+        path.write_text(
+            "".join(f"{key}={text}\n" for key, text in (keys | changes).items() if text is not None)
+        )
+        return path
+
+    async def restart(self, id, changes):
+        if id in self.tasks:
+            await self.tasks[id].stop(30)
+        self.watches.pop(id, None)
+        role = "broker" if id == BROKER else "controller"
+        files = SimpleNamespace(name=f"{role}-{id}", role=role, config=self.write(id, changes))
+        task = self.tasks[id] = NodeTask(files, self._nursery, nodes=4)
+        await task.start()
+        if id != BROKER:
+            await soon(lambda: id in self.watches or not task.running)
+            assert task.running, task.last_output()
+
+    def active(self):
+        running = [one.node for id, one in self.watches.items() if self.tasks[id].running]
+        return next((node for node in running if node.active_epoch is not None), None)
+
+    async def depose(self):
+        node = await soon(self.active)
+        await soon(lambda: len(node.fit_followers()) > 0 or not node.leads)
+        epoch = node.leader.epoch
+        node.resign(epoch, "the test wants it")
+        await soon(lambda: self.active() and self.active().leader.epoch > epoch)
+
+    async def until_fitness(self, *expected):
+        def found():
+            return tuple(self.watches[id].node.fitness for id in VOTERS)
+
+        await soon(lambda: found() == expected, lambda: str(found()))
+
+    def said_by(self, id):
+        return " ".join(finding.text for finding in self.watches[id].findings())
+
+    def entry(self, id):
+        return [str(endpoint) for endpoint in self.watches[2].node.voters.last.voters[id].endpoints]
+
+
+@contextlib.asynccontextmanager
+async def running(directory, monkeypatch, *, with_broker=False):
+    with HeldPorts() as ports:
+        async with background_tasks() as nursery:
+            quorum = Quorum(directory, nursery, ports)
+            monkeypatch.setattr(main, "FitnessWatch", quorum.on_start)
+            cluster_id = new_id()
+            voters = ",".join(f"{id}@{quorum.first[id]}:{new_id()}" for id in VOTERS)
+            for id in (*VOTERS, BROKER):
+                how = ["--no-initial-controllers"] if id == BROKER else ["--initial-controllers", voters]
+                ran = call_main("storage", "format", quorum.write(id, {}), "--cluster-id", cluster_id, *how)
+                assert ran.code == 0, ran.transcript
+            for id in VOTERS:
+                await quorum.restart(id, {})
+            await soon(lambda: all(len(quorum.entry(id)) == 2 for id in VOTERS))
+            if with_broker:
+                await quorum.restart(BROKER, {})
+                await soon(lambda: False in quorum.fenced_states, quorum.tasks[BROKER].last_output)
+                quorum.fenced_states.clear()
+            yield quorum
+
+
+FIT, UNFIT = Fitness.FIT, Fitness.UNFIT
+
+
+async def test_a_voter_without_an_authorizer_or_a_listener_is_never_active_unless_overridden(
+    tmp_path, monkeypatch
+):
+    async with running(tmp_path, monkeypatch) as quorum:
+        entry = quorum.entry(1)
+        one_listener = {
+            "listeners": f"CONTROLLER://{quorum.first[1]}",
+            "controller.listener.names": "CONTROLLER",
+        }
+        for mistake in ({"authorizer.class.name": None}, one_listener):
+            await quorum.restart(1, mistake)
+            quorum.activations.clear()
+            await quorum.until_fitness(UNFIT, FIT, FIT)
+            for _ in range(3):
+                await quorum.depose()
+
+            assert 1 not in quorum.activations
+            assert "Controller 1 is unfit" in quorum.said_by(1)
+
+        await quorum.restart(1, one_listener | {"quorate.lead.when.unfit": "true"})
+        with trio.fail_after(90):
+            while 1 not in quorum.activations:
+                await quorum.depose()
+        assert "may lead because quorate.lead.when.unfit is set" in quorum.said_by(1)
+        assert quorum.entry(1) == entry
+
+
+async def test_a_rolling_restart_changes_a_setting_and_always_leaves_an_active_controller(
+    tmp_path, monkeypatch
+):
+    change = {"super.users": "User:ANONYMOUS;User:broker;User:new"}
+    async with running(tmp_path, monkeypatch) as quorum:
+        for id in VOTERS:
+            await quorum.tasks[id].stop(30)
+            await soon(quorum.active)
+            await quorum.restart(id, change)
+            await quorum.until_fitness(UNFIT if id == 1 else FIT, FIT, FIT)
+
+        await soon(lambda: not any(map(quorum.said_by, VOTERS)))
+
+
+async def test_a_leader_with_a_wrong_password_hands_over_and_no_broker_is_fenced(tmp_path, monkeypatch):
+    async with running(tmp_path, monkeypatch, with_broker=True) as quorum:
+        await quorum.restart(1, {LOGINS: f'{PLAIN} user_broker="wrong";'})
+        await quorum.until_fitness(FIT, FIT, FIT)
+        with trio.fail_after(90):
+            while (await soon(quorum.active)).id != 1:
+                await quorum.depose()
+
+        await soon(lambda: "another voter serves it" in quorum.said_by(1) or any(quorum.fenced_states))
+        assert not any(quorum.fenced_states)
+        await quorum.until_fitness(UNFIT, FIT, FIT)
+
+
+async def test_a_broker_that_dies_with_the_leader_is_fenced_without_a_hand_over(tmp_path, monkeypatch):
+    async with running(tmp_path, monkeypatch, with_broker=True) as quorum:
+        quorum.tasks[BROKER].kill()
+        await quorum.depose()
+        await soon(lambda: any(quorum.fenced_states))
+
+        assert [quorum.said_by(id) for id in VOTERS] == ["", "", ""]
+
+
+async def test_a_further_listener_keeps_its_working_address_and_can_move(tmp_path, monkeypatch):
+    async with running(tmp_path, monkeypatch) as quorum:
+        entry = quorum.entry(1)
+        elsewhere = f"CONTROLLER://{quorum.first[1]},BROKERS://{quorum.new_address()}"
+        await quorum.restart(1, {"advertised.listeners": elsewhere})
+        quorum.activations.clear()
+        with trio.fail_after(90):
+            while 1 not in quorum.activations:
+                await quorum.depose()
+        await quorum.depose()
+        assert quorum.entry(1) == entry
+        assert f"keeps {entry[1]}" in quorum.said_by(1)
+
+        await quorum.restart(1, {"listeners": elsewhere})
+        await soon(lambda: quorum.entry(1) == elsewhere.split(","))
