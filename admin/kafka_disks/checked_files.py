@@ -37,6 +37,15 @@ def write_checked(path: pathlib.Path, noun: str, value: object) -> None:
     replace_file(RealFiles(), path.absolute(), head.encode() + content + b"}\n")
 
 
+def begins_as(path: pathlib.Path, noun: str) -> bool:
+    """Tells whether the path is a file that begins like one of this kind."""
+    if not path.is_file():
+        return False
+    beginning = f'{{"quorate_{noun}"'.encode()
+    with path.open("rb") as file:
+        return file.read(len(beginning)) == beginning
+
+
 def read_checked(path: pathlib.Path, noun: str, kind: type[_T], command: str) -> _T:
     """Raises `Refused` unless the file is whole and of this kind. `command` is the one that writes such files."""
     try:

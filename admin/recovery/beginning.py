@@ -13,6 +13,7 @@ import attrs
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks.inventory import Inventory
 from quorate.admin.recovery import disks_comparison, missing_brokers
+from quorate.admin.recovery.attempts import Reached
 from quorate.admin.recovery.disks import Disks, kafka_brokers
 from quorate.admin.recovery.remarks import Kind, Remark, remark_lines
 from quorate.admin.recovery.running import Running, running_remarks
@@ -107,33 +108,6 @@ class Beginning:
         )
         return [warning]
 
-    def next_steps(self, voter_count: int) -> list[str]:
-        """Returns the rest of the runbook, for a new quorum with so many voters."""
-        if self.is_for_new_brokers or recovery.holds_kafka_brokers(self.image):
-            return []
-        state = self.image.recovery_state
-        steps = []
-        if self.has_kafka_brokers:
-            steps.append(
-                "on each stopped Kafka broker, move __cluster_metadata-0 out of its log directory, and keep it"
-            )
-        steps.append(
-            "start the new controller" if voter_count == 1 else "restore the other voters, and start them all"
-        )
-        if state is None or voter_count < state.former_voters:
-            steps += [
-                "on each other controller, move the old directory aside: it must never run again.",
-                "  Format a new one with `quorate storage format CONFIG --cluster-id ID --no-initial-controllers`,",
-                "  start the controller, and run `quorate quorum add-controller NODE`",
-            ]
-        if self.remarks:
-            steps.append("correct the configs that the report names, with `quorate configs alter`")
-        if self.has_kafka_brokers:
-            steps.append("start Kafka's brokers")
-        with_inventories = "" if self.disks is None else " with each --inventory"
-        steps.append(f"run `quorate quorum check-recovery`{with_inventories} until it passes")
-        return ["", "Next:", *(f"  {one}" for one in steps)]
-
 
 def begin(
     copy: MetadataImage,
@@ -142,17 +116,18 @@ def begin(
     disks: Disks | Running | Uncompared,
     former_voters: int,
     known_epochs: Iterable[int],
+    reached: Reached,
     now_ms: int,
 ) -> Beginning:
-    """`end` is where the copy's log ends.
+    """`end` is where the copy's history ends. `reached` has its counters, and those of other attempts.
 
     Raises:
         Refused: the comparison with the disks needs the operator, or a counter is used up.
     """
     compared = disks if isinstance(disks, Disks) else None
     inventories = () if compared is None else compared.inventories
-    last_offset = max([end.offset, *(one.metadata_end or 0 for one in inventories)])
-    epoch = first_epoch([end.epoch, *known_epochs, *_epochs_on_disks(inventories)])
+    last_offset = max([reached.log_offset, *(one.metadata_end or 0 for one in inventories)])
+    epoch = first_epoch([reached.log_epoch, *known_epochs, *_epochs_on_disks(inventories)])
     if isinstance(disks, Running):
         # The brokers keep their logs, so only the epoch tells two attempts from the same copies apart.
         epoch = Epoch(recovery.EPOCHS.first_unused(epoch, copy.provenance.append_time_ms, now_ms))
@@ -165,7 +140,7 @@ def begin(
         return Beginning(
             image=_awaiting_nobody(copy), snapshot_id=snapshot_id, is_for_new_brokers=disks is Uncompared.NEW
         )
-    state = _state_of(copy, snapshot_id, former_voters)
+    state = _state_of(copy, snapshot_id, former_voters, reached)
     if isinstance(disks, Running):
         return _without_a_stop(copy, end, disks, state, snapshot_id)
     if isinstance(disks, Disks):
@@ -242,27 +217,24 @@ def _awaiting_nobody(copy: MetadataImage) -> MetadataImage:
         absent_brokers=(),
         lost_brokers=(),
         former_voters=0,
+        former_addresses=(),
+        accepted_risks=(),
     )
     return attrs.evolve(copy, recovery_state=state)
 
 
-def _state_of(copy: MetadataImage, snapshot_id: OffsetAndEpoch, former_voters: int) -> RecoveryStateRecord:
-    epochs = [max(page.epochs, default=0) for page in copy.topics.table.pages]
-    producer_ids = [copy.producer_ids.next_producer_id]
-    broker_epochs = [recovery.broker_epoch_at(copy, snapshot_id.offset)]
-    broker_epochs += [one.epoch for one in copy.cluster.brokers.values()]
-    if (earlier := copy.recovery_state) is not None:  # that recovery may not have raised the counters yet
-        epochs += [earlier.highest_epoch, earlier.first_epoch]
-        producer_ids.append(earlier.highest_producer_id)
-        broker_epochs.append(earlier.highest_broker_epoch)
+def _state_of(
+    copy: MetadataImage, snapshot_id: OffsetAndEpoch, former_voters: int, reached: Reached
+) -> RecoveryStateRecord:
+    earlier = copy.recovery_state
     return RecoveryStateRecord(
         version=1,
         first_offset=snapshot_id.offset,
         former_voters=former_voters,
         known_at_ms=copy.provenance.append_time_ms,
-        highest_epoch=max([0, *epochs]),
-        highest_producer_id=max([0, *producer_ids]),
-        highest_broker_epoch=max(broker_epochs),
+        highest_epoch=reached.partition_epoch,
+        highest_producer_id=reached.producer_id,
+        highest_broker_epoch=max(reached.broker_epoch, recovery.broker_epoch_at(copy, snapshot_id.offset)),
         awaited_brokers=copy.awaited_brokers,
         absent_brokers=copy.absent_brokers,
         holds_absent_brokers=absence.holds_absent_brokers(copy),

@@ -4,22 +4,25 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import attrs
 
-from quorate.admin.client.quorum_health import QuorumView
+from quorate.admin.client.quorum_health import Kind, QuorumView
+from quorate.admin.recovery.beginning import OFFSETS_SKIPPED
 from quorate.admin.recovery.disks import Disks, StoredReplica
 from quorate.admin.text.wording import plural
 from quorate.controller.handlers import recovery
 from quorate.controller.wording import listed
+from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import Trait
+from quorate.metadata.raft.core.recovery_ids import EPOCHS_SKIPPED
 
 Partition = tuple[str, int]
 
 
 def unfinished_steps(view: QuorumView, image: MetadataImage, wanted_voters: int | None) -> Iterator[str]:
     """Yields what `quorum status` tolerates in everyday life, but a finished recovery does not have."""
-    if not image.recoveries:
+    if not image.recoveries and not _was_exported(view, image):
         yield "This quorum was never recovered or restored. Check that --bootstrap names the new controllers."
         return
     if recovery.is_raising(image):
@@ -32,15 +35,69 @@ def unfinished_steps(view: QuorumView, image: MetadataImage, wanted_voters: int 
     if absent := _absent_brokers(view, image):
         yield (
             f"Broker {listed(absent)} does not serve under the new quorum. Start it, or look into its log. Only if "
-            "its disks are gone for good, give it up with `quorate brokers unregister`."
+            "it has stopped and cannot be started, give it up with `quorate brokers unregister`."
         )
     if leaderless := image.topics.table.count(Trait.LEADERLESS):
         yield (
             f"There is no leader for {plural(leaderless, 'partition')}. "
-            "`quorate topics describe --unavailable-partitions` lists them."
+            f"That concerns {listed(_partitions_with(image, Trait.LEADERLESS))}. "
+            "`quorate topics describe --unavailable-partitions` shows the brokers that they wait for."
         )
     if behind := [one for one in image.topics.brokers_with_replicas() if _is_behind(image, one)]:
-        yield f"Broker {listed(behind)} has replicas that are not in sync yet. Wait until it has copied them."
+        yield f"Broker {listed(behind)} has replicas that are not in sync yet. {_advice_on_lag(image, behind)}"
+    known = {*image.cluster.brokers, *image.awaited_brokers}
+    if gone := [one for one in image.topics.brokers_with_replicas() if one not in known]:
+        yield (
+            f"Broker {listed(gone)} is gone, so its partitions have fewer copies than before. Start it, on new disks "
+            "if it was named as lost, or move its replicas with `quorate brokers drain`."
+        )
+
+
+def accepted_losses(image: MetadataImage, wanted_voters: int | None) -> Iterator[str]:
+    """Yields each way in which the operator has agreed to a cluster that has less than before."""
+    state = image.recovery_state
+    if state is None:
+        return
+    yield from state.accepted_risks
+    if state.given_up_brokers:
+        yield f"Broker {listed(state.given_up_brokers)} was given up. Messages that only it had may be lost."
+    if wanted_voters is not None and wanted_voters < state.former_voters:
+        yield f"--voters asks for {plural(wanted_voters, 'voter')}, and the old quorum had {state.former_voters}."
+
+
+def _was_exported(view: QuorumView, image: MetadataImage) -> bool:
+    """Kafka's controllers keep no record of a recovery, but they keep its raised counters."""
+    return (
+        any(one.kind is Kind.KAFKA for one in view.voters)
+        and image.offset >= OFFSETS_SKIPPED
+        and image.provenance.epoch >= EPOCHS_SKIPPED
+        and image.producer_ids.next_producer_id >= recovery.IDS.margin
+    )
+
+
+def _partitions_with(image: MetadataImage, trait: Trait) -> list[str]:
+    return [f"{topic.name}-{index}" for topic in image.topics for index in topic.indexes_with(trait)]
+
+
+def _advice_on_lag(image: MetadataImage, brokers: Sequence[int]) -> str:
+    lagging = [
+        f"{topic.name}-{index}"
+        for topic in image.topics
+        for index, partition in topic.partitions()
+        if any(one in brokers and one not in partition.isr for one in partition.replicas)
+    ]
+    advice = (
+        f"That concerns {listed(lagging)}. If the list does not shrink, look for failed fetches in that broker's log: "
+        "the recovered metadata may have an outdated password of the brokers (`quorate users alter`), or lack an ACL."
+    )
+    throttled = [
+        name or "defaults"
+        for (kind, name), configs in image.configs.resources()
+        if kind == ResourceType.BROKER and any(key.endswith(".replication.throttled.rate") for key in configs)
+    ]
+    if not throttled:
+        return advice
+    return f"{advice} Replication is throttled in the configs of broker {listed(throttled)}."
 
 
 def _missing_voters(view: QuorumView, image: MetadataImage, wanted: int | None) -> Iterator[str]:
@@ -48,8 +105,8 @@ def _missing_voters(view: QuorumView, image: MetadataImage, wanted: int | None) 
         wanted = 0 if image.recovery_state is None else image.recovery_state.former_voters
     if len(view.voters) < wanted:
         yield (
-            f"The quorum has {len(view.voters)} of {wanted} voters. Add the others with `quorate quorum "
-            "add-controller`, or name the intended number with --voters."
+            f"The quorum has {len(view.voters)} of {wanted} voters. Add the others with `quorate storage join CONFIG`, "
+            "and start them. Or name the intended number with --voters."
         )
 
 

@@ -1,15 +1,19 @@
 """Asks a recovered cluster for all that `completion` judges (shell). It only reads."""
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
+import attrs
+
 from quorate.admin.client.quorum_health import QuorumView
+from quorate.admin.client.quorum_view import call_nodes
 from quorate.admin.client.session import Session
 from quorate.admin.directories.live_image import committed_image
 from quorate.admin.recovery.completion import (
     Expected,
     Partition,
+    accepted_losses,
     expected_ends,
     missing_messages,
     removed_messages,
@@ -18,38 +22,94 @@ from quorate.admin.recovery.completion import (
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.member_completion import ensemble_problems
 from quorate.controller.handlers import recovery
-from quorate.library.cluster.node_client import RequestOptions, call_node
+from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.ids import is_quorum_of, quorum_name
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.addresses import Address, parse_server
+from quorate.metadata.network.cluster_client import CONTROLLERS
 from quorate.metadata.network.connection import Failure
+from quorate.metadata.protocol.cluster import ApiVersionsResponse, DescribeClusterRequest
 from quorate.metadata.protocol.offsets import EARLIEST, LATEST, offsets_request
 
 _PARTITIONS_PER_REQUEST: Final = 5_000
+_RETIRE: Final = "run `quorate storage set-aside CONFIG` on its host"
 
 
-async def recovery_problems(
+@attrs.frozen
+class Verdict:
+    problems: list[str]
+    """There are none if the recovery is finished."""
+    accepted: list[str] = attrs.Factory(list)
+
+
+async def judge_recovery(
     session: Session,
     view: QuorumView,
     *,
     voters: int | None,
     disks: Disks | None,
     at_brokers: RequestOptions,
-) -> list[str]:
-    """Returns nothing if the recovery is finished."""
+    ignored_voters: Collection[int] = (),
+) -> Verdict:
     problems = view.problems()
     if view.leader_id is None or len(view.quorums) > 1:
-        return problems
+        return Verdict(problems)
     if view.is_ensemble:
-        return problems + await ensemble_problems(session, view, voters)
+        return Verdict(problems + await ensemble_problems(session, view, voters))
     image = await committed_image(session)
-    problems += unfinished_steps(view, image, voters)
+    old = await ask_old_voters(view, image, ignored_voters, session.request_options)
+    problems += [*old.problems, *unfinished_steps(view, image, voters)]
+    accepted = [*accepted_losses(image, voters), *old.accepted]
     if disks is not None and not recovery.holds_kafka_brokers(image):
         missing, removed = await compare_offsets(image, disks, at_brokers)
         problems += missing
         session.reporter.warn(removed)
-    return problems
+    return Verdict(problems, accepted)
+
+
+async def ask_old_voters(
+    view: QuorumView, image: MetadataImage, ignored: Collection[int], options: RequestOptions
+) -> Verdict:
+    """Asks each address of the old quorum that no new voter has taken over."""
+    verdict = Verdict([])
+    taken_over = {one.address for one in view.voters}
+    former = () if image.recovery_state is None else image.recovery_state.former_addresses
+    asked: dict[str, Address] = {}
+    for node_id, _, address in (one.partition("@") for one in former):
+        if int(node_id) in ignored:
+            verdict.accepted.append(f"Old voter {node_id} at {address} was not asked.")
+        elif address not in taken_over:
+            asked[f"Old voter {node_id} at {address}"] = parse_server(address)
+    versions = await call_nodes({name: (one, API_VERSIONS) for name, one in asked.items()}, options)
+    for name, response in versions.items():
+        if not isinstance(response, Failure):
+            if await _is_of_old_quorum(view, asked[name], response, options):
+                verdict.problems.append(
+                    f"{name} runs outside the new quorum, and brokers may follow it. Stop it, and {_RETIRE}."
+                )
+        elif response.kind in ACCEPTED_CONNECTION:
+            verdict.problems.append(
+                f"{name} may be running: {response.text}. Stop it. If that is another program, add --ignore-old-voter."
+            )
+        else:
+            verdict.accepted.append(
+                f"{name} does not respond. If its disk returns, {_RETIRE} before it starts."
+            )
+    return verdict
+
+
+async def _is_of_old_quorum(
+    view: QuorumView, address: Address, versions: ApiVersionsResponse, options: RequestOptions
+) -> bool:
+    """Kafka's controllers cannot join a recovered quorum. One that does not name its cluster counts as old."""
+    cluster_id = view.cluster_id or ""
+    if versions.is_from_kafkas_controller:
+        described = await call_node(address, DescribeClusterRequest(endpoint_type=CONTROLLERS), options)
+        return isinstance(described, Failure) or described.cluster_id in (cluster_id, "")
+    named = versions.quorum_name
+    return is_quorum_of(named, cluster_id) and named != quorum_name(cluster_id, view.recovery_id)
 
 
 async def compare_offsets(

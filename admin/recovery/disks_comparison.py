@@ -82,6 +82,16 @@ def _rotated(brokers: Sequence[int], index: int) -> tuple[int, ...]:
     return (*brokers[first:], *brokers[:first])
 
 
+def _move_text(before: PartitionRegistration, replicas: Sequence[int]) -> str:
+    if not before.is_reassigning:
+        return f"from {list(before.replicas)} to {list(replicas)}"
+    target = [one for one in before.replicas if one not in before.removing_replicas]
+    return (
+        f"its reassignment to {target} is dropped, and it keeps {list(replicas)}. Any throttle stays, "
+        "so reassign it again afterwards, or remove the throttle"
+    )
+
+
 class _Comparison:
     def __init__(self, image: MetadataImage, disks: Disks, now_ms: int, *, is_current: bool) -> None:
         self._is_current = is_current
@@ -214,10 +224,7 @@ class _Comparison:
         """A reassignment ends here: its partition keeps every replica that exists."""
         isr = self._isr(before, replicas, holders)
         if before is not None and (before.is_reassigning or replicas != before.replicas):
-            ended = "; its reassignment is dropped" if before.is_reassigning else ""
-            self._note(
-                Kind.MOVED, f"{name}-{index}", f"from {list(before.replicas)} to {list(replicas)}{ended}"
-            )
+            self._note(Kind.MOVED, f"{name}-{index}", _move_text(before, replicas))
         complete = set() if before is None else {*before.isr, *before.eligible_leader_replicas}
         if holders and complete and complete <= self._disks.lost_brokers:
             self._note(

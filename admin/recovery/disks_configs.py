@@ -10,10 +10,19 @@ from quorate.admin.kafka_disks.effective import is_too_far, is_true, known
 from quorate.admin.kafka_disks.inventory import Inventory
 from quorate.admin.recovery.disks import Disks, StoredReplica
 from quorate.admin.recovery.remarks import Kind, Remark, partitions_text
-from quorate.metadata.configs.codes import ResourceType
-from quorate.metadata.configs.effective import NodeConfigs, effective_topic_value
+from quorate.metadata.configs.codes import ConfigSource, ResourceType
+from quorate.metadata.configs.effective import NodeConfigs, effective_topic_configs, effective_topic_value
 from quorate.metadata.configs.keys import base_name, key_for
 from quorate.metadata.image.image import MetadataImage
+
+_LOOK_AHEAD_MS: Final = 86_400_000
+_ORIGINS: Final = {
+    ConfigSource.TOPIC: "the topic",
+    ConfigSource.DYNAMIC_BROKER: "the dynamic configs of broker {broker_id}",
+    ConfigSource.DYNAMIC_DEFAULT_BROKER: "the cluster's dynamic defaults",
+    ConfigSource.STATIC_BROKER: "the brokers' files",
+    ConfigSource.DEFAULT: "Kafka's defaults",
+}
 
 TIERED: Final = "remote.storage.enable"
 KEEP_EVERYTHING: Final = {"cleanup.policy": "delete", "retention.bytes": "-1", "retention.ms": "-1"}
@@ -121,10 +130,10 @@ def _applied_configs(image: MetadataImage, broker: Inventory) -> NodeConfigs:
 
 
 class Removals:
-    """Foresees the first pass of retention and compaction. Each broker applies its own defaults."""
+    """Foresees a day of retention, and compaction. Each broker applies its own defaults."""
 
     def __init__(self, image: MetadataImage, disks: Disks, now_ms: int) -> None:
-        self._now_ms = now_ms
+        self._until_ms = now_ms + _LOOK_AHEAD_MS
         self._defaults = {broker.broker_id: _applied_configs(image, broker) for broker in disks.inventories}
 
     def of_topic(
@@ -137,9 +146,14 @@ class Removals:
         for one in stored:
             values = in_force[one.broker_id]
             for kind, key in self._causes(one, values):
-                affected.setdefault((kind, f"{key}={values[key]}"), set()).add(one.replica.partition)
+                cause = f"{key}={values[key]} from {self._origin(key, configs, one.broker_id)}"
+                affected.setdefault((kind, cause), set()).add(one.replica.partition)
         for (kind, cause), indexes in affected.items():
             yield Remark(kind, name, f"{cause}, in {partitions_text(sorted(indexes))}")
+
+    def _origin(self, key: str, configs: Mapping[str, str], broker_id: int) -> str:
+        (found,) = effective_topic_configs(configs, self._defaults[broker_id], [key])
+        return _ORIGINS[found.source].format(broker_id=broker_id)
 
     def _in_force(self, configs: Mapping[str, str], broker_id: int) -> dict[str, str]:
         return {
@@ -159,7 +173,7 @@ class Removals:
             return
         # Retention removes whole segments, the oldest first. A negative limit is none.
         max_age_ms = _number(values["retention.ms"])
-        if max_age_ms is not None and 0 <= max_age_ms < self._now_ms - extent.first_segment_time_ms:
+        if max_age_ms is not None and 0 <= max_age_ms < self._until_ms - extent.first_segment_time_ms:
             yield Kind.RETENTION, "retention.ms"
         max_bytes = _number(values["retention.bytes"])
         if max_bytes is not None and 0 <= max_bytes <= extent.size_bytes - extent.first_segment_bytes:

@@ -8,16 +8,16 @@ import shlex
 import socket
 import uuid
 from collections.abc import Iterator
-from typing import Final
 
 import attrs
 
 from quorate.admin.directories.identity import controller_endpoint
+from quorate.admin.directories.kraft_log import is_quorate_directory
 from quorate.admin.directories.new_directory import check_is_empty
 from quorate.admin.directories.salvage import UNKNOWN_NODE, salvage
 from quorate.admin.errors import Refused, WrongUsage
-from quorate.admin.recovery.beginning import Beginning, Uncompared, begin
-from quorate.admin.recovery.disks import Disks
+from quorate.admin.recovery.attempts import RECOVER, RESTORE
+from quorate.admin.recovery.beginning import Beginning
 from quorate.admin.recovery.new_quorum import (
     Restoration,
     SourceChanged,
@@ -26,21 +26,17 @@ from quorate.admin.recovery.new_quorum import (
     restore_directory,
     with_recovery,
 )
-from quorate.admin.recovery.recover import Choice, GivenDirectory
-from quorate.admin.recovery.running import Running
+from quorate.admin.recovery.recover import Choice
+from quorate.admin.recovery.sources import Source
 from quorate.controller.config import ControllerConfig
-from quorate.controller.handlers.recovery import holds_kafka_brokers
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.ids import ZERO_UUID, Endpoint, NodeId, random_uuid, uuid_to_text
-from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.raft.core.recovery_ids import EPOCHS_SKIPPED
+from quorate.metadata.raft.log.errors import AlreadyFormatted
 from quorate.metadata.raft.log.files import RealFiles, failing_storage
 from quorate.metadata.raft.log.identity import DirectoryLock, MetaProperties
 from quorate.metadata.raft.log.ownership import copy_access
 from quorate.metadata.records import QuorumRecoveryRecord, Voter, VotersRecord
 from quorate.metadata.records.control import KRAFT_VERSIONS
-
-RECOVER: Final = "recover"
 
 
 @attrs.frozen(kw_only=True)
@@ -64,26 +60,11 @@ class Recovered:
     record: QuorumRecoveryRecord
 
 
-def beginning_of(choice: Choice, disks: Disks | Running | None, now_ms: int) -> Beginning:
-    """A recovery holds nobody back, but only inventories lift the hold of an earlier restore."""
-    image = choice.image
-    is_held = holds_kafka_brokers(image)
-    former_voters = len(choice.info.voters) or len(choice.static_voters)
-    if is_held and image.recovery_state is not None:
-        former_voters = max(former_voters, image.recovery_state.former_voters)
-    return begin(
-        image,
-        choice.info.log.end,
-        disks=disks or (Uncompared.HELD if is_held else Uncompared.SERVED),
-        former_voters=former_voters,
-        known_epochs=[choice.epoch - EPOCHS_SKIPPED],
-        now_ms=now_ms,
-    )
-
-
 def new_voter(choice: Choice, config: ControllerConfig | None) -> NewVoter | None:
     """Returns the configured controller, or else the given one with the newest log. None: there is neither."""
-    controllers = [one for one in choice.shown if one.is_controller and not one.is_kafka]
+    controllers = [
+        one for one in choice.shown if one.is_controller and not one.is_kafka and not one.is_set_aside
+    ]
     if config is not None:
         endpoint, directory = controller_endpoint(config), config.metadata_log_dir.absolute()
         return NewVoter(
@@ -131,9 +112,17 @@ def checked_voter(voter: NewVoter | None, beginning: Beginning, into: pathlib.Pa
                 "The controller's directory cannot be renamed.",
                 where=str(voter.directory),
                 why="it is a mount point",
-                remedy="name a new directory with --into, and set metadata.log.dir to it",
+                remedy="run `quorate storage set-aside CONFIG`, and repeat this command with --config CONFIG.\n"
+                "Or name a new directory with --into, and set metadata.log.dir to it",
             )
     elif (target := into or voter.directory).is_dir():
+        if into is None and is_quorate_directory(target):
+            raise AlreadyFormatted(
+                "The directory is not empty",
+                where=target,
+                why="the new controller's metadata.log.dir has a log that was not compared with the others",
+                remedy="name that directory as a source too. The command then keeps it under another name",
+            )
         check_is_empty(RealFiles(), target)
     return voter
 
@@ -180,8 +169,11 @@ def _locked(directory: pathlib.Path) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _unchanged(source: GivenDirectory) -> Iterator[None]:
+def _unchanged(source: Source) -> Iterator[None]:
     """A log that has grown while the operator read the report shows that the old quorum has run again."""
+    if source.backup is not None:
+        yield
+        return
     is_our_controller = source.is_controller and not source.is_kafka
     with _locked(source.directory) if is_our_controller else contextlib.nullcontext():
         end = salvage(source.directory).info.log.end
@@ -234,23 +226,26 @@ def _record(choice: Choice, beginning: Beginning, recovery_id: uuid.UUID) -> Quo
     info = choice.info
     return QuorumRecoveryRecord(
         recovery_id=recovery_id,
-        previous_recovery_id=info.meta.recovery_id or _last_recovery_id(choice.image),
-        kind=RECOVER,
+        previous_recovery_id=_previous_recovery_id(choice),
+        kind=RESTORE if choice.is_from_backup else RECOVER,
         time_ms=wall_ms(),
         operator=f"{_user()}@{socket.gethostname()}",
         source=str(choice.chosen.directory),
         source_directory_id=info.meta.directory_id,
-        source_end_offset=info.log.end.offset,
-        source_epoch=info.log.end.epoch,
+        source_end_offset=choice.chosen.known_to.offset,
+        source_epoch=choice.chosen.known_to.epoch,
         epoch=beginning.snapshot_id.epoch,
         digest=choice.digest,
         shown=tuple(one.text() for one in choice.shown),
     )
 
 
-def _last_recovery_id(image: MetadataImage) -> uuid.UUID:
-    """For a directory whose meta.properties is lost, or is Kafka's."""
-    return image.recoveries[-1].recovery_id if image.recoveries else ZERO_UUID
+def _previous_recovery_id(choice: Choice) -> uuid.UUID:
+    """An attempt that is given up counts too. The log of Kafka's broker knows of no recovery."""
+    known = [*choice.image.recoveries, *(one.attempt for one in choice.shown if one.attempt is not None)]
+    if not known:
+        return choice.info.meta.recovery_id or ZERO_UUID
+    return max(known, key=lambda one: one.epoch).recovery_id
 
 
 def _user() -> str:

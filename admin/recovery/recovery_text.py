@@ -1,13 +1,16 @@
-"""The output of `quorate storage recover`: the report, and the next steps."""
+"""The output of `quorate storage recover`: the report, and the result."""
 
 from collections.abc import Iterable
 from typing import Any, Final
 
 from quorate.admin.directories.diff import log_range_text
+from quorate.admin.recovery.attempts import is_later
 from quorate.admin.recovery.beginning import Beginning
 from quorate.admin.recovery.member_backup import TreeSummary
 from quorate.admin.recovery.recover import Choice, Comparison
 from quorate.admin.recovery.recovered_controller import NewVoter, Recovered
+from quorate.admin.recovery.restore import LOST_SINCE
+from quorate.admin.recovery.sources import longest
 from quorate.admin.text.record_text import time_text
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
@@ -22,6 +25,7 @@ def choice_document(choice: Choice, *, dry_run: bool, done: Recovered | None) ->
         "dry_run": dry_run,
         "cluster_id": choice.info.meta.cluster_id,
         "chosen": str(choice.chosen.directory),
+        "reason": _reason(choice),
         "shown": [one.document() for one in choice.shown],
         "comparisons": [one.document() for one in choice.comparisons],
         "would_be_stray": choice.stray,
@@ -44,7 +48,7 @@ def choice_lines(choice: Choice) -> list[str | Table]:
     rows = [
         (
             "chosen" if one is choice.chosen else "",
-            None if one.info is None else one.info.meta.node_id,
+            None if one.salvage is None else one.salvage.info.meta.node_id,
             one.role,
             None if one.info is None else one.info.log.end.epoch,
             None if one.info is None else one.info.log.end.offset,
@@ -54,14 +58,23 @@ def choice_lines(choice: Choice) -> list[str | Table]:
         for one in choice.shown
     ]
     lines: list[str | Table] = [
-        f"Cluster {choice.info.meta.cluster_id or 'unknown'}: {plural(len(rows), 'directory', 'directories')} given.",
-        Table(("", "NODE", "ROLE", "LAST EPOCH", "LOG END", "FLUSHED TO", "DIRECTORY"), rows),
+        f"Cluster {choice.info.meta.cluster_id or 'unknown'}: {plural(len(rows), 'source')} read.",
+        Table(("", "NODE", "ROLE", "LAST EPOCH", "LOG END", "FLUSHED TO", "SOURCE"), rows),
     ]
     for one in choice.shown:
         if one.problem is not None:
             lines.append(f"UNREADABLE: {one.directory}: {one.problem.what}. {one.problem.why}")
         lines += [f"Note on {one.directory}: {text}" for text in one.findings()]
-    lines += ["", f"Chosen: {choice.chosen.directory}: {log_range_text(choice.info)}."]
+        if one.is_set_aside:
+            lines.append(
+                f"Note on {one.directory}: an earlier command has moved this log out of its directory"
+            )
+        if one.attempt is not None:
+            lines.append(
+                f"Note on {one.directory}: this attempt never served, so it ranks as its source: {one.known_to}"
+            )
+    held = log_range_text(choice.info) if choice.chosen.backup is None else f"snapshot {choice.chosen.end}"
+    lines += ["", f"Chosen: {choice.chosen.directory}: {held}.", f"Reason: {_reason(choice)}."]
     if choice.tree is not None:
         lines.append(f"Its tree has {TreeSummary.of(choice.tree).text()}, which a recovery ends.")
     lines += [text for one in choice.comparisons for text in _comparison_lines(one)]
@@ -69,31 +82,44 @@ def choice_lines(choice: Choice) -> list[str | Table]:
     return lines
 
 
+def _reason(choice: Choice) -> str:
+    own = choice.chosen.known_to
+    others = [one for one in choice.shown if one is not choice.chosen and one.may_be_chosen]
+    if not others:
+        return "it is the only usable source"
+    best = longest(others)
+    if is_later(best.known_to, own):
+        return f"--from names it, although {best.directory} is newer"
+    if best.known_to.epoch < own.epoch:
+        return f"it has the highest last epoch, {own.epoch}"
+    if best.known_to.offset < own.offset:
+        return f"it goes furthest in the last epoch, to offset {own.offset}"
+    return f"no source is newer. It ends at {own}, like {best.directory}"
+
+
 def _comparison_lines(one: Comparison) -> list[str]:
-    divergence, other = one.divergence, one.other.directory
-    if divergence.same:
-        return [f"Compared with {other}: the same log, nothing is lost."]
-    if divergence.compared_from is not None and not divergence.right.count:
-        return [f"Compared with {other}: it ends earlier, at offset {divergence.at.offset}; nothing is lost."]
-    since = (
-        ""
-        if divergence.compared_from is not None
-        else ", not comparable record by record: one is in a snapshot"
-    )
-    lines = [
-        (
-            f"Compared with {other}: the logs diverge at offset {divergence.at.offset} "
-            f"(epoch {divergence.at.epoch}){since}."
-        )
-    ]
-    lost = divergence.right
-    if not lost.count:
-        lines.append("  lost: nothing")
-    elif one.acknowledged:
-        lines.append(f"  LOST, certainly acknowledged (brokers only get committed records): {lost.text()}")
+    divergence, start = one.divergence, f"Compared with {one.other.directory}:"
+    if one.lost_after is not None and (divergence.compared_from is None or not divergence.right.count):
+        lines = [
+            f"{start} its records from {one.lost_after} to {one.other.known_to} are LOST.",
+            "  Credentials and ACLs that they have REVOKED are valid again.",
+        ]
+    elif one.other.attempt is not None:
+        return [f"{start} that attempt is given up, with any change that was made in it."]
+    elif divergence.compared_from is None:
+        lines = [f"{start} it ends earlier, at {one.other.end}, and cannot be compared record by record."]
+    elif divergence.same:
+        return [f"{start} the same log, nothing is lost."]
+    elif not divergence.right.count:
+        return [f"{start} it ends earlier, at offset {divergence.at.offset}; nothing is lost."]
     else:
-        lines.append(f"  lost, acknowledged if a majority had them: {lost.text()}")
-    lines.append(f"  kept, only in the chosen log: {divergence.left.text()}")
+        lines = [f"{start} the logs diverge at offset {divergence.at.offset} (epoch {divergence.at.epoch})."]
+        lost = divergence.right.text()
+        if one.acknowledged:
+            lines.append(f"  LOST, certainly acknowledged (brokers only get committed records): {lost}")
+        else:
+            lines.append(f"  lost, acknowledged if a majority had them: {lost}")
+        lines.append(f"  kept, only in the chosen log: {divergence.left.text()}")
     if one.problem is not None:
         lines.append(f"  its topics are unknown: {one.problem.what}: {one.problem.why}")
     if one.topics.lost:
@@ -130,6 +156,10 @@ def _missing_voters(choice: Choice) -> list[NodeId]:
 def _unknown_loss(choice: Choice) -> list[str]:
     """The unknown losses: voters whose logs were not given may have had more records."""
     voters, missing = choice.info.voters, _missing_voters(choice)
+    if choice.chosen.attempt is not None:
+        return [
+            f"The old quorum may have acknowledged records after {choice.chosen.known_to}. If so, these are lost."
+        ]
     if len(voters) == 0:
         return [
             "The log is of a static quorum, and names no voters. Those whose logs were not given may have other",
@@ -150,7 +180,11 @@ def _unknown_loss(choice: Choice) -> list[str]:
 
 def controller_report(choice: Choice, beginning: Beginning, now_ms: int) -> list[str | Table]:
     """Adds what the recovery means for the brokers' disks."""
-    lines = [*choice_lines(choice), *_age_lines(beginning.image.provenance.append_time_ms, now_ms)]
+    lines = choice_lines(choice)
+    if choice.is_from_backup:
+        lines += LOST_SINCE
+    else:
+        lines += _age_lines(beginning.image.provenance.append_time_ms, now_ms)
     if strays := _strays(choice, beginning):
         lines.append(f"Topics whose data would be orphaned on the brokers: {_named(strays.values())}.")
     return [*lines, *beginning.lines(now_ms)]
@@ -161,7 +195,7 @@ def _age_lines(written_ms: int, now_ms: int) -> list[str]:
     if written_ms <= 0 or now_ms - written_ms <= _OLD_LOG_MS:
         return []
     return [
-        f"The chosen log is OLD: its last record is of {time_text(written_ms)}. If a backup is newer, restore that.",
+        f"The chosen log is OLD: its last record is of {time_text(written_ms)}. Name your backups too.",
         "Later credentials, ACLs, quotas, configs and feature levels are lost, and REVOKED ones are valid again.",
     ]
 
@@ -189,8 +223,8 @@ def _named(names: Iterable[str]) -> str:
     return ", ".join(found[:_TOPICS_NAMED]) + more
 
 
-def done_lines(choice: Choice, beginning: Beginning, voter: NewVoter, done: Recovered) -> list[str]:
-    """The result, and the next steps."""
+def done_lines(choice: Choice, voter: NewVoter, done: Recovered) -> list[str]:
+    """The result."""
     return [
         "",
         f"Created a single-voter quorum: controller {voter.node_id}, epoch {done.record.epoch}, in {done.directory}.",
@@ -198,5 +232,4 @@ def done_lines(choice: Choice, beginning: Beginning, voter: NewVoter, done: Reco
         "No given directory was changed."
         if done.aside is None
         else f"The old directory is kept as {done.aside}.",
-        *beginning.next_steps(voter_count=1),
     ]

@@ -2,21 +2,38 @@
 
 import enum
 from collections.abc import Sequence
+from typing import Final
 
 import attrs
+
+from quorate.controller.wording import listed
 
 
 class Kind(enum.Enum):
     """A section of the report. The value is its heading, and the most harmful ones come first."""
 
     OLD_INVENTORY = "These inventories are OLD. If such a broker has served since, inspect it again:"
-    NEWER_LOG = "These brokers have a newer metadata log. `quorate storage recover` from it would lose less:"
+    NEWER_LOG = (
+        "These have a newer metadata log. Name it to `quorate storage recover`, unless you mean to go back:"
+    )
+    BROKER_FILE = (
+        "The files of these brokers do not lead to the new quorum. CHANGE them before their next start:"
+    )
+    NO_COMPLETE_REPLICA = (
+        "These partitions have no complete replica, so their newest messages may be LOST. If the missing disk can be "
+        "saved, mount it and inspect its broker again, or name that broker with --absent-broker:"
+    )
+    MISSING_DISK = (
+        "These had a replica on a disk that is missing. Messages that only it got after this copy are LOST:"
+    )
+    EARLIER_RISK = "This copy is the result of an earlier attempt, whose risks remain:"
+    NEWER_CONFIG = "These configs were different in a newer log. Set those again that you want to keep:"
     REJECTED_CONFIGS = (
         "These brokers will REJECT all their dynamic configs, and apply the retention of their files. Before you "
         "start them, make each dynamic value and the file agree:"
     )
     RETENTION = (
-        "Retention will DELETE messages soon after the brokers start. If it was raised after this copy was made, "
+        "Retention will DELETE messages within a day. If it was raised after this copy was made, "
         "raise it again with `quorate configs alter` before you start them:"
     )
     COMPACTION = (
@@ -44,6 +61,19 @@ class Kind(enum.Enum):
     MOVED = "These partitions are assigned to the brokers that hold them:"
 
 
+_RISKS: Final = {
+    Kind.NO_COMPLETE_REPLICA: "No complete replica was found of {}.",
+    Kind.MISSING_DISK: "A missing disk may have had the newest messages of {}.",
+    Kind.ON_NO_DISK: "Partitions of {} were on no disk, and started empty.",
+    Kind.SET_ASIDE: "Directories of {} are not served.",
+    Kind.TRUNCATED: "Replicas of {} were cut.",
+    Kind.LOST_BROKER: "Messages that only a lost broker had are lost: {}.",
+    Kind.FORMER_ISR: "The former ISR of {} was trusted.",
+    Kind.TAKEN_BACK: "The disks alone knew of {}, so configs may be guessed.",
+}
+"""The log keeps these for the final check. None depends on the time, because all voters must restore the same bytes."""
+
+
 @attrs.frozen
 class Remark:
     kind: Kind
@@ -62,6 +92,15 @@ def remark_lines(remarks: Sequence[Remark]) -> list[str]:
         if own := [f"  {one.subject}: {one.text}" for one in remarks if one.kind is kind]:
             lines += ["", kind.value, *own]
     return lines
+
+
+def accepted_risks(remarks: Sequence[Remark]) -> list[str]:
+    """Returns one sentence of bounded length for each kind of loss."""
+    risks = []
+    for kind, sentence in _RISKS.items():
+        if subjects := sorted({one.subject for one in remarks if one.kind is kind}):
+            risks.append(sentence.format(listed(subjects)))
+    return risks
 
 
 def partitions_text(indexes: Sequence[int]) -> str:

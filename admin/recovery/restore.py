@@ -11,8 +11,8 @@ import attrs
 
 from quorate.admin.directories.backup import Backup
 from quorate.admin.errors import Refused
-from quorate.admin.recovery.beginning import Beginning, Uncompared, begin
-from quorate.admin.recovery.disks import Disks
+from quorate.admin.recovery.attempts import RESTORE
+from quorate.admin.recovery.beginning import Beginning
 from quorate.admin.recovery.new_quorum import Restoration, restore_directory, with_recovery
 from quorate.admin.text.table import Table
 from quorate.metadata.ids import (
@@ -29,9 +29,7 @@ from quorate.metadata.raft.log.identity import MetaProperties
 from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.records import QuorumRecoveryRecord, VotersRecord
 
-RESTORE: Final = "restore"
-
-_LOST_SINCE: Final = (
+LOST_SINCE: Final = (
     "Credentials, ACLs, quotas, configs and feature levels return to those of the backup.",
     "Later ones are lost, and those that were REVOKED since are valid again.",
 )
@@ -47,37 +45,6 @@ class Restored:
     snapshot_id: OffsetAndEpoch
     voters: VotersRecord
     record: QuorumRecoveryRecord
-
-
-def beginning_of(
-    backup: Backup,
-    *,
-    disks: Disks | None = None,
-    accepts_loss: bool = False,
-    cluster_id: str | None = None,
-    epoch_above: int = 0,
-    now_ms: int = 0,
-) -> Beginning:
-    """Raises: Refused: see `beginning.begin`."""
-    control = [one for batch in backup.batches if batch.is_control for one in batch.records()]
-    return begin(
-        backup.image,
-        backup.snapshot_id,
-        disks=disks or _without_inventories(backup, accepts_loss, cluster_id),
-        former_voters=sum(len(one.voters) for one in control if isinstance(one, VotersRecord)),
-        known_epochs=[epoch_above],
-        now_ms=now_ms,
-    )
-
-
-def _without_inventories(backup: Backup, accepts_loss: bool, cluster_id: str | None) -> Uncompared:
-    if backup.is_converted or cluster_id not in (None, backup.cluster_id):
-        return Uncompared.NEW
-    brokers = backup.image.cluster.brokers.values()
-    has_only_lightweight = len(brokers) > 0 and all(one.is_lightweight for one in brokers)
-    if accepts_loss or (has_only_lightweight and not backup.image.awaited_brokers):
-        return Uncompared.SERVED
-    return Uncompared.HELD
 
 
 def restore(
@@ -187,7 +154,7 @@ def report(backup: Backup, beginning: Beginning, now_ms: int) -> list[str | Tabl
     """Returns what the operator reads before anything is written."""
     if beginning.is_for_new_brokers:
         return [*backup.lines()]
-    return [*backup.lines(), *beginning.lines(now_ms), "", *_LOST_SINCE]
+    return [*backup.lines(), *beginning.lines(now_ms), "", *LOST_SINCE]
 
 
 def lines(done: Restored) -> list[str]:

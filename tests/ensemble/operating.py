@@ -7,7 +7,7 @@ from functools import partial
 
 import trio
 
-from quorate.admin.recovery import recover
+from quorate.admin.recovery import recover, sources
 from quorate.admin.recovery.member_backup import recover_member
 from tests.rigs.commands import quorate
 from tests.rigs.zookeeper_client import PATIENCE_S
@@ -44,7 +44,7 @@ async def document(*words):
 
 
 def choice_of(*directories):
-    return recover.choose(recover.read_directories(directories), None, 0)
+    return recover.choose(sources.read_sources(directories), None, 0)
 
 
 def recover_in_place(directory, into=None):

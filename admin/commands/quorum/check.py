@@ -67,6 +67,9 @@ DirectoryOption = Annotated[
         help="With --write-from: a new directory. Default: on the volume of Kafka's.",
     ),
 ]
+WriteOnlyOption = Annotated[
+    bool, typer.Option("--write-only", help="With --write-from: check nothing, as when the quorum is lost.")
+]
 
 
 def _with_cluster_options(function: Callable[..., None]) -> Callable[..., None]:
@@ -88,6 +91,7 @@ def check_controller(
     node_id: NodeIdOption = None,
     address: AddressOption = None,
     directory: DirectoryOption = None,
+    write_only: WriteOnlyOption = False,
     accept: AcceptOption = None,
 ) -> None:
     """Checks a controller's file against Kafka's quorum.
@@ -105,11 +109,18 @@ def check_controller(
         raise WrongUsage(
             "--node-id, --address and --metadata-log-dir need --write-from.", remedy="edit CONFIG instead"
         )
+    if source is None and write_only:
+        raise WrongUsage(
+            "--write-only needs --write-from.", remedy="name the file of Kafka's controller there"
+        )
     kafka_files = [read_kafka_file(path) for path in kafka_config or ()]
     written = None
     if source is not None:
         kafka_files.append(read_kafka_file(source))
         written = _write(printer, common, kafka_files[-1], config, place, accept or ())
+        if write_only:
+            printer.show({"written": written.document()}, *_written_lines(config, written))
+            return
         if printer.for_people:  # now, because the cluster may not respond
             printer.show({}, *_written_lines(config, written))
     _report(printer, _verdict(printer, common, config, kafka_files, accept or ()), written)

@@ -88,6 +88,11 @@ def _end(view: QuorumView) -> None:
 
 # --- check-recovery
 
+_IgnoredVoterOption = Annotated[
+    list[int] | None,
+    typer.Option("--ignore-old-voter", metavar="ID", min=0, help="Do not ask its old address. Repeatable."),
+]
+
 
 @cluster_command
 async def check_recovery(
@@ -108,15 +113,17 @@ async def check_recovery(
             "--broker-command-config", metavar="FILE", help="Client settings for the brokers, if they differ."
         ),
     ] = None,
+    ignored: _IgnoredVoterOption = None,
 ) -> None:
     """Checks that a recovery or restore is finished. Exit code 10 if not.
 
     The quorum must be healthy and have all its voters. Every broker must serve, and every partition must have a leader
     and its replicas in sync. With inventories, no partition may end earlier than it did on the disks.
+    No voter of the old quorum may run. The losses that were accepted are listed.
     In an ensemble, every member with a server line must have the new tree, and every participant must vote.
     """
     # The image and the readers of disks are slow to import, and no other command of this group needs them.
-    from quorate.admin.recovery.completion_check import recovery_problems
+    from quorate.admin.recovery.completion_check import judge_recovery
     from quorate.admin.recovery.disks import Disks
     from quorate.admin.recovery.inventories import read_inventories
 
@@ -129,12 +136,17 @@ async def check_recovery(
     at_brokers = session.request_options
     if broker_config is not None:
         at_brokers = attrs.evolve(at_brokers, security=login_from(broker_config))
-    problems = await recovery_problems(session, view, voters=voter_count, disks=disks, at_brokers=at_brokers)
-    lines = [_headline(view)]
+    verdict = await judge_recovery(
+        session, view, voters=voter_count, disks=disks, at_brokers=at_brokers, ignored_voters=ignored or ()
+    )
+    problems = verdict.problems
+    lines = [_headline(view), *(f"Accepted: {one}" for one in verdict.accepted)]
     if not problems:
         compared = "" if disks is None else " No partition ends earlier than in the inventories."
         lines.append(f"The recovery is finished.{compared}")
-    session.printer.show({"finished": not problems, "problems": problems}, *lines)
+    session.printer.show(
+        {"finished": not problems, "problems": problems, "accepted": verdict.accepted}, *lines
+    )
     if problems:
         raise Unhealthy("The recovery is not finished.", why="\n".join(problems), remedy=view.remedy)
 

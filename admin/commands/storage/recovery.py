@@ -2,9 +2,10 @@
 
 import pathlib
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Annotated, Any
 
+import attrs
 import typer
 
 from quorate.admin.cli.command import login_from
@@ -32,10 +33,11 @@ from quorate.admin.commands.storage.disk_options import (
 from quorate.admin.directories.backup import Backup, replay_backup
 from quorate.admin.directories.backup_file import BackupFile, read_backup_file
 from quorate.admin.directories.identity import check_cluster_id, controller_endpoint
-from quorate.admin.directories.kraft_import import check_levels
 from quorate.admin.errors import WrongUsage
-from quorate.admin.recovery import recover, recovered_controller, restore
-from quorate.admin.recovery.beginning import Beginning
+from quorate.admin.kafka_disks.checked_files import begins_as
+from quorate.admin.kafka_disks.inventory import read_inventory
+from quorate.admin.recovery import old_voters, plan, recover, recovered_controller, restore, sources
+from quorate.admin.recovery.beginning import Beginning, Uncompared
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.member_backup import (
     recover_member,
@@ -43,6 +45,7 @@ from quorate.admin.recovery.member_backup import (
     restore_member,
     warnings_about_peers,
 )
+from quorate.admin.recovery.next_steps import FirstController, next_steps, step_lines
 from quorate.admin.recovery.recovery_text import (
     choice_document,
     choice_lines,
@@ -56,6 +59,8 @@ from quorate.admin.text.table import Table
 from quorate.controller.config import ControllerConfig
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.metadata.clock import wall_ms
+from quorate.metadata.ids import Endpoint
+from quorate.metadata.network.addresses import Address
 from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.zookeeper.state import ServerState
 
@@ -78,6 +83,13 @@ _ProbeSettingsOption = Annotated[
     ),
 ]
 
+_AcceptLossOption = Annotated[
+    bool,
+    typer.Option(
+        "--accept-message-loss", help="Serve Kafka's brokers without inventories. They may delete messages."
+    ),
+]
+
 _DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Report only; change nothing.")]
 
 FormerName = Annotated[
@@ -88,13 +100,13 @@ FormerName = Annotated[
 _DirectoriesArgument = Annotated[
     list[pathlib.Path],
     typer.Argument(
-        metavar="DIRECTORY…",
-        help="All remaining metadata.log.dirs, of controllers and of brokers; or the dataDirs of an ensemble.",
+        metavar="SOURCE…",
+        help="All that is left: metadata.log.dirs, backups and inventories; or the dataDirs of an ensemble.",
     ),
 ]
 _FromOption = Annotated[
     pathlib.Path | None,
-    typer.Option("--from", metavar="DIRECTORY", help="Source directory instead of the newest log."),
+    typer.Option("--from", metavar="SOURCE", help="Continue with this one instead of the newest."),
 ]
 _ConfigOption = Annotated[
     pathlib.Path | None,
@@ -117,6 +129,27 @@ _IgnoreVotersOption = Annotated[
 ]
 
 
+@attrs.frozen(kw_only=True)
+class _Order:
+    """What the operator has asked for, apart from the sources and the brokers."""
+
+    config: pathlib.Path | None
+    node: ControllerConfig | None
+    inventories: Sequence[pathlib.Path]
+    dry_run: bool
+    yes: bool
+    into: pathlib.Path | None = None
+    asks_voters: bool = False
+    command_config: pathlib.Path | None = None
+
+    def servers(self, first: Endpoint | None) -> list[str]:
+        """Returns the addresses of the new controllers, as far as they are known."""
+        if first is None:
+            return []
+        others = () if self.node is None else self.node.bootstrap_servers
+        return list(dict.fromkeys(map(str, [Address(first.host, first.port), *others])))
+
+
 @offline_command
 def recover_storage(
     printer: Printer,
@@ -127,6 +160,7 @@ def recover_storage(
     absent_broker: AbsentBrokerOption = None,
     lost_broker: LostBrokerOption = None,
     topic_id: TopicIdOption = None,
+    accept_message_loss: _AcceptLossOption = False,
     chosen: _FromOption = None,
     into: _IntoOption = None,
     epoch_above: EpochAboveOption = 0,
@@ -139,69 +173,97 @@ def recover_storage(
 ) -> None:
     """Recovers a cluster or ensemble without a majority.
 
-    Continues with the newest log of any controller, broker or member, and reports what would be lost relative to the
-    others. Give it an --inventory of each of Kafka's brokers. Old logs are kept unchanged. See docs/recovery.md.
+    Continues with the newest log or backup, reports what would be lost, and prints the remaining steps. Kafka's
+    brokers need either --brokers-running or an inventory each. Old logs are kept unchanged. See docs/recovery.md.
     """
-    node = None if config is None else load_controller(config)
-    shown = recover.read_directories(directories, cluster_id, printer.warn)
-    printer.warn(recover.missing_paths(shown))
+    inventory = [*(inventory or ()), *(one for one in directories if begins_as(one, "inventory"))]
+    order = _Order(
+        config=config,
+        node=None if config is None else load_controller(config),
+        inventories=inventory,
+        dry_run=dry_run,
+        yes=yes,
+        into=into,
+        asks_voters=not (ignore_live_voters or although_voters_answer),
+        command_config=command_config,
+    )
+    shown = _read_sources(printer, directories, order, cluster_id)
     with printer.progress("Reading"):
         choice = recover.choose(shown, chosen, epoch_above)
-
-    def approve(report: Sequence[str | Table]) -> Sequence[str | Table]:
-        """Returns what the operator has not seen yet."""
-        recover.check_all_stopped(shown)
-        if not (ignore_live_voters or although_voters_answer):
-            recover.check_no_voter_responds(choice, login_from(command_config))
-        if yes:
-            return report
-        confirm(report, f"Create a new quorum from {choice.chosen.directory}?")
-        return ()
-
-    if choice.tree is None:
-        disks: Disks | Running | None
-        if brokers_running:
-            disks = read_running(
-                choice, absent_broker, lost_broker, has_inventories=bool(inventory or topic_id)
-            )
-        else:
-            disks = read_disks(
-                printer, choice.info.meta.cluster_id, inventory, lost_broker, topic_id, absent_broker
-            )
-        _recover_controller(printer, choice, disks, node, into, approve, dry_run=dry_run)
-        return
-    refuse_for_ensemble(config=config, inventory=inventory, lost_broker=lost_broker, topic_id=topic_id)
-    refuse_for_ensemble(brokers_running=brokers_running, absent_broker=absent_broker)
-    printer.warn(loss_warnings(choice))
-    if dry_run:
-        printer.show(choice_document(choice, dry_run=True, done=None), *choice_lines(choice))
+    if choice.tree is not None:
+        refuse_for_ensemble(config=config, inventory=inventory, lost_broker=lost_broker, topic_id=topic_id)
+        refuse_for_ensemble(brokers_running=brokers_running, absent_broker=absent_broker)
+        _recover_member(printer, choice, choice.tree, order)
+    elif brokers_running:
+        running = read_running(
+            choice, absent_broker, lost_broker, has_inventories=bool(inventory or topic_id)
+        )
+        _recover_controller(printer, choice, running, order)
     else:
-        _recover_member(printer, choice, choice.tree, into, approve(choice_lines(choice)))
+        disks = read_disks(
+            printer, choice.info.meta.cluster_id, inventory, lost_broker, topic_id, absent_broker
+        )
+        otherwise = plan.without_inventories(choice, accepts_loss=accept_message_loss)
+        _recover_controller(printer, choice, disks or otherwise, order)
+
+
+def _read_sources(
+    printer: Printer, named: Sequence[pathlib.Path], order: _Order, cluster_id: str | None
+) -> tuple[sources.Source, ...]:
+    """An earlier attempt in the new controller's directory counts as named, so that the command can be repeated."""
+    paths = [one for one in named if one not in order.inventories]
+    if order.node is not None and order.into is None:
+        own = order.node.metadata_log_dir
+        if sources.holds_a_recovery(own) and own.resolve() not in {one.resolve() for one in paths}:
+            paths.append(own)
+    inspected = (
+        read_inventory(order.inventories[0], "storage inspect").cluster_id if order.inventories else None
+    )
+    shown = sources.read_sources(paths, cluster_id, printer.warn, inspected_cluster=inspected)
+    printer.warn(sources.missing_paths(shown))
+    return shown
+
+
+def _approve(choice: recover.Choice, order: _Order, report: Sequence[str | Table]) -> Sequence[str | Table]:
+    """Returns what the operator has not seen yet."""
+    sources.check_all_stopped(choice.shown)
+    if order.asks_voters:
+        old_voters.check_no_voter_responds(choice, login_from(order.command_config))
+    if order.yes:
+        return report
+    confirm(report, f"Create a new quorum from {choice.chosen.directory}?")
+    return ()
 
 
 def _recover_controller(
-    printer: Printer,
-    choice: recover.Choice,
-    disks: Disks | Running | None,
-    node: ControllerConfig | None,
-    into: pathlib.Path | None,
-    approve: Callable[[Sequence[str | Table]], Sequence[str | Table]],
-    *,
-    dry_run: bool,
+    printer: Printer, choice: recover.Choice, disks: Disks | Running | Uncompared, order: _Order
 ) -> None:
-    beginning = recovered_controller.beginning_of(choice, disks, wall_ms())
-    voter = recovered_controller.new_voter(choice, node)
+    voter = recovered_controller.new_voter(choice, order.node)
+    servers = order.servers(voter.endpoints[0] if voter is not None and voter.endpoints else None)
+    homes = [one.directory for one in (*choice.shown, voter) if one is not None]
+    beginning = plan.beginning_of(
+        choice, disks, wall_ms(), servers=servers, set_aside=sources.logs_set_aside(homes)
+    )
     report = controller_report(choice, beginning, wall_ms())
     printer.warn(beginning.warnings())
-    if dry_run:
-        printer.show(controller_document(choice, beginning, voter, None), *report)
+    if order.dry_run:
+        printer.show({**controller_document(choice, beginning, voter, None), "next_steps": []}, *report)
         return
-    voter = recovered_controller.checked_voter(voter, beginning, into)
-    unseen = approve(report)
-    done = recovered_controller.recover(choice, beginning, voter, into, random.SystemRandom())
+    voter = recovered_controller.checked_voter(voter, beginning, order.into)
+    unseen = _approve(choice, order, report)
+    done = recovered_controller.recover(choice, beginning, voter, order.into, random.SystemRandom())
     printer.warn(recovered_controller.owner_warnings(voter, done))
+    first = FirstController(
+        node_id=voter.node_id,
+        address=servers[0],
+        recovery_id=done.record.recovery_id,
+        config=order.config,
+        new_directory=None if order.into is None else done.directory,
+    )
+    steps = next_steps(beginning, first, order.inventories, order.command_config)
     document = controller_document(choice, beginning, voter, done)
-    printer.show(document, *unseen, *done_lines(choice, beginning, voter, done))
+    document["next_steps"] = [one.document() for one in steps]
+    printer.show(document, *unseen, *done_lines(choice, voter, done), *step_lines(steps))
 
 
 _BackupArgument = Annotated[
@@ -214,12 +276,6 @@ _ConfigArgument = Annotated[
 _NewClusterIdOption = Annotated[
     str | None,
     typer.Option("--cluster-id", "-t", metavar="ID", help="New cluster id instead of the backup's."),
-]
-_AcceptLossOption = Annotated[
-    bool,
-    typer.Option(
-        "--accept-message-loss", help="Serve Kafka's brokers without inventories. They may delete messages."
-    ),
 ]
 
 
@@ -242,7 +298,7 @@ def restore_storage(
 ) -> None:
     """Restores a controller or a member from a backup.
 
-    Prefer `storage recover` if any node still has its metadata log. The directory is the metadata.log.dir of CONFIG,
+    `storage recover` takes backups too, and compares them with logs. The directory is the metadata.log.dir of CONFIG,
     which must be missing or empty. Kafka's brokers are held back unless each has an --inventory or is a --lost-broker.
 
     This controller is the only voter unless --initial-controllers lists several: then use the same files and options
@@ -264,24 +320,23 @@ def restore_storage(
         check_cluster_id(cluster_id, printer.warn)
     node, initial = load_controller(config), initial_voters(initial_controllers)
     found = replay_backup(backup, file)
-    check_levels(backup, found.image)  # the backup may be one of Kafka's quorum
+    choice = recover.choice_of_backup(backup, found, epoch_above)
     if zookeeper:
         _require_current(printer, zookeeper, found)
-    beginning = restore.beginning_of(
-        found,
-        disks=read_disks(
-            printer, cluster_id or found.cluster_id, inventory, lost_broker, topic_id, absent_broker
-        ),
-        accepts_loss=accept_message_loss,
-        cluster_id=cluster_id,
-        epoch_above=epoch_above,
-        now_ms=wall_ms(),
+    order = _Order(config=config, node=node, inventories=inventory or (), dry_run=dry_run, yes=yes)
+    disks = read_disks(
+        printer, cluster_id or found.cluster_id, inventory, lost_broker, topic_id, absent_broker
     )
-    if dry_run:
-        document = {"dry_run": True, "backup": found.document(), **beginning.document()}
-        printer.show(document, *restore.report(found, beginning, wall_ms()))
-    else:
-        _restore_controller(printer, found, beginning, node, initial, cluster_id=cluster_id, yes=yes)
+    beginning = plan.beginning_of(
+        choice,
+        disks
+        or plan.without_inventories(choice, accepts_loss=accept_message_loss, new_cluster_id=cluster_id),
+        wall_ms(),
+        servers=order.servers(controller_endpoint(node)),
+        set_aside=sources.logs_set_aside([node.metadata_log_dir]),
+        is_one_of_several=len(initial) > 1,
+    )
+    _restore_controller(printer, found, beginning, node, initial, cluster_id=cluster_id, order=order)
     printer.warn(beginning.warnings())
 
 
@@ -293,12 +348,15 @@ def _restore_controller(
     initial: Sequence[InitialVoter],
     *,
     cluster_id: str | None,
-    yes: bool,
+    order: _Order,
 ) -> None:
     report = restore.report(backup, beginning, wall_ms())
+    if order.dry_run:
+        printer.show({"dry_run": True, "backup": backup.document(), **beginning.document()}, *report)
+        return
     if beginning.disks is not None:
         beginning.check_is_no_broker(node.node_id)
-    if beginning.disks is not None and not yes:
+    if beginning.disks is not None and not order.yes:
         confirm(report, f"Restore this into {node.metadata_log_dir}?")
         report = []
     done = restore.restore(
@@ -313,26 +371,35 @@ def _restore_controller(
     )
     warn_about_voters(initial, node)
     document = {"dry_run": False, **restore.document(done), **beginning.document()}
-    printer.show(document, *report, *restore.lines(done), *beginning.next_steps(len(done.voters.voters)))
+    endpoints = {one.voter_id: one.endpoints[0] for one in done.voters.voters}
+    first = FirstController(
+        node_id=node.node_id,
+        address=order.servers(endpoints[node.node_id])[0],
+        recovery_id=done.record.recovery_id,
+        config=order.config,
+        other_voters=tuple(one for one in endpoints if one != node.node_id),
+    )
+    steps = next_steps(beginning, first, order.inventories)
+    document["next_steps"] = [one.document() for one in steps]
+    printer.show(document, *report, *restore.lines(done), *step_lines(steps))
     printer.warn(
         f"{server} responds: a quorum of this cluster is running. Stop it before you start this controller: otherwise "
         "there are two quorums"
-        for server in recover.running_controllers(node.bootstrap_servers, done.meta.cluster_id)
+        for server in old_voters.running_controllers(node.bootstrap_servers, done.meta.cluster_id)
     )
 
 
-def _recover_member(
-    printer: Printer,
-    choice: recover.Choice,
-    tree: ServerState[Any],
-    into: pathlib.Path | None,
-    report: Sequence[str | Table],
-) -> None:
+def _recover_member(printer: Printer, choice: recover.Choice, tree: ServerState[Any], order: _Order) -> None:
+    printer.warn(loss_warnings(choice))
+    if order.dry_run:
+        printer.show(choice_document(choice, dry_run=True, done=None), *choice_lines(choice))
+        return
+    report = _approve(choice, order, choice_lines(choice))
     document = choice_document(choice, dry_run=False, done=None)
-    new = recover_member(choice.chosen.directory, choice.info, tree, choice.epoch << 32, into)
+    new = recover_member(choice.chosen.directory, choice.info, tree, choice.epoch << 32, order.into)
     document |= {**new.document(), "old_directory": str(new.aside or choice.chosen.directory)}
     printer.show(document, *report, *new.lines())
-    if choice.chosen.has_identity and not recover.votes(choice.info):
+    if choice.chosen.has_identity and not sources.votes(choice.info):
         printer.warn([f"member {new.meta.node_id} did not vote: its server line must not say :observer"])
 
 

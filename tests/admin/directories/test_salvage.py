@@ -13,7 +13,7 @@ from quorate.admin.directories.salvage import salvage
 from quorate.admin.directories.verify import verify_directory
 from quorate.admin.entry import main
 from quorate.admin.errors import Refused
-from quorate.admin.recovery import recover
+from quorate.admin.recovery import recover, sources
 from quorate.admin.recovery.recovery_text import loss_warnings
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.directory import open_directory
@@ -261,7 +261,7 @@ def test_recover_takes_a_lost_cluster_id_from_another_directory_or_the_option(tm
     (newer.path / "meta.properties").unlink()
 
     with pytest.raises(Refused, match="add --cluster-id"):
-        recover.read_directories([newer.path])
+        sources.read_sources([newer.path])
     for more in ([str(older.path)], ["--cluster-id", CLUSTER]):
         assert main(["storage", "recover", str(newer.path), *more, "--dry-run", "-o", "json"]) == 0
         report = json.loads(capsys.readouterr().out)
@@ -271,7 +271,7 @@ def test_recover_takes_a_lost_cluster_id_from_another_directory_or_the_option(tm
 def test_recover_needs_from_if_every_log_is_cut_short(tmp_path):
     disk = Disk(tmp_path / "node")
     flip(disk.segment, pieces_after_snapshot(disk.path)[-2].position)
-    shown = recover.read_directories([disk.path])
+    shown = sources.read_sources([disk.path])
 
     with pytest.raises(StorageRefused, match="--from"):
         recover.choose(shown, None, 0)
@@ -287,7 +287,7 @@ def test_recover_reports_a_snapshot_that_differs_from_the_log(tmp_path):
         disk.snapshot(log, 4, BATCHES[0])
         disk.append(log, [KRaftVersionRecord(k_raft_version=1), voters], control=True)
 
-    choice = recover.choose(recover.read_directories([disk.path]), None, 0)
+    choice = recover.choose(sources.read_sources([disk.path]), None, 0)
 
     assert "differs from the log" in choice.shown[0].findings()[0]
 

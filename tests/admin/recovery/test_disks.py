@@ -149,9 +149,12 @@ def test_the_report_lists_each_config_that_would_remove_messages(site):
     del remarks["taken_back", "guessed"]
 
     assert remarks == {
-        ("retention", "aged"): "retention.ms=604800000, in partition 0",
-        ("retention", "large"): f"retention.bytes={len(batch(1))}, in partition 0",
-        ("compaction", "compacted"): "cleanup.policy=compact, in partition 0",
+        ("retention", "aged"): "retention.ms=604800000 from Kafka's defaults, in partition 0",
+        ("retention", "large"): f"retention.bytes={len(batch(1))} from the topic, in partition 0",
+        (
+            "compaction",
+            "compacted",
+        ): "cleanup.policy=compact from the dynamic configs of broker 3, in partition 0",
     }
 
 

@@ -16,9 +16,10 @@ from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.directories.verify import verify_directory
 from quorate.admin.entry import main
 from quorate.admin.errors import Refused, WrongUsage
-from quorate.admin.recovery import recover, recovered_controller, restore
+from quorate.admin.recovery import old_voters, recover, recovered_controller, restore, sources
 from quorate.admin.recovery.beginning import OFFSETS_SKIPPED
 from quorate.admin.recovery.new_quorum import SourceChanged
+from quorate.admin.recovery.plan import beginning_of
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.image.writer import digest
 from quorate.metadata.network.addresses import Address
@@ -101,16 +102,16 @@ def test_logs_without_common_offsets_cannot_be_compared(disks, tmp_path):
 
 def test_recover_prefers_a_later_epoch_to_a_longer_log(disks):
     one, other = disks
-    shown = recover.read_directories([other.path, one.path])
+    shown = sources.read_sources([other.path, one.path])
 
     assert other.path != one.path
-    assert recover.longest(shown).directory == one.path
+    assert sources.longest(shown).directory == one.path
 
 
 def test_choose_reports_the_lost_topics_and_a_new_epoch(disks, tmp_path):
     one, other = disks
     broker = _broker(other, tmp_path / "broker")
-    shown = recover.read_directories([one.path, other.path, broker.path])
+    shown = sources.read_sources([one.path, other.path, broker.path])
     choice = recover.choose(shown, None, epoch_above=0)
 
     assert [each.acknowledged for each in choice.comparisons] == [False, True]
@@ -145,7 +146,7 @@ def test_without_any_controllers_directory_the_configuration_names_the_new_one(d
 
 def test_recover_refuses_a_source_that_has_grown_since_the_report(disks):
     one, _ = disks
-    choice = recover.choose(recover.read_directories([one.path]), None, 0)
+    choice = recover.choose(sources.read_sources([one.path]), None, 0)
     one.write([NoOpRecord()])
     with pytest.raises(SourceChanged, match="ends at 9@3 now, and ended at 8@3"):
         _create(choice)
@@ -154,7 +155,7 @@ def test_recover_refuses_a_source_that_has_grown_since_the_report(disks):
 def test_the_source_must_be_among_the_given_directories(disks):
     one, other = disks
     with pytest.raises(WrongUsage, match="not an argument"):
-        recover.choose(recover.read_directories([one.path]), other.path, 0)
+        recover.choose(sources.read_sources([one.path]), other.path, 0)
 
 
 def test_a_damaged_directory_is_reported_and_not_chosen(disks):
@@ -163,10 +164,10 @@ def test_a_damaged_directory_is_reported_and_not_chosen(disks):
     content = bytearray(one.segment.read_bytes())
     content[60] ^= 0x40
     one.segment.write_bytes(content)
-    shown = recover.read_directories([one.path, other.path])
+    shown = sources.read_sources([one.path, other.path])
 
     assert [each.is_complete for each in shown] == [False, True]
-    assert recover.longest(shown).directory == other.path
+    assert sources.longest(shown).directory == other.path
 
 
 def test_recover_refuses_while_a_controller_is_running(disks):
@@ -174,20 +175,20 @@ def test_recover_refuses_while_a_controller_is_running(disks):
     lock = DirectoryLock.take(RealFiles(), other.path)
     try:
         with pytest.raises(Refused, match="A controller is using"):
-            recover.check_all_stopped(recover.read_directories([one.path, other.path]))
+            sources.check_all_stopped(sources.read_sources([one.path, other.path]))
     finally:
         lock.release()
-    recover.check_all_stopped(recover.read_directories([one.path, other.path]))
+    sources.check_all_stopped(sources.read_sources([one.path, other.path]))
 
 
 def _recover(disk, *others, into=None):
-    shown = recover.read_directories([disk.path, *(other.path for other in others)])
+    shown = sources.read_sources([disk.path, *(other.path for other in others)])
     choice = recover.choose(shown, disk.path, 0)
     return choice, _create(choice, into)
 
 
 def _create(choice, into=None, seed=2):
-    beginning = recovered_controller.beginning_of(choice, None, now_ms=0)
+    beginning = beginning_of(choice, None, now_ms=0)
     voter = recovered_controller.checked_voter(recovered_controller.new_voter(choice, None), beginning, into)
     return recovered_controller.recover(choice, beginning, voter, into, random.Random(seed))
 
@@ -253,7 +254,7 @@ def test_recover_drops_an_open_transaction(disks):
 def test_a_second_recovery_records_the_id_of_the_first(disks):
     one, _ = disks
     _, first = _recover(one)
-    again = recover.choose(recover.read_directories([one.path]), None, 0)
+    again = recover.choose(sources.read_sources([one.path]), None, 0)
     second = _create(again, seed=3)
 
     assert second.record.previous_recovery_id == first.record.recovery_id
@@ -315,7 +316,7 @@ def _restore(found, directory, node_id=1, epoch_above=0, **wanted):
     }
     return restore.restore(
         found,
-        restore.beginning_of(found, epoch_above=epoch_above),
+        beginning_of(recover.choice_of_backup(directory, found, epoch_above), None, now_ms=0),
         directory=directory,
         node_id=NodeId(node_id),
         **(given | wanted),
@@ -467,7 +468,7 @@ def test_recover_refuses_if_an_unidentified_process_listens_at_a_voters_address(
     responses = {NodeId(1): Failure(kind=kind, written=False, text="it wants TLS")}
 
     with pytest.raises(Refused, match="could not be identified") as caught:
-        recover.check_no_unidentified_process(responses, {NodeId(1): Address("h", 1)})
+        old_voters.check_no_unidentified_process(responses, {NodeId(1): Address("h", 1)})
     assert "it wants TLS" in str(caught.value)
     assert "--command-config" in str(caught.value)
 
@@ -476,4 +477,4 @@ def test_recover_refuses_if_an_unidentified_process_listens_at_a_voters_address(
 def test_an_unreachable_voter_does_not_stop_a_recovery(kind: FailureKind) -> None:
     responses = {NodeId(1): Failure(kind=kind, written=False, text="nothing listens")}
 
-    recover.check_no_unidentified_process(responses, {NodeId(1): Address("h", 1)})
+    old_voters.check_no_unidentified_process(responses, {NodeId(1): Address("h", 1)})

@@ -1,0 +1,100 @@
+"""What an earlier recovery means for the next one (pure).
+
+A recovery raises the epoch of its log, so by Raft's rule its result beats every older log. That is right once it has
+served. Until then it knows no more than its source did, and ranks as that source. Either way, the next attempt must
+continue above its counters.
+"""
+
+from collections.abc import Iterable
+from typing import Final
+
+import attrs
+
+from quorate.admin.recovery.disks import kafka_brokers
+from quorate.controller.handlers import recovery
+from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.records import QuorumRecoveryRecord
+
+RECOVER: Final = "recover"
+RESTORE: Final = "restore"
+"""The two kinds in a `QuorumRecoveryRecord`."""
+
+
+def is_later(one: OffsetAndEpoch, other: OffsetAndEpoch) -> bool:
+    """Compares the ends of two logs by Raft's rule."""
+    return (one.epoch, one.offset) > (other.epoch, other.offset)
+
+
+def source_end(record: QuorumRecoveryRecord) -> OffsetAndEpoch:
+    return OffsetAndEpoch(Offset(record.source_end_offset), Epoch(record.source_epoch))
+
+
+def unserved_attempt(image: MetadataImage, end: OffsetAndEpoch) -> QuorumRecoveryRecord | None:
+    """Returns the last recovery of a log that ends at `end`, if no broker can have served under it."""
+    if not image.recoveries:
+        return None
+    last = image.recoveries[-1]
+    had_no_leader = end.epoch == last.epoch
+    return last if had_no_leader or _awaits_every_broker(image) else None
+
+
+def _awaits_every_broker(image: MetadataImage) -> bool:
+    state = image.recovery_state
+    if state is None or not kafka_brokers(image):
+        return False
+    if state.holds_kafka_brokers or not state.is_decided:
+        return True
+    if state.running_brokers:
+        return False
+    registered = {one.id for one in image.cluster.brokers.values() if not one.is_lightweight}
+    return bool(state.awaited_brokers) and registered <= set(state.awaited_brokers)
+
+
+def left_behind_at(image: MetadataImage, other_end: OffsetAndEpoch) -> OffsetAndEpoch | None:
+    """Returns where a recovery in the image's past has cut off the history of another log, if that log goes further."""
+    later = next((one for one in image.recoveries if one.epoch > other_end.epoch), None)
+    if later is None or not is_later(other_end, source_end(later)):
+        return None
+    return source_end(later)
+
+
+@attrs.frozen(kw_only=True)
+class Reached:
+    """The highest counters that one or more copies of the metadata show."""
+
+    log_offset: int = 0
+    log_epoch: int = 0
+    partition_epoch: int = 0
+    """It covers leader epochs too."""
+    producer_id: int = 0
+    broker_epoch: int = 0
+
+    @classmethod
+    def of(cls, image: MetadataImage, end: OffsetAndEpoch) -> "Reached":
+        epochs = [max(page.epochs, default=0) for page in image.topics.table.pages]
+        producer_ids = [image.producer_ids.next_producer_id]
+        broker_epochs = [recovery.broker_epoch_at(image, end.offset)]
+        broker_epochs += [one.epoch for one in image.cluster.brokers.values()]
+        if (earlier := image.recovery_state) is not None:  # it may not have raised the counters yet
+            epochs += [earlier.highest_epoch, earlier.first_epoch]
+            producer_ids.append(earlier.highest_producer_id)
+            broker_epochs.append(earlier.highest_broker_epoch)
+        return cls(
+            log_offset=end.offset,
+            log_epoch=end.epoch,
+            partition_epoch=max([0, *epochs]),
+            producer_id=max([0, *producer_ids]),
+            broker_epoch=max(broker_epochs),
+        )
+
+    @classmethod
+    def highest(cls, several: Iterable["Reached"]) -> "Reached":
+        found = [cls(), *several]
+        return cls(
+            log_offset=max(one.log_offset for one in found),
+            log_epoch=max(one.log_epoch for one in found),
+            partition_epoch=max(one.partition_epoch for one in found),
+            producer_id=max(one.producer_id for one in found),
+            broker_epoch=max(one.broker_epoch for one in found),
+        )

@@ -1,0 +1,49 @@
+"""Finds the lines in the files of Kafka's brokers that do not lead to the new quorum (pure)."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from quorate.admin.kafka_disks.effective import Configs
+from quorate.admin.kafka_disks.inventory import Inventory
+from quorate.admin.recovery.remarks import Kind, Remark
+
+_VOTERS: Final = "controller.quorum.voters"
+_SERVERS: Final = "controller.quorum.bootstrap.servers"
+
+
+def file_remarks(inventories: Sequence[Inventory], servers: Sequence[str]) -> Iterator[Remark]:
+    """`servers` has HOST:PORT of the new controllers, the first one first. It is empty if they are not known yet."""
+    for one in inventories:
+        if changes := [*_role_changes(one.file), *_quorum_changes(one.file, servers)]:
+            text = f"in {one.server_properties} on {one.host}, {'; '.join(changes)}"
+            yield Remark(Kind.BROKER_FILE, f"broker {one.broker_id}", text)
+
+
+def is_combined(file: Configs) -> bool:
+    return "controller" in _items(file, "process.roles")
+
+
+def _role_changes(file: Configs) -> Iterator[str]:
+    """Kafka refuses a controller's listener on a node that is only a broker."""
+    if not is_combined(file):
+        return
+    yield "set process.roles=broker, or the combined nodes found an EMPTY cluster"
+    of_controller = {name.upper() for name in _items(file, "controller.listener.names")}
+    for key in ("listeners", "advertised.listeners"):
+        listeners = _items(file, key)
+        kept = [one for one in listeners if one.partition(":")[0].upper() not in of_controller]
+        if kept != listeners:
+            yield f"set {key}={','.join(kept)}" if kept else f"remove {key}"
+
+
+def _quorum_changes(file: Configs, servers: Sequence[str]) -> Iterator[str]:
+    is_static = bool(_items(file, _VOTERS))
+    if is_static:
+        yield f"remove {_VOTERS}"
+    named = _items(file, _SERVERS)
+    if servers and (named or is_static) and servers[0].lower() not in map(str.lower, named):
+        yield f"set {_SERVERS}={','.join(servers)}"
+
+
+def _items(file: Configs, key: str) -> list[str]:
+    return [one.strip() for one in (file.get(key) or "").split(",") if one.strip()]

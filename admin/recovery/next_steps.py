@@ -1,0 +1,138 @@
+"""The rest of the runbook after `storage recover` or `storage restore`, with this cluster's values (pure)."""
+
+import pathlib
+import shlex
+import uuid
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+import attrs
+
+from quorate.admin.recovery.beginning import Beginning
+from quorate.admin.recovery.remarks import Kind
+from quorate.controller.handlers.recovery import holds_kafka_brokers
+from quorate.metadata.ids import uuid_to_text
+
+_ABOUT_CONFIGS: Final = (
+    Kind.REJECTED_CONFIGS,
+    Kind.RETENTION,
+    Kind.COMPACTION,
+    Kind.NEWER_CONFIG,
+    Kind.TAKEN_BACK,
+)
+
+
+@attrs.frozen
+class Step:
+    text: str
+    commands: tuple[str, ...] = ()
+
+    def document(self) -> dict[str, Any]:
+        return {"text": self.text, "commands": list(self.commands)}
+
+
+@attrs.frozen(kw_only=True)
+class FirstController:
+    node_id: int
+    address: str
+    recovery_id: uuid.UUID
+    config: pathlib.Path | None
+    new_directory: pathlib.Path | None = None
+    """It is set if the controller's file names another one."""
+    other_voters: tuple[int, ...] = ()
+    """They are restored from the same backup."""
+
+
+def next_steps(
+    beginning: Beginning,
+    first: FirstController,
+    inventories: Sequence[pathlib.Path],
+    command_config: pathlib.Path | None = None,
+) -> list[Step]:
+    if beginning.is_for_new_brokers or holds_kafka_brokers(beginning.image):
+        return []
+    reach = ["--bootstrap", first.address]
+    if command_config is not None:
+        reach += ["--command-config", str(command_config)]
+    starts_brokers = beginning.has_kafka_brokers and beginning.running is None
+    kinds = {one.kind for one in beginning.remarks}
+    steps: list[Step] = []
+    if Kind.BROKER_FILE in kinds:
+        steps.append(Step("Change the brokers' files as the report says, before their next start."))
+    if starts_brokers:
+        steps += _prepare_brokers(beginning)
+    steps += _start_controllers(beginning, first)
+    if not kinds.isdisjoint(_ABOUT_CONFIGS):
+        steps.append(
+            Step(f"Correct the configs that the report names, with `{_command('configs alter', *reach)}`.")
+        )
+    if starts_brokers:
+        steps.append(Step("Start Kafka's brokers, in any order."))
+    steps += _missing_brokers(beginning, reach)
+    given = [word for path in inventories for word in ("--inventory", path)]
+    check = _command("quorum check-recovery", *reach, *given)
+    return [*steps, Step("Repeat the check until it passes, and then take a backup:", (check,))]
+
+
+def step_lines(steps: Sequence[Step]) -> list[str]:
+    lines = ["", "Next:"] if steps else []
+    for number, step in enumerate(steps, 1):
+        lines += [f"{number:3}. {step.text}", *(f"       {one}" for one in step.commands)]
+    return lines
+
+
+def _command(name: str, *words: object) -> str:
+    return f"quorate {name} {shlex.join(map(str, words))}"
+
+
+def _prepare_brokers(beginning: Beginning) -> Iterator[Step]:
+    def set_aside(file: str) -> str:
+        return _command("storage set-aside", file, "--epoch", beginning.snapshot_id.epoch)
+
+    if beginning.disks is None:
+        commands = [set_aside("SERVER_PROPERTIES")]
+    else:
+        commands = [
+            f"{set_aside(one.server_properties)}    # broker {one.broker_id}, on {one.host}"
+            for one in beginning.disks.inventories
+        ]
+    yield Step("Prepare each stopped Kafka broker for the new quorum:", tuple(commands))
+
+
+def _start_controllers(beginning: Beginning, first: FirstController) -> Iterator[Step]:
+    state = beginning.image.recovery_state
+    former = [] if state is None else [one.partition("@")[::2] for one in state.former_addresses]
+    if first.new_directory is not None:
+        yield Step(f"In the file of controller {first.node_id}, set metadata.log.dir={first.new_directory}.")
+    if former and first.address not in (address for _, address in former):
+        yield Step(
+            f"Old voters that return do not ask {first.address}. Unless this is only a trial, set "
+            f"quorate.stop.former.voters={uuid_to_text(first.recovery_id)} in the file of controller {first.node_id}."
+        )
+    if first.other_voters:
+        others = ", ".join(map(str, first.other_voters))
+        yield Step(f"Restore controller {others} with the same files and options, and start each one.")
+    yield Step(
+        f"Start controller {first.node_id}:", (_command("controller start", first.config or "CONFIG"),)
+    )
+    missing = 0 if state is None else state.former_voters - 1 - len(first.other_voters)
+    if missing > 0:
+        voting = {str(one) for one in (first.node_id, *first.other_voters)}
+        places = ", ".join(f"{node_id} at {address}" for node_id, address in former if node_id not in voting)
+        yield Step(
+            f"Add {missing} more of the voters{f' ({places})' if places else ''}, each on its host with its own file:",
+            ("quorate storage join CONFIG", "quorate controller start CONFIG"),
+        )
+
+
+def _missing_brokers(beginning: Beginning, reach: Sequence[str]) -> Iterator[Step]:
+    for broker_id in beginning.image.absent_brokers:
+        give_up = _command("brokers unregister", "--id", broker_id, *reach)
+        yield Step(
+            f"Bring broker {broker_id} back. To go on without it, make sure that it has stopped, and run `{give_up}`."
+        )
+    state = beginning.image.recovery_state
+    for lost in () if state is None else state.lost_brokers:
+        yield Step(
+            f"Start broker {lost.broker_id} on new disks, or move its replicas with `quorate brokers drain`."
+        )

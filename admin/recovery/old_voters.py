@@ -1,0 +1,127 @@
+"""Asks whether a voter of the old quorum still runs, before a new quorum is created."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import trio
+
+from quorate.admin.client.quorum_view import IDENTITY_REQUEST, call_nodes
+from quorate.admin.directories.salvage import (
+    UNKNOWN_CLUSTER,
+)
+from quorate.admin.errors import Refused
+from quorate.admin.recovery.recover import Choice
+from quorate.admin.recovery.sources import Source, longest
+from quorate.ensemble.config.member_config import NO_ENDPOINT
+from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions, failure_text
+from quorate.metadata.ids import NodeId
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.connection import ClientSecurity, Failure, FailureKind
+from quorate.metadata.raft.core.voters import VoterSet
+from quorate.metadata.records import Voter
+
+_PROBE_TIMEOUT_MS: Final = 2_000
+"""Timeout of the check whether a voter responds."""
+
+
+def check_no_voter_responds(choice: Choice, security: ClientSecurity) -> None:
+    """Tries to reach every voter of these logs at its address.
+
+    Raises:
+        Refused: a voter of this cluster responds: there may be a quorum.
+    """
+    shown = choice.shown
+    cluster_id = choice.info.meta.cluster_id
+    addresses = voter_addresses(choice)
+    request_options = RequestOptions(timeout_ms=_PROBE_TIMEOUT_MS, security=security)
+    responses = trio.run(
+        call_nodes,
+        {node_id: (address, IDENTITY_REQUEST) for node_id, address in addresses.items()},
+        request_options,
+    )
+    _check_no_kafka_controller(responses, addresses)
+    check_no_unidentified_process(responses, addresses)
+    alive = {
+        node_id: response
+        for node_id, response in responses.items()
+        if failure_text(response) is None and cluster_id in (response.cluster_id, UNKNOWN_CLUSTER)
+    }
+    if not alive:
+        return
+    leaders = {response.controller_id for response in alive.values()} - {-1}
+    role = "member" if longest(shown).is_member else "controller"
+    replace = "by emptying them" if role == "member" else "with `quorate quorum replace-controller`"
+    reasons = [f"{role} {node_id} at {addresses[node_id]} responds" for node_id in alive]
+    reasons += [f"{role} {leader} is the leader: the quorum is working" for leader in sorted(leaders)]
+    raise Refused(
+        "A voter of this cluster is running.",
+        where=", ".join(str(addresses[node_id]) for node_id in alive),
+        why="\n".join(reasons),
+        remedy="if you can start a majority of the voters, do so: nothing is lost, and you can replace single disks\n"
+        f"{replace}. Otherwise stop all {role}s first",
+    )
+
+
+def running_controllers(servers: Sequence[Address], cluster_id: str) -> list[Address]:
+    """The servers that respond as nodes of this cluster, without TLS and authentication."""
+    addresses = {NodeId(number): (server, IDENTITY_REQUEST) for number, server in enumerate(servers)}
+    responses = trio.run(call_nodes, addresses, RequestOptions(timeout_ms=_PROBE_TIMEOUT_MS))
+    return [
+        servers[number]
+        for number, response in responses.items()
+        if failure_text(response) is None and response.cluster_id == cluster_id
+    ]
+
+
+def _check_no_kafka_controller(responses: Mapping[NodeId, Any], addresses: Mapping[NodeId, Address]) -> None:
+    """Kafka's controllers are the only nodes that do not offer the request for their identity."""
+    running = [
+        node_id
+        for node_id, response in responses.items()
+        if isinstance(response, Failure) and response.kind is FailureKind.UNSUPPORTED_VERSION
+    ]
+    if running:
+        raise Refused(
+            "One of Apache Kafka's controllers is running at the address of a voter.",
+            where=", ".join(str(addresses[node_id]) for node_id in running),
+            why="it may still be a part of a quorum, and two quorums would then serve the cluster",
+            remedy="if you can start a majority of the voters, do so: nothing is lost.\n"
+            "Otherwise stop all controllers first",
+        )
+
+
+def check_no_unidentified_process(
+    responses: Mapping[NodeId, Any], addresses: Mapping[NodeId, Address]
+) -> None:
+    """Raises: Refused: one of them accepted the connection and did not respond."""
+    unidentified = {
+        node_id: response.text
+        for node_id, response in responses.items()
+        if isinstance(response, Failure) and response.kind in ACCEPTED_CONNECTION
+    }
+    if unidentified:
+        raise Refused(
+            "A process listens at the address of a voter of this cluster, and could not be identified.",
+            where=", ".join(str(addresses[node_id]) for node_id in unidentified),
+            why="\n".join(unidentified.values()),
+            remedy="if its listener requires TLS or authentication, add --command-config. If it is a controller of\n"
+            "this cluster, stop it first",
+        )
+
+
+def voter_addresses(choice: Choice) -> dict[NodeId, Address]:
+    voters = voters_of(choice.shown)
+    return choice.static_voters | {
+        node_id: Address(found.host, found.port)
+        for node_id in voters.ids
+        if (found := voters.endpoint(node_id)) is not None and found != NO_ENDPOINT
+    }
+
+
+def voters_of(shown: Sequence[Source]) -> VoterSet:
+    """All voters of any of these logs."""
+    found: dict[NodeId, Voter] = {}
+    for one in sorted((one for one in shown if one.may_be_chosen), key=lambda one: one.rank):
+        if one.info is not None:
+            found |= one.info.voters.voters
+    return VoterSet.of(found.values())

@@ -1,0 +1,206 @@
+"""What `storage recover` and `storage restore` make of the chosen copy, in the light of all other sources."""
+
+import itertools
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import attrs
+
+from quorate.admin.recovery import outdated
+from quorate.admin.recovery.attempts import Reached, is_later
+from quorate.admin.recovery.beginning import Beginning, Uncompared, begin
+from quorate.admin.recovery.broker_files import file_remarks
+from quorate.admin.recovery.disks import Disks, kafka_brokers
+from quorate.admin.recovery.incomplete_partitions import incomplete_partitions
+from quorate.admin.recovery.old_voters import voter_addresses
+from quorate.admin.recovery.recover import Choice
+from quorate.admin.recovery.remarks import Kind, Remark, accepted_risks
+from quorate.admin.recovery.running import Running
+from quorate.admin.recovery.sources import Source
+from quorate.controller.handlers.recovery import holds_kafka_brokers
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.configs.keys import is_sensitive
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.raft.core.recovery_ids import EPOCHS_SKIPPED
+from quorate.metadata.records import RecoveryStateRecord
+
+_MAX_RISKS: Final = 20
+
+
+def without_inventories(
+    choice: Choice, *, accepts_loss: bool = False, new_cluster_id: str | None = None
+) -> Uncompared:
+    """A log holds nobody back, unless it is that of a restore which did."""
+    backup = choice.chosen.backup
+    if backup is None:
+        return (
+            Uncompared.HELD if holds_kafka_brokers(choice.image) and not accepts_loss else Uncompared.SERVED
+        )
+    if backup.is_converted or new_cluster_id not in (None, backup.cluster_id):
+        return Uncompared.NEW
+    brokers = backup.image.cluster.brokers.values()
+    has_only_lightweight = len(brokers) > 0 and all(one.is_lightweight for one in brokers)
+    if accepts_loss or (has_only_lightweight and not backup.image.awaited_brokers):
+        return Uncompared.SERVED
+    return Uncompared.HELD
+
+
+def beginning_of(
+    choice: Choice,
+    disks: Disks | Running | Uncompared | None,
+    now_ms: int,
+    *,
+    servers: Sequence[str] = (),
+    set_aside: Sequence[Source] = (),
+    is_one_of_several: bool = False,
+) -> Beginning:
+    """`servers` has the addresses of the new controllers, the first one first.
+
+    The logs that were `set_aside` on this host are not chosen, but they show what earlier attempts have done. Voters
+    that are restored as `one of several` need the same bytes, so there they can only lead to a refusal or a remark.
+
+    Raises:
+        Refused: an inventory is outdated; and as `beginning.begin`.
+    """
+    given = {one.directory.resolve() for one in choice.shown}
+    unnamed = [
+        one for one in set_aside if one.directory.resolve() not in given and _is_of_cluster(one, choice)
+    ]
+    if isinstance(disks, Disks):
+        outdated.check_inventories(disks.inventories, [*choice.shown, *unnamed])
+    reached, earlier = _earlier_attempts(choice, () if is_one_of_several else unnamed)
+    voter_count = len(choice.info.voters) or len(choice.static_voters)
+    beginning = begin(
+        choice.image,
+        choice.chosen.known_to,
+        disks=disks or without_inventories(choice),
+        former_voters=max([voter_count, *(one.former_voters for one in earlier)]),
+        known_epochs=[choice.epoch - EPOCHS_SKIPPED],
+        reached=reached,
+        now_ms=now_ms,
+    )
+    state = beginning.image.recovery_state
+    if (
+        state is None or state.first_offset != beginning.snapshot_id.offset
+    ):  # it raises no counter, and awaits nobody
+        return beginning
+    remarks = [*dict.fromkeys(_remarks(choice, beginning, servers)), *_unnamed_logs(choice, unnamed)]
+    addresses = {f"{node_id}@{address}" for node_id, address in voter_addresses(choice).items()}
+    addresses.update(*(one.former_addresses for one in earlier if one.former_voters > voter_count))
+    state = attrs.evolve(
+        state, former_addresses=tuple(sorted(addresses)), accepted_risks=_risks(choice, beginning, remarks)
+    )
+    return attrs.evolve(
+        beginning, image=attrs.evolve(beginning.image, recovery_state=state), remarks=tuple(remarks)
+    )
+
+
+def _is_of_cluster(source: Source, choice: Choice) -> bool:
+    return source.info is not None and source.info.meta.cluster_id == choice.info.meta.cluster_id
+
+
+def _earlier_attempts(choice: Choice, unnamed: Sequence[Source]) -> tuple[Reached, list[RecoveryStateRecord]]:
+    """Returns the counters of all recent histories, and the states of their recoveries. Kafka's logs lack those."""
+    chosen = choice.chosen
+    reached, states = [Reached.of(choice.image, chosen.end)], [choice.image.recovery_state]
+    for one in (*choice.shown, *unnamed):
+        is_recent_attempt = one.is_recovered and one.end.epoch + EPOCHS_SKIPPED > chosen.known_to.epoch
+        if one is not chosen and (is_recent_attempt or is_later(one.end, chosen.known_to)):
+            image = one.readable_image()
+            reached.append(Reached.of(image, one.end))
+            states.append(image.recovery_state)
+    return Reached.highest(reached), [one for one in states if one is not None]
+
+
+def _remarks(choice: Choice, beginning: Beginning, servers: Sequence[str]) -> Iterator[Remark]:
+    is_current = _is_current(choice, beginning)
+    keeps_configs = is_current and all(one.kind is not Kind.REJECTED_CONFIGS for one in beginning.remarks)
+    # With the configs that the brokers had, compaction only goes on as before.
+    yield from (one for one in beginning.remarks if one.kind is not Kind.COMPACTION or not keeps_configs)
+    if beginning.disks is None:
+        yield from _unseen_files(choice, servers)
+    else:
+        yield from incomplete_partitions(choice.image, beginning.disks, is_current=is_current)
+        yield from file_remarks(beginning.disks.inventories, servers)
+    for one in choice.comparisons:
+        if one.problem is None and (one.lost_after is not None or _may_have_corrections(one.other, choice)):
+            yield from _other_configs(beginning.image, one.other)
+    yield from (Remark(Kind.EARLIER_RISK, "accepted", one) for one in _earlier_risks(choice))
+
+
+def _is_current(choice: Choice, beginning: Beginning) -> bool:
+    """Tells whether the inventories prove that no broker has known later metadata than the chosen copy."""
+    disks = beginning.disks
+    if disks is None or any(one.kind is Kind.NEWER_LOG for one in beginning.remarks):
+        return False
+    if disks.lost_brokers or any(one.lost_after is not None for one in choice.comparisons):
+        return False
+    with_logs = {one.info.meta.node_id for one in choice.shown if one.info is not None and one.is_kafka}
+    return all(one.metadata_end or one.broker_id in with_logs for one in disks.inventories)
+
+
+def _unseen_files(choice: Choice, servers: Sequence[str]) -> Iterator[Remark]:
+    """Without inventories, only the old quorum shows what the brokers' files say."""
+    brokers, old = kafka_brokers(choice.image), voter_addresses(choice)
+    wanted = f"controller.quorum.bootstrap.servers={','.join(servers) or 'NEW_CONTROLLERS'}"
+    for broker_id in sorted(brokers):
+        if broker_id in old:
+            text = f"it was combined. Set process.roles=broker and {wanted}, and remove its controller's listener"
+        elif choice.static_voters:
+            text = f"the old quorum was static. Replace controller.quorum.voters by {wanted}"
+        elif servers and old and servers[0] not in map(str, old.values()):
+            text = f"no old voter had the address {servers[0]}. Unless its file leads there already, set {wanted}"
+        else:
+            continue
+        yield Remark(Kind.BROKER_FILE, f"broker {broker_id}", text)
+
+
+def _may_have_corrections(other: Source, choice: Choice) -> bool:
+    """The operator may have changed configs in an attempt that has run, and has the same source."""
+    has_run = other.attempt is not None and other.end.epoch > other.attempt.epoch
+    return has_run and other.known_to == choice.chosen.known_to
+
+
+def _other_configs(image: MetadataImage, newer: Source) -> Iterator[Remark]:
+    other = newer.readable_image()
+    resources = itertools.chain(image.configs.resources(), other.configs.resources())
+    for kind, name in sorted({resource for resource, _ in resources}):
+        if kind != ResourceType.TOPIC:
+            subject = f"{ResourceType(kind).name.lower()} {name or 'defaults'}"
+        elif image.topics.by_name(name) is None or other.topics.by_name(name) is None:
+            continue
+        else:
+            subject = name
+        ours, theirs = image.configs.of(kind, name), other.configs.of(kind, name)
+        differences = [
+            f"{key} differs"
+            if is_sensitive(kind, key)
+            else f"{key} is {ours.get(key, 'unset')}, and was {theirs.get(key, 'unset')}"
+            for key in sorted({*ours, *theirs})
+            if ours.get(key) != theirs.get(key)
+        ]
+        if differences:
+            yield Remark(Kind.NEWER_CONFIG, subject, "; ".join(differences))
+
+
+def _unnamed_logs(choice: Choice, unnamed: Sequence[Source]) -> Iterator[Remark]:
+    for one in unnamed:
+        if is_later(one.known_to, choice.chosen.known_to):
+            text = f"it was set aside, and ends at {one.known_to}. This copy ends at {choice.chosen.known_to}"
+            yield Remark(Kind.NEWER_LOG, str(one.directory), text)
+
+
+def _earlier_risks(choice: Choice) -> tuple[str, ...]:
+    """An attempt has replaced the ISRs of its source, so a comparison with it would not find them again."""
+    state = choice.image.recovery_state
+    return () if state is None or choice.chosen.attempt is None else state.accepted_risks
+
+
+def _risks(choice: Choice, beginning: Beginning, remarks: Sequence[Remark]) -> tuple[str, ...]:
+    risks = [*accepted_risks(remarks), *_earlier_risks(choice)]
+    if choice.is_from_backup or any(one.lost_after is not None for one in choice.comparisons):
+        risks.append(f"Changes of configs, credentials and ACLs after {choice.chosen.known_to} are lost.")
+    is_uncompared = beginning.disks is None and beginning.running is None
+    if is_uncompared and beginning.has_kafka_brokers and not holds_kafka_brokers(beginning.image):
+        risks.append("The brokers' disks were not compared, so any partition may have lost messages.")
+    return tuple(dict.fromkeys(risks))[:_MAX_RISKS]

@@ -1,0 +1,410 @@
+"""Reads and ranks the copies that a recovery can continue from: the nodes' directories, and backups."""
+
+import glob
+import pathlib
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, Final
+
+import attrs
+
+from quorate.admin.directories import set_aside
+from quorate.admin.directories.backup import Backup, replay_backup
+from quorate.admin.directories.backup_file import read_backup_file
+from quorate.admin.directories.diff import (
+    log_range_text,
+)
+from quorate.admin.directories.identity import check_cluster_id
+from quorate.admin.directories.offline_log import (
+    read_consistently,
+    running_on,
+)
+from quorate.admin.directories.salvage import (
+    UNKNOWN_CLUSTER,
+    UNKNOWN_NODE,
+    Salvage,
+    batches_between,
+    cluster_unknown,
+    read_myid,
+    salvage,
+)
+from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.recovery.attempts import source_end, unserved_attempt
+from quorate.ensemble.storage.new_ensemble import source_of_recovery
+from quorate.library.reporting import Warn, ignore
+from quorate.metadata.ids import LOG_START, ZERO_UUID, Epoch, OffsetAndEpoch, uuid_to_text
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.raft.core.voters import VoterSet
+from quorate.metadata.raft.log.directory import DirectoryInfo
+from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.metadata.raft.log.files import RealFiles
+from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, MetaProperties, read_meta
+from quorate.metadata.raft.log.layout import BOOTSTRAP
+from quorate.metadata.raft.log.recovery import RecoveryReport
+from quorate.metadata.records import QuorumRecoveryRecord, VotersRecord
+from quorate.metadata.records.batch import RecordBatch
+
+_ID_LENGTH: Final = 22
+
+
+@attrs.frozen(kw_only=True)
+class Source:
+    """A directory or a backup. If it cannot be read, `problem` has the reason."""
+
+    directory: pathlib.Path
+    """Or the file of a backup."""
+    is_controller: bool
+    """Or a member of an ensemble."""
+    is_member: bool = False
+    salvage: Salvage | None = None
+    problem: StorageRefused | None = None
+    process: str | None = None
+    """The process that uses it."""
+    backup: Backup | None = None
+    attempt: QuorumRecoveryRecord | None = None
+    """The recovery that has made this log, if no broker has served under it."""
+    is_set_aside: bool = False
+    """An earlier command has moved it out of a given directory."""
+
+    @classmethod
+    def of_backup(cls, path: pathlib.Path, backup: Backup) -> "Source":
+        attempt = unserved_attempt(backup.image, backup.snapshot_id)
+        return cls(directory=path, is_controller=False, backup=backup, attempt=attempt)
+
+    @property
+    def info(self) -> DirectoryInfo | None:
+        if self.backup is not None:
+            return _as_directory(self.backup)
+        return None if self.salvage is None else self.salvage.info
+
+    @property
+    def end(self) -> OffsetAndEpoch:
+        return LOG_START if self.info is None else self.info.log.end
+
+    @property
+    def known_to(self) -> OffsetAndEpoch:
+        """How much of the cluster's history it has."""
+        return self.end if self.attempt is None else source_end(self.attempt)
+
+    @property
+    def known_epoch(self) -> Epoch:
+        return self.end.epoch if self.salvage is None else self.salvage.known_epoch
+
+    @property
+    def is_recovered(self) -> bool:
+        return self.info is not None and self.info.meta.recovery_id is not None and not self.is_member
+
+    def image(self) -> MetadataImage:
+        """Replays a log anew for each call, so that many fit into memory. Raises: StorageRefused."""
+        if self.backup is not None:
+            return self.backup.image
+        if self.salvage is None:
+            return MetadataImage.EMPTY
+        if self.process is None:
+            return self.salvage.built().image()
+        # A running broker may have deleted the files that were listed.
+        return read_consistently(self.directory, lambda: salvage(self.directory).built()).image()
+
+    def readable_image(self) -> MetadataImage:
+        """Returns an empty image for a log that cannot be replayed."""
+        try:
+            return self.image()
+        except StorageRefused:
+            return MetadataImage.EMPTY
+
+    def batches(self) -> Iterator[RecordBatch]:
+        if self.salvage is not None:
+            yield from batches_between(self.salvage.files, self.salvage.info.log.start, self.end.offset)
+
+    @property
+    def is_kafka(self) -> bool:
+        return self.salvage is not None and self.salvage.files.is_kafka
+
+    @property
+    def has_identity(self) -> bool:
+        return self.backup is not None if self.salvage is None else self.salvage.has_identity
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether all records that its node had are still there."""
+        return self.backup is not None if self.salvage is None else self.salvage.cut_short is None
+
+    def findings(self) -> list[str]:
+        found = self.salvage
+        if found is None:
+            return []
+        lines = [*found.info.log.lines()[1:], *found.damage]
+        if not found.has_identity:
+            lines.append("nothing in the directory proves which cluster it belongs to")
+        if found.cut_short is not None:
+            lines.append(f"RECORDS LOST TO DAMAGE: {found.cut_short}")
+        return lines
+
+    @property
+    def may_be_chosen(self) -> bool:
+        return self.info is not None and self.info.log.end.offset > 0
+
+    @property
+    def role(self) -> str:
+        if self.backup is not None:
+            return "backup"
+        return "member" if self.is_member else "controller" if self.is_controller else "broker"
+
+    @property
+    def source(self) -> pathlib.Path:
+        """Where its log is."""
+        return source_of_recovery(self.directory)
+
+    @property
+    def rank(self) -> tuple[int, ...]:
+        """Raft's rule: the last epoch, then the length.
+
+        Of equal ones, an original comes before an attempt that was made from it, and a log before a backup. Then come
+        ours, because Kafka's form lacks our own records, those of controllers, and the one that is flushed furthest.
+        """
+        if self.info is None:
+            return (-1,)
+        return (
+            self.known_to.epoch,
+            self.known_to.offset,
+            self.attempt is None,
+            self.backup is None,
+            not self.is_kafka,
+            self.is_controller,
+            self.info.log.flushed_to,
+        )
+
+    def text(self) -> str:
+        if self.info is None:
+            return f"{self.directory}: cannot be read: {self.problem.what if self.problem else ''}"
+        if self.backup is not None:
+            return f"{self.directory}: backup, snapshot {self.end}"
+        return f"{self.directory}: {self.role} {self.info.meta.node_id}, {log_range_text(self.info)}"
+
+    def document(self) -> dict[str, Any]:
+        info, problem = self.info, self.problem
+        return {
+            "directory": str(self.directory),
+            "role": self.role,
+            "node_id": None if self.salvage is None else self.salvage.info.meta.node_id,
+            "directory_id": None if info is None else uuid_to_text(info.meta.directory_id),
+            "recovery_id": None if info is None else _id_text(info.meta),
+            "voter": None if info is None else votes(info),
+            "log_start": None if info is None else info.log.start,
+            "log_end": None if info is None else info.log.end.offset,
+            "last_epoch": None if info is None else info.log.end.epoch,
+            "flushed_to": None if info is None else info.log.flushed_to,
+            "findings": self.findings(),
+            "error": None if problem is None else problem.what,
+        }
+
+
+def _as_directory(backup: Backup) -> DirectoryInfo:
+    """A backup is like the directory of no node, with one snapshot and an empty log."""
+    named = [one for one in backup.batches[0].records() if isinstance(one, VotersRecord)]
+    end = backup.snapshot_id
+    return DirectoryInfo(
+        meta=MetaProperties(cluster_id=backup.cluster_id, node_id=UNKNOWN_NODE, directory_id=ZERO_UUID),
+        election=None,
+        log=RecoveryReport(
+            start=end.offset,
+            end=end,
+            flushed_to=end.offset,
+            segments=0,
+            batches=0,
+            snapshots=(end,),
+            torn=None,
+            dropped=None,
+            removed_parts=(),
+        ),
+        kraft_version=1 if named else 0,
+        voters=VoterSet.of(voter for one in named for voter in one.voters),
+        process=None,
+    )
+
+
+def _id_text(meta: MetaProperties) -> str | None:
+    return None if meta.recovery_id is None else uuid_to_text(meta.recovery_id)
+
+
+def votes(info: DirectoryInfo) -> bool:
+    """Whether this directory id is a voter's, according to its own log."""
+    key = info.voters.keys.get(info.meta.node_id)
+    return key is not None and key.directory_id == info.meta.directory_id
+
+
+def read_sources(
+    paths: Sequence[pathlib.Path],
+    cluster_id: str | None = None,
+    warn: Warn = ignore,
+    *,
+    inspected_cluster: str | None = None,
+) -> tuple[Source, ...]:
+    """Reads every directory and backup. Unreadable ones are reported.
+
+    `cluster_id` is for directories that have lost their identity. Without it, that of the inventories is taken.
+
+    Raises:
+        Refused: several clusters, or no usable log.
+    """
+    shown = _with_logs_set_aside([_read(path) for path in dict.fromkeys(path.absolute() for path in paths)])
+    clusters = {one.info.meta.cluster_id for one in shown if one.info is not None and one.has_identity}
+    for one in shown:
+        if one.salvage is not None:
+            one.salvage.check_cluster(cluster_id)
+    if cluster_id is not None:
+        check_cluster_id(cluster_id, warn)
+        clusters.add(cluster_id)
+    if not clusters and inspected_cluster is not None:
+        clusters.add(inspected_cluster)
+    if len({one.is_member for one in shown if one.may_be_chosen}) > 1:
+        raise Refused(
+            "These directories belong to different clusters.",
+            where=", ".join(str(one.directory) for one in shown),
+            why="some have the tree of a ZooKeeper ensemble, and others Kafka's metadata",
+            remedy="name the directories of one cluster",
+        )
+    if len(clusters) > 1:
+        raise Refused(
+            "These directories belong to different clusters.",
+            where=", ".join(str(one.directory) for one in shown),
+            why="their cluster ids are " + ", ".join(sorted(clusters)),
+            remedy="name the directories of one cluster. If a meta.properties is garbled, move that file away",
+        )
+    if not any(one.may_be_chosen for one in shown):
+        problems = [f"{one.directory}: {one.problem.why}" for one in shown if one.problem is not None]
+        problems += [f"{one.directory}: its log is empty" for one in shown if one.info is not None]
+        kind = "member's" if any(one.is_member for one in shown) else "metadata"
+        raise Refused(
+            f"There is no {kind} log to recover from.",
+            where=", ".join(str(one.directory) for one in shown),
+            why="\n".join(problems),
+            remedy="name the metadata.log.dir of a controller or a broker, or a member's dataDir (its dataLogDir,\n"
+            "if it has one). If it is damaged, restore a copy of it, or a backup (`quorate storage restore`)",
+        )
+    if not clusters and not longest(shown).is_member:  # a recovered ensemble gets a new id anyway
+        raise cluster_unknown(longest(shown).directory)
+    return tuple(_identified(one, min(clusters, default=UNKNOWN_CLUSTER)) for one in shown)
+
+
+def _with_logs_set_aside(given: Sequence[Source]) -> tuple[Source, ...]:
+    """A step that was done too early, interrupted or repeated may have moved the wanted log out of its directory."""
+    found = {one.directory: one for one in given}
+    for one in given:
+        for kept in _stand_ins(one):
+            found.setdefault(kept.directory, kept)
+    return tuple(found.values())
+
+
+def _stand_ins(given: Source) -> list[Source]:
+    if given.attempt is not None:
+        kept = logs_set_aside([given.directory])
+        return [one for one in kept if one.end == given.known_to]
+    if given.may_be_chosen or given.is_member:
+        return []
+    kept = logs_set_aside([given.directory])
+    return [longest(kept)] if kept else []
+
+
+def logs_set_aside(directories: Iterable[pathlib.Path]) -> list[Source]:
+    """Reads the metadata logs that `storage set-aside`, `join` and `recover` have moved out of these directories."""
+    paths: list[pathlib.Path] = []
+    for directory in directories:
+        home = directory.resolve()
+        renamed = sorted(home.parent.glob(f"{glob.escape(home.name)}.before-{'?' * _ID_LENGTH}"))
+        paths += renamed
+        paths += [kept for one in (*renamed, directory) for kept in set_aside.kept_folders(one)]
+    found = (attrs.evolve(_read(path), is_set_aside=True) for path in dict.fromkeys(paths))
+    return [one for one in found if one.may_be_chosen and not one.is_member]
+
+
+def holds_a_recovery(directory: pathlib.Path) -> bool:
+    try:
+        return read_meta(RealFiles(), directory).recovery_id is not None
+    except StorageRefused:
+        return False
+
+
+def _read(path: pathlib.Path) -> Source:
+    if path.is_file():
+        return _read_backup(path)
+    if path.is_dir():
+        set_aside.kept_log(path)  # it refuses a log that is only half moved
+    found = _read_directory(path)
+    if not found.is_recovered:
+        return found
+    return attrs.evolve(found, attempt=unserved_attempt(found.readable_image(), found.end))
+
+
+def _read_backup(path: pathlib.Path) -> Source:
+    try:
+        file = read_backup_file(path)
+    except Refused as error:
+        problem = StorageRefused(
+            "This file is neither an intact backup nor an inventory",
+            where=path,
+            why=error.why or error.what,
+            remedy="name a node's directory, or another backup",
+        )
+        return Source(directory=path, is_controller=False, problem=problem)
+    if file.is_of_ensemble:
+        raise WrongUsage(
+            "This is the backup of a ZooKeeper ensemble.",
+            where=str(path),
+            remedy="restore it with `quorate storage restore FILE zoo.cfg` (docs/ensemble-recovery.md)",
+        )
+    return Source.of_backup(path, replay_backup(path, file))
+
+
+def _read_directory(directory: pathlib.Path) -> Source:
+    given = Source(directory=directory, is_controller=(directory / BOOTSTRAP).exists())
+    try:
+        read_meta(RealFiles(), given.source, ENSEMBLE_FORMAT)
+        given = attrs.evolve(given, is_controller=True, is_member=True)
+    except StorageRefused:
+        pass
+    try:
+        found = salvage(given.source)
+    except StorageRefused as problem:
+        return attrs.evolve(given, problem=problem)
+    if found.is_member:
+        given = attrs.evolve(given, is_controller=True, is_member=True)
+    elif found.files.is_kafka:  # Kafka formats its brokers with a bootstrap file too
+        given = attrs.evolve(given, is_controller=found.info.meta.node_id in found.info.voters.ids)
+    return attrs.evolve(given, salvage=found, process=running_on(directory))
+
+
+def _identified(given: Source, cluster_id: str) -> Source:
+    """Completes the identity of a directory that has lost meta.properties."""
+    found = given.salvage
+    if found is None or found.has_identity:
+        return given
+    meta = attrs.evolve(found.info.meta, cluster_id=cluster_id)
+    if given.is_member:  # the copy that an interrupted recovery has left has no myid
+        meta = attrs.evolve(meta, node_id=read_myid(given.directory, otherwise=meta.node_id))
+    return attrs.evolve(given, salvage=attrs.evolve(found, info=attrs.evolve(found.info, meta=meta)))
+
+
+def longest(shown: Sequence[Source]) -> Source:
+    """The directory with the longest log by Raft's rule; of equal ones the first."""
+    return max((one for one in shown if one.may_be_chosen), key=lambda one: one.rank)
+
+
+def missing_paths(shown: Sequence[Source]) -> list[str]:
+    """Returns a warning for each path that does not exist. It is no error, because its disk may be lost."""
+    return [
+        f"{one.directory} does not exist. If that is a typing error, the newest log may have been left out"
+        for one in shown
+        if not one.directory.exists()
+    ]
+
+
+def check_all_stopped(shown: Sequence[Source]) -> None:
+    """Raises: Refused: a process uses a controller's directory. Brokers may keep running."""
+    for one in shown:
+        if one.process is not None and one.is_controller:
+            raise Refused(
+                f"A {one.role} is using one of these directories.",
+                where=str(one.directory),
+                why=f"its lock is held by process {one.process}",
+                remedy=f"stop all {one.role}s first: a running one may append to its log, and may form a quorum",
+            )
