@@ -16,6 +16,7 @@ from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.wording import MAX_LISTED, listed, one_line
 from quorate.metadata.image.cluster import ClusterImage
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.patterns import Trait
 from quorate.metadata.network.addresses import Address
 
 RETURNS_LOGGED: Final = 3
@@ -70,6 +71,21 @@ def all_fenced(
             "all fenced",
             f"{fenced} Unless they are stopped or starting, check that they reach controller {config.node_id}.",
             is_logged=not sessions.is_any_starting(),
+        )
+
+
+def unserved_partitions(image: MetadataImage) -> Iterator[Finding]:
+    """Needs only the log, so it also holds under Kafka's leader. It only warns, as a stop may be intended."""
+    offline = image.topics.table.count(Trait.LEADERLESS)
+    if offline == 0:
+        return
+    fenced = sorted(broker.id for broker in image.cluster.brokers.values() if broker.fenced)
+    if fenced:
+        yield Finding(
+            "unserved",
+            f"Partitions have no leader ({offline}), and brokers are fenced ({listed(fenced)}). If these brokers "
+            "run, their logs say why they do not reach the active controller.",
+            is_logged=False,
         )
 
 

@@ -13,6 +13,7 @@ from quorate.controller import findings
 from quorate.controller.config import ControllerConfig
 from quorate.controller.findings import Finding, FindingsLog
 from quorate.controller.findings_values import InvalidValues
+from quorate.controller.handlers.migration_guard import is_controlled_by_broker
 from quorate.controller.recovery_guard import RecoveryGuard
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.image.cluster import ClusterImage
@@ -48,10 +49,11 @@ class FindingsWatch:
         if image is None:
             return []
         found = [*findings.unenforced_acls(image, config)]
-        if sessions is not None:
+        if sessions is not None and not is_controlled_by_broker(image):
             if self._addresses[0] is not image.cluster:
                 self._addresses = image.cluster, tuple(findings.shared_addresses(image.cluster))
-            found += findings.all_fenced(image.cluster, sessions, config)
+            all_fenced = [*findings.all_fenced(image.cluster, sessions, config)]
+            found += all_fenced or findings.unserved_partitions(image)
             found += findings.rare_heartbeats(sessions, config, self._machine.node.now_ms())
             found += self._guard.findings(image, self._machine.node.now_ms())
             found += self._addresses[1]

@@ -14,6 +14,7 @@ from quorate.controller.audit.file import AuditLog
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import BootstrapRead
+from quorate.controller.findings import Finding, unserved_partitions
 from quorate.controller.findings_watch import FindingsWatch
 from quorate.controller.fitness.watch import FitnessWatch
 from quorate.controller.founder_check import FounderCheck, explaining_second_founding
@@ -22,6 +23,7 @@ from quorate.controller.metrics import controller_samples
 from quorate.controller.mixed.peer_watch import MixedQuorumWatch
 from quorate.controller.mixed.scram_login import check_voters_login
 from quorate.controller.mixed.standby import StandbyIdentity
+from quorate.controller.mixed.voter_metrics import VoterMetrics, follows_kafka
 from quorate.controller.partition_health import IsrCounter, health_samples
 from quorate.controller.policy_loading import load_policies
 from quorate.controller.recovery_guard import RecoveryGuard
@@ -167,12 +169,7 @@ async def _run(
         older_readers=older_readers,
         cluster_id=parts.cluster_id,
         migration_requests=migration,
-        findings=lambda: [
-            *watch.findings(),
-            *refused.findings(),
-            *mixed.status_findings(),
-            *fitness.findings(),
-        ],
+        findings=partial(_findings, machine, migration, [watch, refused, fitness], mixed),
         observed=mixed.observed,
         audit=audit.trail,
         denied=mixed.denied,
@@ -191,7 +188,7 @@ async def _run(
         registration = _registration(config, bound, rng)
         supervise(nursery, "registering", keep_registered, machine, registration, rng, parts.login)
         if metrics is not None:
-            samples = _start_sampling(nursery, config, machine, mixed, fitness, audit)
+            samples = _start_sampling(nursery, config, parts, machine, mixed, fitness, migration, audit)
             await _serve_metrics(
                 nursery, metrics, parts, machine, mixed, samples, listeners, certificates, stop
             )
@@ -372,18 +369,38 @@ def _migration(
     return MigrationRequests(driver, controller, partial(random_uuid, rng))
 
 
+def _findings(
+    machine: ControllerMachine,
+    migration: "MigrationRequests | None",
+    watches: list[FindingsWatch | RefusedLogs | FitnessWatch],
+    mixed: MixedQuorumWatch,
+) -> list[Finding]:
+    """Returns the lines for `quorum status`. Kafka's leader reports none, so its followers judge the brokers."""
+    findings = [finding for watch in watches for finding in watch.findings()]
+    findings += mixed.status_findings()
+    if machine.caught_up_image is not None and follows_kafka(machine):
+        findings += unserved_partitions(machine.image)
+    if migration is not None:
+        findings += migration.findings(wall_ms())
+    return findings
+
+
 def _start_sampling(
     nursery: trio.Nursery,
     config: ControllerConfig,
+    parts: NodeParts,
     machine: ControllerMachine,
     mixed: MixedQuorumWatch,
     fitness: FitnessWatch,
+    migration: "MigrationRequests | None",
     audit: AuditLog,
 ) -> Source:
     """Returns the source of the metrics that only a controller has. Some are counted in the nursery."""
     active = machine.active
     isrs = IsrCounter(config, lambda: machine.image)
     supervise(nursery, "counting in-sync replicas", isrs.run)
+    voters = VoterMetrics(config, machine)
+    supervise(nursery, "asking Kafka's leader about the voters", voters.run, parts.login)
     return lambda: chain(
         controller_samples(active),
         health_samples(machine.image.topics.table),
@@ -391,6 +408,8 @@ def _start_sampling(
         mixed.samples(),
         fitness.samples(),
         audit.samples(),
+        voters.samples(),
+        () if migration is None else migration.samples(wall_ms()),
     )
 
 

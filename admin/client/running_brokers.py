@@ -31,6 +31,8 @@ REMEDY: Final = "write the dynamic values into that broker's file, and restart i
 _DYNAMIC: Final = (ConfigSource.DYNAMIC_BROKER, ConfigSource.DYNAMIC_DEFAULT_BROKER)
 _NO_ANSWER: Final = (NoResponse, CallFailed, RequestRejected)
 _AT_ONCE: Final = 100
+_ALWAYS_SET: Final = "min.insync.replicas"
+"""With eligible leader replicas the controller sets this default by itself. No file makes a broker reject it."""
 
 _Configs = Sequence[DescribeConfigsResourceResult]
 _Answers = dict[int, _Configs | str]
@@ -146,7 +148,9 @@ async def _may_have_defaults(session: Session) -> bool:
         response = await session.read(_request(""))
     except _NO_ANSWER:
         return True
-    return any(one.configs or one.error_code is not ErrorCode.none for one in response.results)
+    if any(result.error_code is not ErrorCode.none for result in response.results):
+        return True
+    return any(config.name != _ALWAYS_SET for result in response.results for config in result.configs)
 
 
 def _request(broker: str) -> DescribeConfigsRequest:

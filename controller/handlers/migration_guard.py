@@ -30,6 +30,13 @@ _NODES: Final = (
 _OF_NODES_AND_LEADERS: Final = (*_NODES, AlterPartitionRequest, AssignReplicasToDirsRequest)
 
 
+def is_controlled_by_broker(image: MetadataImage) -> bool:
+    """Tells whether the log is not yet, or no longer, the cluster's metadata: before the copy, and after a rollback."""
+    order = image.migration_order
+    is_rolled_back = order is not None and order.order == MigrationOrder.ROLLED_BACK
+    return is_rolled_back or image.migration is MigrationState.PRE_MIGRATION
+
+
 def is_handed_back(image: MetadataImage) -> bool:
     """Whether the rollback has begun, after which the quorum must not write metadata."""
     order = image.migration_order

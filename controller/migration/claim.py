@@ -10,11 +10,13 @@ epoch that the brokers' own controller would take for a newer one after a rollba
 the id of the attempt.
 """
 
+import contextlib
 import uuid
 from collections.abc import Sequence
 from typing import Final
 
 import attrs
+import trio
 
 from quorate.controller.migration.ownership import CLAIM_PATHS, ClaimZnodes
 from quorate.metadata.ids import Epoch, uuid_to_text
@@ -46,6 +48,8 @@ from quorate.metadata.zookeeper.znodes import (
 
 FENCE_OPS: Final = 2
 """The number of fence checks in every transaction."""
+
+_CHECK_TIMEOUT_S: Final = 1.0
 
 
 class ZnodeTooLarge(ZooKeeperError):
@@ -133,6 +137,11 @@ class Claim:
         """
         if not await self._fence.holds(self._zk):
             raise self._lost_epoch()
+
+    async def require_if_reachable(self) -> None:
+        """Is `require` for a driver that has nothing to write, and must not wait for ZooKeeper."""
+        with trio.move_on_after(_CHECK_TIMEOUT_S), contextlib.suppress(ZooKeeperError):
+            await self.require()
 
     def _lost_epoch(self) -> FenceLost:
         return FenceLost(f"/controller_epoch is not at version {self._fence.version} any more")

@@ -31,7 +31,7 @@ from quorate.controller.migration.ownership import ClaimZnodes, LoggedClaims, Ow
 from quorate.controller.migration.reconciler import Reconciler, StepBlocked
 from quorate.controller.migration.settings import DriverSettings
 from quorate.controller.migration.states import DriverState
-from quorate.controller.migration.status import MigrationStatus
+from quorate.controller.migration.status import MigrationStatus, needs_dual_write
 from quorate.metadata.errors import RequestRejected
 from quorate.metadata.explained import Kind
 from quorate.metadata.ids import ZERO_UUID, Epoch
@@ -55,6 +55,7 @@ _FIRST_PAUSE_S: Final = 0.1
 _LONGEST_PAUSE_S: Final = 5.0
 _LONG_PAUSE_S: Final = 60.0
 """The backoff after the migration is finalized, when ZooKeeper may be stopped permanently."""
+_CLAIM_CHECK_S: Final = 5.0
 _CLAIMS: Final = 5
 """How often a claim is retried that fails because a znode changed."""
 _FINALIZE_EXPIRY_MS: Final = 30_000
@@ -131,6 +132,7 @@ class MigrationDriver:
             if epoch is None:
                 self._move(_S.INACTIVE, "another controller is active")
                 self.status.is_active = self.status.is_disconnected = False
+                self.status.clear_lag()
                 await self._controller.changed()
                 continue
             if self.status.state is _S.INACTIVE:
@@ -159,8 +161,8 @@ class MigrationDriver:
         while True:
             try:
                 async with self._connect() as zk:
-                    self.status.is_disconnected = False
-                    await self._keep_driving(epoch, zk)
+                    with self.status.connected(lambda: zk.state):
+                        await self._keep_driving(epoch, zk)
             except Exception as error:  # noqa: BLE001  `_failed` decides
                 self.status.is_disconnected = not self._is_finalized()
                 self._failed(error)
@@ -186,6 +188,9 @@ class MigrationDriver:
             survive("migrating", error)
         path = error.path if isinstance(error, ZooKeeperError) else ""
         self.status.failed(str(error) or type(error).__name__, path, self._wall_ms())
+        if needs_dual_write(self._controller.image):
+            self.status.is_failing = True
+            self.status.fall_behind(self._wall_ms())
         if self.status.state is _S.FINISHED:
             return  # ZooKeeper may be stopped by now, and the error was logged before
         _log.warning("migration step failed; retrying", state=self.status.state.value, why=str(error))
@@ -415,7 +420,7 @@ class MigrationDriver:
         if tree is None:
             tree, _ = await self._read(zk)
         image = self._controller.image
-        self._mark_behind()
+        self.status.fall_behind(self._wall_ms())
         self._reconciler.require_few_deletions(tree, image)
         await self._write_all(held, await self._reconciler.differing(tree, image, held.epoch))
         await self._mark_in_sync(held, image)
@@ -423,7 +428,11 @@ class MigrationDriver:
     async def _dual_write(self, epoch: Epoch, zk: ZooKeeper, held: Claim) -> None:
         """Dual-writes; returns when the rollback can start."""
         self._move(_S.DUAL_WRITE, _IN_SYNC)
+        checked_s = trio.current_time()
         while True:
+            if trio.current_time() >= checked_s + _CLAIM_CHECK_S:
+                await held.require_if_reachable()
+                checked_s = trio.current_time()
             await self._brokers.refresh(zk, self._controller.image)
             image = self._controller.image
             if image is not self._written:
@@ -439,7 +448,7 @@ class MigrationDriver:
             if self._finalizing is not None:
                 await self._try_to_finalize(self._finalizing, epoch, zk, held)
             elif self._controller.image is self._written:
-                await self._controller.changed()
+                await wait_for_change(self._controller, _CLAIM_CHECK_S)
 
     def _brokers_blocking_rollback(self) -> tuple[str, ...]:
         """The brokers that block a rollback."""
@@ -454,19 +463,15 @@ class MigrationDriver:
             self._written = image  # no change for ZooKeeper: a fenced broker, a NoOp
             self.status.written_offset = image.offset
             return
-        self._mark_behind()
+        self.status.fall_behind(self._wall_ms())
         await self._write_all(held, itertools.chain((first,), changes))
         await self._mark_in_sync(held, image)
-
-    def _mark_behind(self) -> None:
-        if self.status.behind_since_wall_ms is None:
-            self.status.behind_since_wall_ms = self._wall_ms()
 
     async def _mark_in_sync(self, held: Claim, image: MetadataImage) -> None:
         await held.advance(image.offset, image.provenance.epoch)
         self._written = image
         self.status.written_offset = image.offset
-        self.status.behind_since_wall_ms = None
+        self.status.clear_lag()
 
     async def _write_all(self, held: Claim, changes: Iterable[Write]) -> None:
         """Carries out the writes in order; small ones share a transaction. None is split: a change notification and its

@@ -1,14 +1,16 @@
 """Handles the requests of `quorate migrate` on the active controller (shell)."""
 
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final
 
 import trio
 
+from quorate.controller.findings import Finding
 from quorate.controller.migration import operations
 from quorate.controller.migration.controller_access import ControllerAccess
 from quorate.controller.migration.driver import MigrationDriver
+from quorate.controller.migration.metrics import migration_findings, migration_samples
 from quorate.controller.migration.preconditions import Reject, WriteOrder, decide
 from quorate.controller.migration.states import DriverState
 from quorate.controller.mixed.compared_settings import members
@@ -26,6 +28,7 @@ from quorate.metadata.protocol.migration import (
     SteerMigrationResponse,
 )
 from quorate.metadata.records import MigrationOrder
+from quorate.metadata.server.metrics.families import Sample
 
 _FINALIZE_S: Final = 10.0
 """The timeout of a request to finalize. Its error says what the driver waits for; the client repeats the request, which
@@ -45,6 +48,12 @@ class MigrationRequests:
         self._controller = controller
         self._new_attempt = new_attempt
         self._send, self._receive = trio.open_memory_channel[Call](_QUEUE)
+
+    def samples(self, wall_ms: int) -> Iterator[Sample]:
+        return migration_samples(self.driver.status, self._controller.image, wall_ms)
+
+    def findings(self, wall_ms: int) -> Iterator[Finding]:
+        return migration_findings(self.driver.status, self._controller.image, wall_ms)
 
     def submit(self, call: Call) -> None:
         try:

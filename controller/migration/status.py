@@ -4,7 +4,8 @@ Kafka's migration reports nothing while it is blocked. Here every state has what
 do.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+import contextlib
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
@@ -16,8 +17,9 @@ from quorate.controller.migration.ownership import Ownership
 from quorate.controller.migration.states import DriverState, check_move
 from quorate.metadata.ids import NodeId, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.records import MigrationOrder
+from quorate.metadata.records import MigrationOrder, MigrationState
 from quorate.metadata.zookeeper.kafka_znodes.issues import Issue
+from quorate.metadata.zookeeper.znodes import SessionState
 
 _S = DriverState
 
@@ -50,6 +52,16 @@ _DISCONNECTED: Final = (
 )
 _CONNECTS: Final = "Nothing: the controller is connecting to ZooKeeper. A failure will be shown here."
 _NOT_YET: Final = "Nothing: the request was accepted, and is carried out after the current step."
+_FAILING: Final = "Remove the cause of the last error. Dual write then resumes by itself."
+_FINAL_STATES: Final = frozenset({_S.ROLLED_BACK, _S.FINISHED})
+_NOTABLE_LAG_MS: Final = 1_000
+"""Every change makes ZooKeeper lag for a moment."""
+_HARMFUL_LAG_MS: Final = 60_000
+
+
+def needs_dual_write(image: MetadataImage) -> bool:
+    """Tells whether ZooKeeper must follow the log: from the copy until the end of the migration."""
+    return image.migration is MigrationState.MIGRATION and order_of(image) is not MigrationOrder.ROLLED_BACK
 
 
 @attrs.define
@@ -122,6 +134,9 @@ class MigrationStatus:
     """This is the active controller."""
     is_disconnected: bool = False
     """The last connection to ZooKeeper failed."""
+    _session_state: Callable[[], SessionState] | None = attrs.field(default=None, init=False)
+    is_failing: bool = False
+    """A step of dual write has failed, and ZooKeeper has not been in sync since."""
     downtime: Mapping[str, Any] | None = None
     """How long metadata writes are blocked during copy and rollback; measured on a request before an order."""
     ownership: Ownership | None = None
@@ -145,9 +160,37 @@ class MigrationStatus:
             return ()
         return readiness.kafka_brokers(image, self.kafka_znodes)
 
+    def lag_records(self, image: MetadataImage) -> int:
+        return 0 if self.behind_since_wall_ms is None else max(0, image.offset - self.written_offset)
+
+    def lag_ms(self, wall_ms: int) -> int:
+        return 0 if self.behind_since_wall_ms is None else max(0, wall_ms - self.behind_since_wall_ms)
+
+    def obstacle(self, image: MetadataImage) -> str | None:
+        """Returns what keeps the driver from its work at this moment."""
+        if not is_migrating(image) or order_of(image) is MigrationOrder.ROLLED_BACK:
+            return None
+        if self._is_unreachable:
+            return "ZooKeeper cannot be reached"
+        if self.state is _S.CLAIM_LOST:
+            return self.why
+        return "writes to ZooKeeper are failing" if self.is_failing else None
+
+    def problem(self, image: MetadataImage, wall_ms: int) -> str | None:
+        """Returns what an operator must look into."""
+        return self.obstacle(image) or self._lag_text(wall_ms, _HARMFUL_LAG_MS)
+
+    def _lag_text(self, wall_ms: int, from_ms: int) -> str | None:
+        lag_ms = self.lag_ms(wall_ms)
+        if lag_ms < from_ms or self.state not in (_S.DUAL_WRITE, _S.ROLLBACK_WAIT_FOR_BROKERS):
+            return None
+        return f"ZooKeeper is {lag_ms // 1000} s behind the log"
+
     def _what_to_do(self, order: MigrationOrder, kafka_brokers: Sequence[Issue]) -> str:
-        if self.is_disconnected:
+        if self._is_unreachable and self.state not in _FINAL_STATES:
             return _DISCONNECTED
+        if self.is_failing and self.state is not _S.CLAIM_LOST:
+            return _FAILING
         if kafka_brokers and order is not MigrationOrder.ROLL_BACK:
             return f"{kafka_brokers[0].words}. {kafka_brokers[0].remedy}."
         if self.state is _S.INACTIVE and self.is_active:
@@ -173,7 +216,37 @@ class MigrationStatus:
         self.state = to
         self.since_wall_ms = wall_ms
         self.progress = {}
+        if to in _FINAL_STATES:
+            self.clear_lag()
+        elif to is _S.CLAIM_LOST:
+            self.is_failing = False
+            self.fall_behind(wall_ms)
         return True
+
+    def fall_behind(self, wall_ms: int) -> None:
+        if self.behind_since_wall_ms is None:
+            self.behind_since_wall_ms = wall_ms
+
+    def clear_lag(self) -> None:
+        """ZooKeeper is in sync, or this driver no longer has to write to it."""
+        self.behind_since_wall_ms = None
+        self.is_failing = False
+
+    @contextlib.contextmanager
+    def connected(self, session_state: Callable[[], SessionState]) -> Iterator[None]:
+        """Follows a session during the block. It reconnects by itself, so an idle driver gets no error in an outage."""
+        self.is_disconnected = False
+        self._session_state = session_state
+        try:
+            yield
+        finally:
+            self._session_state = None
+
+    @property
+    def _is_unreachable(self) -> bool:
+        if self._session_state is None:
+            return self.is_disconnected
+        return self._session_state() is not SessionState.CONNECTED
 
     def begin(self, category: str, total: int, now_ms: int) -> Progress:
         """Starts counting a category."""
@@ -190,13 +263,13 @@ class MigrationStatus:
     def document(self, image: MetadataImage, wall_ms: int, voters: Sequence[int]) -> dict[str, Any]:
         """The status. Keys may be added, and never change their meaning."""
         order = image.migration_order
-        behind = max(0, image.offset - self.written_offset) if self.behind_since_wall_ms is not None else 0
         kafka_brokers = self.kafka_brokers(image)
         return {
             "state": self.state.value,
             "since_ms": self.since_wall_ms,
             "for_seconds": max(0, wall_ms - self.since_wall_ms) // 1000,
-            "why": "ZooKeeper cannot be reached" if self.is_disconnected else self.why,
+            "why": self.obstacle(image) or self._lag_text(wall_ms, _NOTABLE_LAG_MS) or self.why,
+            "problem": self.problem(image, wall_ms),
             "waiting_for": list(self.waiting_for),
             "what_to_do": self._what_to_do(order_of(image), kafka_brokers),
             "claim": None if self.ownership is None else self.ownership.document(),
@@ -212,10 +285,8 @@ class MigrationStatus:
             "zookeeper": {
                 "controller_epoch": self.controller_epoch,
                 "written_offset": self.written_offset,
-                "lag_records": behind,
-                "lag_ms": 0
-                if self.behind_since_wall_ms is None
-                else max(0, wall_ms - self.behind_since_wall_ms),
+                "lag_records": self.lag_records(image),
+                "lag_ms": self.lag_ms(wall_ms),
                 "transactions": self.writes,
             },
             "progress": {name: progress.document() for name, progress in self.progress.items()},

@@ -53,11 +53,13 @@ def check_every_query_has_data(site: Site) -> None:
     variable = site.of.dashboard["templating"]["list"][1]["query"]
     selectors = re.findall(r"quorate_\w+(?:\{.*?\})?", " ".join([variable, *alerts().values()]))
     # This site has no TLS; tests/metadata/server/test_node_certificates.py scrapes a node that has.
-    # The metrics of backups are in a file, which test_files.py reads.
+    # The metrics of backups are in a file, which test_files.py reads. test_monitoring.py has a migration.
     selectors = [
         one
         for one in selectors
-        if not one.startswith(("quorate_certificate_", "quorate_backup_", *OF_THE_OTHER_KIND[site.of]))
+        if not one.startswith(
+            ("quorate_certificate_", "quorate_backup_", "quorate_migration_", *OF_THE_OTHER_KIND[site.of])
+        )
     ]
     for query in [*(query for queries in site.of.panels.values() for query in queries), *selectors]:
         wait_for_site(lambda query=query: any(series["value"][1] != "NaN" for series in site.query(query)))

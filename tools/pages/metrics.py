@@ -8,7 +8,8 @@ from quorate.controller import metrics as controller
 from quorate.controller import partition_health
 from quorate.controller.audit import file as audit_file
 from quorate.controller.fitness import watch as fitness_watch
-from quorate.controller.mixed import peer_watch
+from quorate.controller.migration import metrics as migration
+from quorate.controller.mixed import peer_watch, voter_metrics
 from quorate.ensemble import metrics as member
 from quorate.metadata.server.metrics import (
     certificate_metrics,
@@ -51,10 +52,12 @@ _SECTIONS: Final[tuple[tuple[str, str, tuple[Family, ...]], ...]] = (
         "Controllers only",
         declared_in(controller)
         + declared_in(partition_health)
+        + declared_in(voter_metrics)
         + declared_in(audit_file)
         + declared_in(peer_watch)
         + declared_in(fitness_watch),
     ),
+    ("migration", "Controllers with the migration flag only", declared_in(migration)),
     ("broker", "Brokers only", declared_in(broker)),
     ("member", "Members of a ZooKeeper ensemble only", declared_in(member)),
     ("tls", "Nodes with TLS only", declared_in(certificate_metrics)),
@@ -62,8 +65,12 @@ _SECTIONS: Final[tuple[tuple[str, str, tuple[Family, ...]], ...]] = (
 )
 
 
-def families(role: Literal["controller", "broker"], *, tls: bool = True) -> list[Family]:
-    served = ("both", role, "tls") if tls else ("both", role)
+def families(
+    role: Literal["controller", "broker"], *, tls: bool = True, migrating: bool = True
+) -> list[Family]:
+    served = ["both", role, "tls"] if tls else ["both", role]
+    if migrating and role == "controller":
+        served.append("migration")
     return [family for whose, _, some in _SECTIONS for family in some if whose in served]
 
 
@@ -71,7 +78,7 @@ def declared_by(role: Literal["controller", "broker"], *, tls: bool = False) -> 
     """The names that a parser gives to families: those of counters lose their suffix."""
     return {
         family.name.removesuffix("_total") if family.kind is Kind.COUNTER else family.name
-        for family in families(role, tls=tls)
+        for family in families(role, tls=tls, migrating=False)
     }
 
 

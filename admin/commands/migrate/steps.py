@@ -313,7 +313,10 @@ def _headline(found: Status) -> str:
 
 
 def _as_text(found: Status) -> list[str | Table]:
-    parts: list[str | Table] = [f"{_headline(found)} (for {found['for_seconds']} s)"]
+    headline = f"{_headline(found)} (for {found['for_seconds']} s)"
+    if found.get("problem"):  # the time is that of the state, not of the problem
+        headline = f"{found['state']} (for {found['for_seconds']} s): {found['problem']}"
+    parts: list[str | Table] = [headline]
     parts += [f"  waits for: {line}" for line in found["waiting_for"]]
     parts.append(f"Next step: {found['what_to_do']}")
     if found["blockers"]:

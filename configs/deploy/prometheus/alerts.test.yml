@@ -17,6 +17,58 @@ tests:
             exp_annotations: &no-targets
               summary: No node of the cluster is a target any more. Check its pods and their discovery.
 
+  # From minute 10, one migration is stalled, and another one only lags.
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_migration_stalled{job="quorate", instance="a"}', values: 0x9 1x9}
+      - {series: 'quorate_migration_lag_seconds{job="quorate", instance="a"}', values: 0x9 60+60x9}
+      - {series: 'quorate_migration_stalled{job="quorate-slow", instance="b"}', values: 0x19}
+      - {series: 'quorate_migration_lag_seconds{job="quorate-slow", instance="b"}', values: 1x9 70 10 70 10 70 10 70 10 70}
+    alert_rule_test:
+      - {alertname: QuorateMigrationStalled, eval_time: 9m, exp_alerts: []}
+      - {alertname: QuorateMigrationLagging, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateMigrationStalled
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: critical}
+            exp_annotations:
+              summary: The quorum cannot write to ZooKeeper, which a rollback needs. Run `quorate migrate status`.
+      - alertname: QuorateMigrationLagging
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate-slow, severity: warning}
+            exp_annotations:
+              summary: ZooKeeper is over a minute behind the log. Run `quorate migrate status`.
+
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_quorum_high_watermark{job="quorate", instance="a"}', values: 0+120x19}
+      - {series: 'quorate_quorum_high_watermark{job="quorate", instance="b"}', values: 0+120x9 1080x9}
+      - {series: 'quorate_quorum_voter{job="quorate", instance="b"}', values: 0x19}
+      - {series: 'quorate_controller_active{job="quorate", instance="b"}', values: 0x19}
+    alert_rule_test:
+      - {alertname: QuorateStandbyNotFollowing, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateStandbyNotFollowing
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, instance: b, severity: warning}
+            exp_annotations:
+              summary: The log grows, but not on this controller without a vote. Its /readyz says why.
+
+  # Voter b is unfit only during a rolling restart.
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_controller_unfit{job="quorate", instance="a"}', values: 1x19}
+      - {series: 'quorate_controller_unfit{job="quorate", instance="b"}', values: 1x10 0x8}
+    alert_rule_test:
+      - {alertname: QuorateVoterUnfit, eval_time: 9m, exp_alerts: []}
+      - alertname: QuorateVoterUnfit
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {job: quorate, instance: a, severity: warning}
+            exp_annotations:
+              summary: This voter would do harm as the active controller, so it only votes. `quorate quorum status` says why.
+
   # There never was a target.
   - interval: 1m
     input_series: []

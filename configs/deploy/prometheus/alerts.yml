@@ -18,10 +18,13 @@ groups:
         annotations:
           summary: No node of the cluster is a target any more. Check its pods and their discovery.
 
-      # A target that does not respond may be a voter, and raises QuorateNodeDown.
+      # A target that does not respond may be a voter, and raises QuorateNodeDown. Kafka's voters are no targets.
       - alert: QuorateVoterWithoutTarget
         expr: |
-          max by (job) (quorate_quorum_voters and on (job, instance) (quorate_controller_active == 1 or quorate_zookeeper_leader == 1))
+          max by (job) (
+            (quorate_quorum_voters - quorate_controller_kafka_voters or quorate_quorum_voters)
+            and on (job, instance) (quorate_controller_active == 1 or quorate_controller_follows_kafka == 1 or quorate_zookeeper_leader == 1)
+          )
           > sum by (job) (quorate_quorum_voter) + sum by (job) (up{job=~"quorate.*"} == bool 0)
         for: 1m
         labels: {severity: warning}
@@ -33,6 +36,7 @@ groups:
         expr: |
           count by (job) (up{job=~"quorate.*", job!~"quorate-ensemble.*"})
           unless on (job) quorate_controller_active == 1
+          unless on (job) quorate_controller_follows_kafka == 1
           unless on (job) (
             quorate_controller_active == 0
             and on (job, instance) quorate_quorum_role{quorate_quorum_role="follower"} == 1
@@ -43,8 +47,12 @@ groups:
         annotations:
           summary: Metadata cannot change. Start a majority of the controllers.
 
+      # Before a migration's copy and after its rollback, one broker is active beside the quorum's leader.
       - alert: QuorateSeveralActiveControllers
-        expr: sum by (job) (quorate_controller_active) > 1
+        expr: |
+          sum by (job) (quorate_controller_active unless on (job, instance) quorate_migration_broker_is_controller == 1) > 1
+          or sum by (job) (quorate_controller_active and on (job, instance) quorate_quorum_voter) > 1
+          or (sum by (job) (quorate_controller_active) > 0 and on (job) quorate_controller_follows_kafka == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -54,6 +62,7 @@ groups:
         expr: |
           max by (job) (quorate_quorum_voters and on (job, instance) (quorate_controller_active == 1 or quorate_zookeeper_leader == 1)) - 1
           > sum by (job) (quorate_quorum_replica_fetch_age_seconds{kind="voter"} < bool 10)
+          or max by (job) (quorate_quorum_replica_fetch_age_seconds{kind="voter"} and on (job, instance) quorate_controller_follows_kafka == 1) >= 10
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -66,6 +75,16 @@ groups:
         annotations:
           summary: One more failure may stop all writes. Check the disk and network of this voter.
 
+      - alert: QuorateStandbyNotFollowing
+        expr: |
+          changes(quorate_quorum_high_watermark[2m]) == 0
+          and on (job, instance) (quorate_quorum_voter == 0 and quorate_controller_active)
+          and on (job) changes(quorate_quorum_high_watermark[2m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The log grows, but not on this controller without a vote. Its /readyz says why.
+
       - alert: QuorateFrequentElections
         expr: sum by (job) (increase(quorate_quorum_elections_won_total[10m])) > 3
         labels: {severity: warning}
@@ -73,10 +92,12 @@ groups:
           summary: Leadership is unstable. The controllers' logs give the reason for each election.
 
       # The active controller's counts decide. While one of Kafka's controllers leads, those of nodes that follow it do.
+      # While a broker is the controller, the log of a migration's quorum does not describe the cluster.
       - alert: QuorateOfflinePartitions
         expr: |
           (max by (job) (quorate_controller_offline_partitions and on (job, instance) quorate_controller_active == 1)
            or max by (job) (quorate_controller_offline_partitions and on (job, instance) changes(quorate_quorum_high_watermark[2m]) > 0)) > 0
+          unless on (job) quorate_migration_broker_is_controller == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -86,6 +107,7 @@ groups:
         expr: |
           (max by (job) (quorate_controller_under_min_isr_partitions and on (job, instance) quorate_controller_active == 1)
            or max by (job) (quorate_controller_under_min_isr_partitions and on (job, instance) changes(quorate_quorum_high_watermark[2m]) > 0)) > 0
+          unless on (job) quorate_migration_broker_is_controller == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -95,6 +117,7 @@ groups:
         expr: |
           (max by (job) (quorate_controller_under_replicated_partitions and on (job, instance) quorate_controller_active == 1)
            or max by (job) (quorate_controller_under_replicated_partitions and on (job, instance) changes(quorate_quorum_high_watermark[2m]) > 0)) > 0
+          unless on (job) quorate_migration_broker_is_controller == 1
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -104,6 +127,7 @@ groups:
         expr: |
           (max by (job) (quorate_controller_reassigning_partitions and on (job, instance) quorate_controller_active == 1)
            or max by (job) (quorate_controller_reassigning_partitions and on (job, instance) changes(quorate_quorum_high_watermark[2m]) > 0)) > 0
+          unless on (job) quorate_migration_broker_is_controller == 1
         for: 6h
         labels: {severity: warning}
         annotations:
@@ -130,6 +154,7 @@ groups:
         expr: |
           (max by (job) (quorate_metadata_brokers{state="fenced"} and on (job, instance) quorate_controller_active == 1)
            or max by (job) (quorate_metadata_brokers{state="fenced"} and on (job, instance) changes(quorate_quorum_high_watermark[2m]) > 0)) > 0
+          unless on (job) quorate_migration_broker_is_controller == 1
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -179,6 +204,29 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: This controller does not fit the quorum of Kafka's controllers. Its log and /readyz say why.
+
+      # A voter may be unfit for a while during a rolling change of a setting.
+      - alert: QuorateVoterUnfit
+        expr: quorate_controller_unfit == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: This voter would do harm as the active controller, so it only votes. `quorate quorum status` says why.
+
+      - alert: QuorateMigrationStalled
+        expr: max by (job) (quorate_migration_stalled) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The quorum cannot write to ZooKeeper, which a rollback needs. Run `quorate migrate status`.
+
+      # The lag returns to 0 after each batch of changes, also if the next one is waiting.
+      - alert: QuorateMigrationLagging
+        expr: max by (job) (max_over_time(quorate_migration_lag_seconds[2m])) > 60 unless on (job) quorate_migration_stalled == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: ZooKeeper is over a minute behind the log. Run `quorate migrate status`.
 
       - alert: QuorateCertificateExpiresSoon
         expr: quorate_certificate_expiration_timestamp_seconds - time() < 14 * 86400

@@ -50,7 +50,8 @@ LEADERSHIPS_ENDED: Final = counter(
 )
 REPLICA_LAG: Final = gauge(
     "quorum_replica_lag_records",
-    "Records of the leader's log that a voter or observer lacks, as of its last Fetch; only at the leader. "
+    "Records of the leader's log that a voter or observer lacks, as of its last Fetch. The leader exports it; "
+    "if that is Kafka's, the controllers that follow it export its report on the voters. "
     f"Lists at most the {MAX_OBSERVER_SERIES:,} observers that are furthest behind.",
     unit="records",
     labels=_REPLICA,
@@ -58,7 +59,7 @@ REPLICA_LAG: Final = gauge(
 )
 REPLICA_SILENCE: Final = gauge(
     "quorum_replica_fetch_age_seconds",
-    "Time since the last Fetch of the same voters and observers; only at the leader.",
+    "Time since the last Fetch of the same voters and observers, from the same nodes.",
     unit="seconds",
     labels=_REPLICA,
     kafka="DescribeQuorum: lastFetchTimestamp",

@@ -46,6 +46,7 @@ async def test_status_has_the_documented_keys(autojump_clock: object) -> None:
         "state", "since_ms", "for_seconds", "why", "waiting_for", "what_to_do", "claim", "standstill", "log",
         "zookeeper", "progress", "copied", "verified", "blockers", "warnings", "kept",
         "last_error", "controllers", "brokers",
+        "problem",
     }  # fmt: skip
     assert reported["state"] == "DUAL_WRITE"
     assert reported["log"]["attempt"] == uuid_to_text(ATTEMPT)
