@@ -18,6 +18,7 @@ from quorate.admin.client.session import Session, open_session
 from quorate.admin.directories import kraft_log
 from quorate.admin.mixed_quorum.kafka_files import KafkaFile
 from quorate.admin.mixed_quorum.nodes import AskedNode, ask_voters, place_findings, unasked
+from quorate.admin.mixed_quorum.spellings import spelling_findings
 from quorate.admin.mixed_quorum.stores import settings_with_stores
 from quorate.admin.mixed_quorum.trial_fetch import fetched_image
 from quorate.controller.config import ControllerConfig
@@ -299,7 +300,7 @@ async def _log_findings(
         if isinstance(error, RequestRejected) and error.code is ErrorCode.inconsistent_cluster_id:
             return [_other_cluster(cluster_id)]
         return [_cannot_fetch(error)]
-    findings = image_findings(image, file.config.node_id)
+    findings = [*image_findings(image, file.config.node_id), *spelling_findings(image)]
     return [finding for finding in findings if is_mixed or finding.severity is Severity.REFUSED]
 
 

@@ -5,6 +5,7 @@ from typing import Final
 
 from quorate.admin.errors import Refused
 from quorate.admin.mixed_quorum.kafka_files import KafkaFile
+from quorate.admin.mixed_quorum.spellings import spelling_findings
 from quorate.admin.mixed_quorum.stores import settings_with_stores
 from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.compared_settings import file_texts, with_dynamic
@@ -31,7 +32,7 @@ def check_import(
         Refused: a difference blocks.
     """
     if not files:
-        return [_WITHOUT_FILES]
+        return [_WITHOUT_FILES, *spelling_findings(image)]
     kafkas = []
     for file in files:
         of_cluster, of_node = (dict(image.configs.of(BROKER, name)) for name in ("", str(file.node_id)))
@@ -47,4 +48,4 @@ def check_import(
             why="\n".join(f"{finding.what} Reason: {finding.why}." for finding in blocking),
             remedy="\n".join(dict.fromkeys(finding.remedy for finding in blocking)),
         )
-    return findings
+    return [*findings, *spelling_findings(image)]

@@ -5,12 +5,17 @@ import subprocess
 
 import attrs
 import pytest
+from immutables import Map
 
 from quorate.admin.mixed_quorum.file_check import Verdict, load_file
 from quorate.admin.mixed_quorum.kafka_files import Place, read_kafka_file, write_from
+from quorate.admin.mixed_quorum.spellings import spelling_findings
 from quorate.admin.mixed_quorum.stores import settings_with_stores
 from quorate.controller.mixed.compared_settings import ComparedSettings, NodeReport, with_dynamic
 from quorate.controller.mixed.settings_check import settings_findings
+from quorate.metadata.acls.permissions import Acl
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.security import AclsImage, CredentialsImage
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.rigs.pki import authority, issue
 
@@ -205,13 +210,12 @@ RULES = {
     "plug-ins": ({}, {"ssl.engine.factory.class": "com.example.Engines"}, "no-vote java-plugin"),
 }
 """For a row of docs/differences.md: an edit of Quorate's file, one of Kafka's, and the finding."""
+OF_THE_LOG = {"IPv6 host of an ACL": "acl-host", "SCRAM names and passwords": "scram-name"}
 WITHOUT_COMPARISON = {
     "SCRAM between voters": "the finding scram-login judges the controller's own login",
-    "SCRAM names and passwords": "it is about the command that stores a credential",
     "SCRAM credential with an empty salt or salted password": "it rejects a request, whatever the settings",
     "other requests during reauthentication": "no setting changes it; the sessions' lifetime is compared",
     "new DENY for a host name or a malformed network": "it rejects a request, whatever the settings",
-    "IPv6 host of an ACL": "it is about the log's ACLs",
     "new ACL with an unknown type or operation": "it rejects a request, whatever the settings",
     "requests before the ACLs are loaded": "only the error differs; the super users are compared",
 }
@@ -224,9 +228,37 @@ def test_a_documented_difference_in_security_is_found(subject):
     assert found(mistakes, of_kafka) == {expected}
 
 
+def test_hosts_and_users_that_only_one_kind_matches_are_named():
+    hosts = ("*", "10.0.0.1", "0:0:0:0:0:0:0:1", "fd00::/8", "::2")
+    acls = Map(
+        enumerate(
+            Acl(
+                resource_type=2,
+                resource_name="orders",
+                pattern_type=3,
+                principal="User:a",
+                host=host,
+                operation=3,
+                permission_type=3,
+            )
+            for host in hosts
+        )
+    )
+    image = attrs.evolve(
+        MetadataImage.EMPTY,
+        acls=attrs.evolve(AclsImage.EMPTY, by_id=acls),
+        credentials=CredentialsImage(Map({("alice", 1): None, ("bob²", 1): None})),
+    )
+
+    findings = list(spelling_findings(image))
+
+    assert [one.code for one in findings] == list(OF_THE_LOG.values())
+    assert [one.what.partition(": ")[2] for one in findings] == ["::2.", "bob\\xb2."]
+
+
 def test_each_documented_difference_in_security_has_a_rule_or_a_reason():
     page = (pathlib.Path(__file__).parents[3] / "docs/differences.md").read_text()
     section = page.partition("\n## Security\n")[2].partition("\n## ")[0]
     subjects = [line.split("|")[1].strip() for line in section.splitlines() if line.startswith("| ")]
 
-    assert set(subjects[1:]) == {*RULES, *WITHOUT_COMPARISON}
+    assert set(subjects[1:]) == {*RULES, *OF_THE_LOG, *WITHOUT_COMPARISON}
