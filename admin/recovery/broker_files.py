@@ -19,13 +19,13 @@ def file_remarks(inventories: Sequence[Inventory], servers: Sequence[str]) -> It
             yield Remark(Kind.BROKER_FILE, f"broker {one.broker_id}", text)
 
 
-def is_combined(file: Configs) -> bool:
+def _is_combined(file: Configs) -> bool:
     return "controller" in _items(file, "process.roles")
 
 
 def _role_changes(file: Configs) -> Iterator[str]:
     """Kafka refuses a controller's listener on a node that is only a broker."""
-    if not is_combined(file):
+    if not _is_combined(file):
         return
     yield "set process.roles=broker, or the combined nodes found an EMPTY cluster"
     of_controller = {name.upper() for name in _items(file, "controller.listener.names")}

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.directories import set_aside
+from quorate.admin.directories import kraft_log, set_aside
 from quorate.admin.directories.backup import Backup, replay_backup
 from quorate.admin.directories.backup_file import read_backup_file
 from quorate.admin.directories.diff import (
@@ -38,7 +38,7 @@ from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, MetaProperties, read_meta
-from quorate.metadata.raft.log.layout import BOOTSTRAP
+from quorate.metadata.raft.log.layout import BOOTSTRAP, META_PROPERTIES, QUORUM_STATE
 from quorate.metadata.raft.log.recovery import RecoveryReport
 from quorate.metadata.records import QuorumRecoveryRecord, VotersRecord
 from quorate.metadata.records.batch import RecordBatch
@@ -365,12 +365,26 @@ def _read_directory(directory: pathlib.Path) -> Source:
     try:
         found = salvage(given.source)
     except StorageRefused as problem:
-        return attrs.evolve(given, problem=problem)
+        return attrs.evolve(given, problem=_kafkas_without_log(directory) or problem)
     if found.is_member:
         given = attrs.evolve(given, is_controller=True, is_member=True)
     elif found.files.is_kafka:  # Kafka formats its brokers with a bootstrap file too
         given = attrs.evolve(given, is_controller=found.info.meta.node_id in found.info.voters.ids)
     return attrs.evolve(given, salvage=found, process=running_on(directory))
+
+
+def _kafkas_without_log(directory: pathlib.Path) -> StorageRefused | None:
+    names = RealFiles().names(directory) if directory.is_dir() else []
+    if META_PROPERTIES not in names or kraft_log.PARTITION in names or QUORUM_STATE in names:
+        return None
+    if kraft_log.is_quorate_directory(directory):
+        return None
+    return StorageRefused(
+        "This directory of Kafka has no metadata log",
+        where=directory,
+        why=f"it lacks {kraft_log.PARTITION}. If you have moved it, name its new place",
+        remedy="name the broker's metadata.log.dir, which is by default the first of its log.dirs",
+    )
 
 
 def _identified(given: Source, cluster_id: str) -> Source:

@@ -9,6 +9,7 @@ import subprocess
 import sys
 
 import pytest
+import yaml
 
 import quorate
 from quorate.admin.entry import main
@@ -229,3 +230,18 @@ def test_the_backup_units_command_writes_the_metrics_that_the_alerts_read(
         r'^(\w+)\{backup="quorate"\} \d+$', (folder / "quorate.prom").read_text(), re.MULTILINE
     )
     assert set(written) == set(re.findall(r"quorate_backup_\w+", " ".join(alerts().values())))
+
+
+def test_the_recovery_pod_is_a_controllers_pod_that_no_service_selects() -> None:
+    file = DEPLOY / "kubernetes-recovery.yaml"
+    pod = yaml.safe_load(file.read_text())
+    (own,), (controller,) = pod["spec"]["containers"], CONTROLLERS.pod["containers"]
+
+    assert "passed" in output(f"{sys.prefix}/bin/kubernetes-validate", "--strict", "-k", "1.31", file)
+    assert "labels" not in pod["metadata"]
+    assert (own["image"], pod["spec"]["securityContext"]) == (
+        controller["image"],
+        CONTROLLERS.pod["securityContext"],
+    )
+    assert [one["name"] for one in own["env"] if one not in controller["env"]] == ["QUORATE_NODE_ID"]
+    assert own["volumeMounts"][:2] == controller["volumeMounts"]

@@ -147,3 +147,11 @@ async def test_a_controller_that_alone_allows_everyone_gets_no_vote(run, tmp_pat
         code, document = await json_beside(run, *CHECK, path, "--kafka-config", source)
 
     assert (code, codes(document)) == (10, [("authorizer", "no-vote")])
+
+
+def test_a_file_can_be_written_while_the_quorum_is_lost(run, tmp_path):
+    path, source = tmp_path / "quorate.properties", leader_of_three().saved(tmp_path / "kafka.properties")
+
+    assert run(*CHECK, str(path), "--write-only").code == 2
+    assert run(*CHECK, str(path), "--write-from", source, "--write-only").code == 0
+    assert "node.id=70" in path.read_text()

@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import shutil
 import struct
 
 import attrs
@@ -11,6 +12,7 @@ from quorate.admin.directories.kraft_directory import KraftPlan, make_kraft_dire
 from quorate.admin.directories.new_directory import sealed
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.entry import main
+from quorate.admin.kafka_disks.log_dirs import METADATA_LOG
 from quorate.controller.engine.events import SnapshotLoaded, Turn
 from quorate.controller.handlers.recovery import CLOCK_START_MS
 from quorate.controller.recovery_guard import RecoveryGuard
@@ -135,6 +137,19 @@ class Site:
     def recover_running(self, *options, brokers=(1, 2, 3), code=0):
         words = [*map(self.copied_log, brokers), "--config", self.controller_config(), *options]
         return self.run("storage", "recover", *words, "--brokers-running", "--yes", code=code)
+
+    def recover(self, *words, config=None, code=0):
+        """The voters of this site's backups have invented addresses, so they are not asked."""
+        options = ["--config", config or self.controller_config(), "--yes", "--ignore-live-voters"]
+        return self.run("storage", "recover", *words, *options, code=code)
+
+    def keep_log(self, broker):
+        """Gives the broker's own disk a metadata log with the present state, and returns a copy of it."""
+        copy = self.copied_log(broker)
+        shutil.copytree(
+            copy / METADATA_LOG, self.root / f"broker-{broker}" / METADATA_LOG, dirs_exist_ok=True
+        )
+        return copy
 
     def image(self):
         return LogFiles.at(self.directory).image()

@@ -1,26 +1,43 @@
 """The judgement of `quorum check-recovery`. tests/e2e/test_recovery.py runs the command at every node."""
 
+import uuid
 from types import SimpleNamespace
 
+import attrs
+import pytest
 import trio
 
-from quorate.admin.client.quorum_health import QuorumView, Replica
+from quorate.admin.client.quorum_health import Kind, QuorumView, Replica
 from quorate.admin.recovery import completion_check
-from quorate.admin.recovery.completion import expected_ends, missing_messages, unfinished_steps
+from quorate.admin.recovery.completion import (
+    accepted_losses,
+    expected_ends,
+    missing_messages,
+    unfinished_steps,
+)
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.inventories import read_inventories
+from quorate.library.cluster.node_client import RequestOptions
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.ids import quorum_name
+from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.offsets import EARLIEST
+from quorate.metadata.records import ConfigRecord
+from tests.admin.mixed_quorum.described_kafka import DescribedKafka
 from tests.admin.offline_migration.hosts import CLUSTER
+from tests.controller.recorded_kafka import CLUSTER_ID
 
 
-def steps(image, *, voters=3, fetching=(1, 2, 3), wanted=None):
+def view_of(*, voters=3, fetching=(1, 2, 3), kind=None):
     roles = dict.fromkeys(range(3000, 3000 + voters), "voter") | dict.fromkeys(fetching, "observer")
     replicas = tuple(
-        Replica(id=id, role=role, address=None, caught_up_ms_ago=0) for id, role in roles.items()
+        Replica(id=id, role=role, address=None, kind=kind, caught_up_ms_ago=0) for id, role in roles.items()
     )
-    view = QuorumView(cluster_id=CLUSTER, leader_id=3000, leader_epoch=1, high_watermark=1, replicas=replicas)
-    return [one.partition(". ")[0] for one in unfinished_steps(view, image, wanted)]
+    return QuorumView(cluster_id=CLUSTER, leader_id=3000, leader_epoch=1, high_watermark=1, replicas=replicas)
+
+
+def steps(image, *, wanted=None, **quorum):
+    return [one.partition(". ")[0] for one in unfinished_steps(view_of(**quorum), image, wanted)]
 
 
 def test_each_step_of_the_runbook_is_named_until_it_is_done(site):
@@ -95,3 +112,75 @@ def test_the_leaders_are_asked_for_both_ends_of_their_partitions(site, monkeypat
 
     assert "missing: t-1 ends at offset 4 instead of 5." in problem
     assert "inventories: t-2 begins at offset 3 instead of 0." in warning
+
+
+def test_a_lost_brokers_replicas_fail_the_check_and_its_losses_are_repeated(site):
+    site.cluster.add_topic("t", [3, 1], isr=(3,))
+    site.store(1, "t-0")
+    site.compare("--lost-broker", 3, brokers=(1, 2))
+    controller = site.start()
+    controller.start_broker(1)
+    controller.start_broker(2)
+    lost, since_backup, fewer_voters = accepted_losses(controller.image, 1)
+
+    assert steps(controller.image) == ["Broker 3 is gone, so its partitions have fewer copies than before"]
+    assert lost.endswith("broker 3, t-0.")
+    assert "credentials and ACLs" in since_backup
+    assert "the old quorum had 3" in fewer_voters
+
+
+def test_without_a_stop_the_check_waits_for_the_followers_and_for_an_absent_broker(site):
+    site.cluster.add_topic("t", [1, 2], [3, 1])
+    throttle = "follower.replication.throttled.rate"
+    site.cluster.replay([ConfigRecord(resource_type=4, resource_name="2", name=throttle, value="1")])
+    site.recover_running("--absent-broker", 3, brokers=(1, 2))
+    controller = site.start()
+    controller.hear(1, 2, seconds=2)
+    absent, leaderless, lagging = unfinished_steps(view_of(), controller.image, None)
+
+    assert absent.startswith("Broker 3 does not serve")
+    assert "concerns t-1." in leaderless
+    assert "concerns t-0." in lagging
+    assert "throttled in the configs of broker 2" in lagging
+
+
+def test_kafkas_controllers_pass_only_with_the_counters_of_a_recovery(site):
+    site.restore("--accept-message-loss")
+    exported = attrs.evolve(site.start().image, recoveries=(), recovery_state=None)
+
+    assert steps(exported, kind=Kind.KAFKA) == []
+    assert steps(site.cluster.image, kind=Kind.KAFKA) == ["This quorum was never recovered or restored"]
+
+
+async def test_an_old_controller_of_kafka_fails_the_check_while_it_runs():
+    kafka = DescribedKafka()
+    image = SimpleNamespace(recovery_state=SimpleNamespace(former_addresses=[f"70@{kafka.address}"]))
+
+    async def ask(cluster_id=CLUSTER_ID, ignored=()):
+        view = attrs.evolve(view_of(), cluster_id=cluster_id)
+        return await completion_check.ask_old_voters(view, image, ignored, RequestOptions(timeout_ms=3_000))
+
+    assert "does not respond" in (await ask()).accepted[0]
+    async with kafka.serving():
+        assert "runs outside the new quorum" in (await ask()).problems[0]
+        assert (await ask("another cluster")).problems == (await ask(ignored=[70])).problems == []
+
+
+@pytest.mark.parametrize(
+    ("named", "is_old"),
+    [
+        pytest.param(CLUSTER, True, id="the old quorum"),
+        pytest.param(quorum_name(CLUSTER, uuid.UUID(int=700)), True, id="an earlier attempt"),
+        pytest.param(quorum_name(CLUSTER, uuid.UUID(int=800)), False, id="a new standby"),
+        pytest.param("another", False, id="another cluster"),
+    ],
+)
+async def test_our_controller_at_an_old_address_is_judged_by_its_quorum(monkeypatch, named, is_old):
+    async def respond(requests, options):
+        return dict.fromkeys(requests, ApiVersionsResponse(quorum_name=named))
+
+    monkeypatch.setattr(completion_check, "call_nodes", respond)
+    image = SimpleNamespace(recovery_state=SimpleNamespace(former_addresses=["1@old:9093"]))
+    view = attrs.evolve(view_of(), recovery_id=uuid.UUID(int=800))
+
+    assert bool((await completion_check.ask_old_voters(view, image, (), None)).problems) == is_old

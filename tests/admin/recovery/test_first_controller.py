@@ -73,6 +73,23 @@ def test_each_restore_continues_above_the_one_before_whichever_backup_it_uses(si
     assert_above(counters(site.start(NOW_MS + DAY_MS)), fourth, 60)
 
 
+@pytest.mark.parametrize(
+    ("highest", "known_at_s", "now_s", "expected"),
+    [
+        pytest.param(7, 0, 0, 10_007, id="the margin"),
+        pytest.param(90_000, 100, 160, 100_060, id="the time since the copy"),
+        pytest.param(7, 49_000, 50_000, 50_000, id="an earlier recovery that the copy does not know"),
+        pytest.param(90_000, 160, 100, 100_000, id="a clock that went back"),
+        pytest.param(7, -500, 60, 10_067, id="a copy from before the clock's start"),
+        pytest.param(7, 0, 2**31, 10_007, id="a clock beyond the limit"),
+    ],
+)
+def test_each_term_of_the_first_unused_epoch_decides_one_case(highest, known_at_s, now_s, expected):
+    known_at_ms, now_ms = (CLOCK_START_MS + 1000 * one for one in (known_at_s, now_s))
+
+    assert EPOCHS.first_unused(highest, known_at_ms, now_ms) == expected
+
+
 def test_epochs_fit_for_a_daily_recovery_over_fifty_years_and_for_a_wild_clock():
     epoch = 0
     for day in range(50 * 365):
