@@ -16,6 +16,8 @@ from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import QuorumRecoveryRecord
 
+OFFSETS_SKIPPED: Final = 1_000_000
+"""The gap between the highest known offset and the first one of the new log."""
 RECOVER: Final = "recover"
 RESTORE: Final = "restore"
 """The two kinds in a `QuorumRecoveryRecord`."""

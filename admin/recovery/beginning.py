@@ -13,7 +13,7 @@ import attrs
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks.inventory import Inventory
 from quorate.admin.recovery import disks_comparison, missing_brokers
-from quorate.admin.recovery.attempts import Reached
+from quorate.admin.recovery.attempts import OFFSETS_SKIPPED, Reached
 from quorate.admin.recovery.disks import Disks, kafka_brokers
 from quorate.admin.recovery.remarks import Kind, Remark, remark_lines
 from quorate.admin.recovery.running import Running, running_remarks
@@ -24,8 +24,6 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.recovery_ids import first_epoch
 from quorate.metadata.records import RecoveryStateRecord
 
-OFFSETS_SKIPPED: Final = 1_000_000
-"""The gap between the highest known offset and the first one of the new log."""
 _OLD_INVENTORY_MS: Final = 3_600_000
 
 

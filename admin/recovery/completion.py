@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 import attrs
 
 from quorate.admin.client.quorum_health import Kind, QuorumView
-from quorate.admin.recovery.beginning import OFFSETS_SKIPPED
+from quorate.admin.recovery.attempts import OFFSETS_SKIPPED
 from quorate.admin.recovery.disks import Disks, StoredReplica
 from quorate.admin.text.wording import plural
 from quorate.controller.handlers import recovery

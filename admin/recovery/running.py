@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 import attrs
 
 from quorate.admin.errors import Refused
+from quorate.admin.recovery.attempts import OFFSETS_SKIPPED, is_later, left_behind_at
 from quorate.admin.recovery.missing_brokers import check_named_once
 from quorate.admin.recovery.remarks import Kind, Remark
 from quorate.controller.handlers import absence, migration_guard, recovery
@@ -15,6 +16,7 @@ from quorate.controller.handlers.partition_change import awaits_any_member
 from quorate.controller.wording import listed
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.raft.core.recovery_ids import EPOCHS_SKIPPED
 from quorate.metadata.records import NO_LEADER
 
 _WITH_A_STOP = "stop the brokers, and recover with an --inventory of each instead (docs/recovery.md)"
@@ -24,6 +26,8 @@ _WITH_A_STOP = "stop the brokers, and recover with an --inventory of each instea
 class Running:
     """What the operator has shown of brokers that were not stopped."""
 
+    chosen_start: int
+    """The first offset of the chosen log."""
     log_ends: Mapping[int, OffsetAndEpoch]
     """Where each broker's metadata log ends, by the broker's id."""
     absent_brokers: frozenset[int] = frozenset()
@@ -53,14 +57,33 @@ class Running:
                 remedy="leave out --brokers-running, and add an --inventory for each of Kafka's brokers",
             )
         for broker_id in running:
-            own = self.log_ends[broker_id]
-            if (own.epoch, own.offset) > (end.epoch, end.offset):
-                raise Refused(
-                    f"Broker {broker_id} is ahead of the chosen log.",
-                    why=f"its metadata log ends at {own}, and the chosen one at {end}",
-                    remedy=f"recover from its log. To go back to older metadata, {_WITH_A_STOP}",
-                )
+            self._check_can_follow(broker_id, copy, end)
         return tuple(running)
+
+    def _check_can_follow(self, broker_id: int, copy: MetadataImage, end: OffsetAndEpoch) -> None:
+        own = self.log_ends[broker_id]
+        if is_later(own, end):
+            raise Refused(
+                f"Broker {broker_id} is ahead of the chosen log.",
+                why=f"its metadata log ends at {own}, and the chosen one at {end}",
+                remedy=f"recover from its log. To go back to older metadata, {_WITH_A_STOP}",
+            )
+        if left_behind_at(copy, own) is not None or self._ends_in_gap(own, end):
+            raise Refused(
+                f"Broker {broker_id} has records that an earlier recovery has left behind.",
+                why="other brokers have followed that recovery, so no log has all that the brokers have acted on",
+                remedy=f"{_WITH_A_STOP}.\nTo keep those records, name its log with --from",
+            )
+        if copy.cluster.broker(broker_id) is None:
+            raise Refused(
+                f"Broker {broker_id} is not registered in the chosen log, so it cannot go on serving.",
+                remedy=f"choose a broker's log with --from, or add --absent-broker {broker_id} and restart it",
+            )
+
+    def _ends_in_gap(self, own: OffsetAndEpoch, end: OffsetAndEpoch) -> bool:
+        """A log in Kafka's form has no record of a recovery. Only the skipped epochs and offsets show one."""
+        source_end = self.chosen_start - OFFSETS_SKIPPED
+        return end.epoch - own.epoch >= EPOCHS_SKIPPED and 0 < source_end < own.offset < self.chosen_start
 
 
 def _check_may_be_served(copy: MetadataImage) -> None:

@@ -95,6 +95,7 @@ def read_running(
     ]
     logs.sort(key=lambda one: (one.log.end.epoch, one.log.end.offset))
     return Running(
+        chosen_start=choice.info.log.start,
         log_ends={one.meta.node_id: one.log.end for one in logs},
         absent_brokers=frozenset(absent_brokers or ()),
         lost_brokers=frozenset(lost_brokers or ()),

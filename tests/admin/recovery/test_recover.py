@@ -17,7 +17,7 @@ from quorate.admin.directories.verify import verify_directory
 from quorate.admin.entry import main
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.recovery import old_voters, recover, recovered_controller, restore, sources
-from quorate.admin.recovery.beginning import OFFSETS_SKIPPED
+from quorate.admin.recovery.attempts import OFFSETS_SKIPPED
 from quorate.admin.recovery.new_quorum import SourceChanged
 from quorate.admin.recovery.plan import beginning_of
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, uuid_to_text

@@ -125,6 +125,18 @@ def test_a_second_attempt_from_the_same_copies_finds_the_brokers_ahead(site, mon
     assert "records that the recovered quorum lacks" in why
 
 
+def test_a_second_attempt_does_not_hide_that_an_absent_broker_was_ahead(site):
+    site.cluster.add_topic("t", [3, 1])
+    level = site.copied_log(3)
+    site.recover_running("--absent-broker", 3, brokers=(1, 2))
+    site.cluster.add_topic("lost", [3])
+    ahead = site.copied_log(3)
+    site.cluster.image = site.image()
+
+    assert "left behind" in site.recover_running(ahead, brokers=(1, 2), code=1)["what"]
+    assert site.recover_running(level, brokers=(1, 2))["running_brokers"] == [1, 2, 3]
+
+
 def without_broker_3(site, *, is_named=True):
     site.cluster.add_topic("led", *[[3, 1, 2]] * 5, isr=(2, 3))
     site.cluster.add_topic("followed", [1, 3])
