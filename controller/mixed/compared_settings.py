@@ -206,7 +206,7 @@ class NodeReport:
             values=fields["values"],
             topic_defaults=fields["topic_defaults"],
             listeners={
-                name: ListenerView(protocol=listener["protocol"], values=listener["values"])
+                name: ListenerView(protocol=listener["protocol"], values=_respelled(listener["values"]))
                 for name, listener in fields["listeners"].items()
             },
         )
@@ -387,6 +387,12 @@ def _canonical(key: str, text: str | None) -> str | None:
     parsed = _parsed_text(BROKER_KEYS.by_name, key, text)
     is_unlimited = key == REAUTHENTICATION and parsed.startswith(("0", "-"))
     return "" if is_unlimited else parsed
+
+
+def _respelled(values: Texts) -> Texts:
+    """Release 0.4.0 reports these values of a listener as they are written."""
+    keys = (*PLUGINS, CLIENT_AUTH, MAPPING_RULES)
+    return {key: _canonical(key, text) if key in keys else text for key, text in values.items()}
 
 
 def _mapping_rules(text: str) -> str:

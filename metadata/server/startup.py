@@ -329,7 +329,7 @@ async def stop_listeners(listeners: Iterable[Listener]) -> None:
 
 def _address_limits(config: NodeConfig) -> dict[str, int]:
     """Looks up the hosts of max.connections.per.ip.overrides. As in Kafka, that is done only at the start."""
-    limits = {}
+    limits: dict[str, int] = {}
     for host, limit in config.max_connections_of_hosts:
         try:
             found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)

@@ -179,8 +179,14 @@ def test_only_the_accepted_key_is_lowered_to_a_warning():
 
 
 def test_a_key_that_an_earlier_release_does_not_report_is_not_checked():
-    own = ComparedSettings.of(1, {}, is_kafka=False)
-    earlier = attrs.evolve(own, values={key: value for key, value in own.values.items() if key != PER_IP})
+    own = ComparedSettings.of(1, {"controller.listener.names": "C"}, is_kafka=False)
+    builder = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"
+    listener = attrs.evolve(own.listeners["C"], values={"principal.builder.class": builder})
+    earlier = attrs.evolve(
+        own,
+        listeners={"C": listener},
+        values={key: value for key, value in own.values.items() if key != PER_IP},
+    )
     reported = NodeReport.parse(NodeReport(settings=earlier, findings=()).text()).settings
 
     for findings in (settings_findings(own, [reported]), settings_findings(reported, [own])):
