@@ -1,4 +1,4 @@
-"""The rest of the runbook after `storage recover` or `storage restore`, with this cluster's values (pure)."""
+"""The rest of the runbook after `storage recover` or `storage restore`, with this cluster's values."""
 
 import pathlib
 import shlex

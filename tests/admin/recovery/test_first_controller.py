@@ -84,7 +84,7 @@ def test_each_restore_continues_above_the_one_before_whichever_backup_it_uses(si
         pytest.param(7, 0, 2**31, 10_007, id="a clock beyond the limit"),
     ],
 )
-def test_each_term_of_the_first_unused_epoch_decides_one_case(highest, known_at_s, now_s, expected):
+def test_each_part_of_the_first_unused_epoch_decides_one_case(highest, known_at_s, now_s, expected):
     known_at_ms, now_ms = (CLOCK_START_MS + 1000 * one for one in (known_at_s, now_s))
 
     assert EPOCHS.first_unused(highest, known_at_ms, now_ms) == expected
