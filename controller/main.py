@@ -186,7 +186,16 @@ async def _run(
             nursery.start_soon(migration.run)
         await _start_listeners(nursery, listeners, bound)
         registration = _registration(config, bound, rng)
-        supervise(nursery, "registering", keep_registered, machine, registration, rng, parts.login)
+        supervise(
+            nursery,
+            "registering",
+            keep_registered,
+            machine,
+            registration,
+            rng,
+            parts.login,
+            fitness.entry.withheld,
+        )
         if metrics is not None:
             samples = _start_sampling(nursery, config, parts, machine, mixed, fitness, migration, audit)
             await _serve_metrics(

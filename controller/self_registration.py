@@ -8,14 +8,16 @@ metadata.version 33 Kafka could not remove the registration, and it would limit 
 """
 
 import random
+from collections.abc import Callable, Mapping
 from typing import Final
 
+import attrs
 import structlog
 import trio
 
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.ids import NodeId
+from quorate.metadata.ids import Endpoint, NodeId
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import CallFailed, ClientSecurity, ConnectFailed, connect
@@ -34,13 +36,15 @@ _log = structlog.get_logger("controller")
 
 async def keep_registered(
     machine: ControllerMachine,
-    registration: ControllerRegistrationRequest,
+    advertised: ControllerRegistrationRequest,
     rng: random.Random,
     security: ClientSecurity | None = None,
+    withheld: Callable[[], Mapping[Endpoint, Endpoint]] = dict,
 ) -> None:
-    """Runs until cancelled."""
+    """Runs until cancelled. `withheld` returns the untested addresses, each with the one that stays in its place."""
     pause = _FIRST_PAUSE_S
     while True:
+        registration = _with_addresses(advertised, withheld())
         if _is_registered(machine.image, registration):
             pause = _FIRST_PAUSE_S
             await trio.sleep(_POLL_INTERVAL_S)
@@ -60,6 +64,20 @@ async def keep_registered(
                 while machine.node.leader == leader:  # noqa: ASYNC110  only while it is not registered
                     await trio.sleep(_FIRST_PAUSE_S)
             pause = min(_LONGEST_PAUSE_S, pause * 2) if machine.node.leader == leader else _FIRST_PAUSE_S
+
+
+def _with_addresses(
+    registration: ControllerRegistrationRequest, kept: Mapping[Endpoint, Endpoint]
+) -> ControllerRegistrationRequest:
+    """Kafka's tools find the active controller by its registration."""
+    if not kept:
+        return registration
+    listeners = []
+    for listener in registration.listeners:
+        advertised = Endpoint(listener.name, listener.host, listener.port)
+        endpoint = kept.get(advertised, advertised)
+        listeners.append(attrs.evolve(listener, host=endpoint.host, port=endpoint.port))
+    return attrs.evolve(registration, listeners=tuple(listeners))
 
 
 def _is_registered(image: MetadataImage, registration: ControllerRegistrationRequest) -> bool:

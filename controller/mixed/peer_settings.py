@@ -124,7 +124,9 @@ class PeerSettings:
     ) -> None:
         answer = None
         try:
-            answer = None if endpoint is None else await self._ask_at(endpoint, peer.key, login)
+            answer = (
+                None if endpoint is None else await ask_controller(self._config, endpoint, peer.key, login)
+            )
         finally:  # a fault here must not keep a leader undecided
             peer.is_asked_now = False
             peer.has_failed = answer is None
@@ -140,40 +142,44 @@ class PeerSettings:
                 )
         on_end()
 
-    async def _ask_at(self, endpoint: Endpoint, key: ReplicaKey, login: ClientSecurity) -> Answer | None:
-        """Returns None if that controller does not answer there now."""
-        try:
-            connection = await connect(
-                Address(endpoint.host, endpoint.port),
-                timeout_ms=self._config.request_timeout_ms,
-                client_id=f"controller-{self._config.node_id}",
-                security=login,
-            )
-        except ConnectFailed:
-            return None
-        answer = None
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(connection.run)
-            if connection.replica is None or connection.replica.matches(key):
-                answer = await self._ask_on(connection, key.id)
-            connection.close()
-        return answer
 
-    async def _ask_on(self, connection: Connection, node_id: NodeId) -> Answer | None:
-        is_kafka = connection.is_to_kafkas_controller
-        if connection.version_of(DescribeConfigsRequest.api_key) is None:
-            return Answer(is_kafka)
-        request = settings_request(node_id, None if is_kafka else (OBSERVED_REPORT,))
-        try:
-            response = await connection.call(request, self._config.request_timeout_ms)
-        except CallFailed:
-            return None
-        for result in response.results:
-            if result.error_code is ErrorCode.none:
-                return Answer(is_kafka, _described(node_id, result, is_kafka=is_kafka))
-            if result.error_code is ErrorCode.cluster_authorization_failed:
-                return Answer(is_kafka)
+async def ask_controller(
+    config: ControllerConfig, endpoint: Endpoint, key: ReplicaKey, login: ClientSecurity
+) -> Answer | None:
+    """Returns None if that controller does not answer there now."""
+    try:
+        connection = await connect(
+            Address(endpoint.host, endpoint.port),
+            timeout_ms=config.request_timeout_ms,
+            client_id=f"controller-{config.node_id}",
+            security=login,
+        )
+    except ConnectFailed:
         return None
+    answer = None
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(connection.run)
+        if connection.replica is None or connection.replica.matches(key):
+            answer = await _ask_on(config, connection, key.id)
+        connection.close()
+    return answer
+
+
+async def _ask_on(config: ControllerConfig, connection: Connection, node_id: NodeId) -> Answer | None:
+    is_kafka = connection.is_to_kafkas_controller
+    if connection.version_of(DescribeConfigsRequest.api_key) is None:
+        return Answer(is_kafka)
+    request = settings_request(node_id, None if is_kafka else (OBSERVED_REPORT,))
+    try:
+        response = await connection.call(request, config.request_timeout_ms)
+    except CallFailed:
+        return None
+    for result in response.results:
+        if result.error_code is ErrorCode.none:
+            return Answer(is_kafka, _described(node_id, result, is_kafka=is_kafka))
+        if result.error_code is ErrorCode.cluster_authorization_failed:
+            return Answer(is_kafka)
+    return None
 
 
 def _described(node_id: NodeId, result: DescribeConfigsResult, *, is_kafka: bool) -> ComparedSettings | None:

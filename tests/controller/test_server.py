@@ -17,7 +17,7 @@ from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset
 from quorate.metadata.network.call import Call, envelope_of
 from quorate.metadata.protocol import brokers, cluster, configs, raft, topics
 from quorate.metadata.protocol.envelope import EnvelopeRequest
-from quorate.metadata.protocol.table import APIS, decode_response, encode_response
+from quorate.metadata.protocol.table import APIS, Access, decode_response, encode_response
 from quorate.metadata.raft.core import messages
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.roles import Follower
@@ -500,3 +500,27 @@ def test_a_follower_names_its_leader_only_while_it_hears_from_it(
     server.handle(sent.call)
 
     assert sent.response.controller_id == named
+
+
+@pytest.mark.parametrize(
+    "api",
+    [api for api in SERVED if api.access_at_controllers is Access.CLUSTER_ACTION],
+    ids=lambda api: api.name,
+)
+@settings(max_examples=2)
+@given(data=st.data())
+def test_only_the_active_controller_denies_a_broker_and_raft_keeps_its_codes(
+    data: st.DataObject, api: Any
+) -> None:
+    request = data.draw(values(api, api.last, is_request=True))
+    backend = FakeBackend()
+    codes = []
+    for backend.active_epoch in (Epoch(4), None):
+        sent = Sent(request, api.last, principal="User:denied")
+        serving(backend).handle(sent.call)
+        codes.append(sent.response.error_code)
+
+    if api.request in raft.RAFT_REQUESTS:
+        assert codes[0] == codes[1] != ErrorCode.not_controller
+    else:
+        assert codes == [ErrorCode.cluster_authorization_failed, ErrorCode.not_controller]

@@ -335,6 +335,12 @@ CLASSES: Final = (
             "missing_pre_vote_blocks_the_election",
         ),
     ),
+    BugClass(
+        35,
+        "a node that stands aside stops the quorum",
+        "our own",
+        ("unfit_voter_never_stands", "unfit_leader_stays"),
+    ),
 )
 
 _HEAD: Final = """# Bug classes

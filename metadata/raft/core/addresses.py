@@ -258,14 +258,20 @@ def own_endpoint(core: CoreState) -> Endpoint | None:
 
 
 def announced(core: CoreState, role: Leader) -> tuple[Endpoint, ...]:
-    """Returns the address of this epoch, and the leader's addresses in the log for other listeners.
+    """Returns the address of this epoch, and an address for each other listener that any voter has.
 
-    Kafka's controller exits if its leader announces no address for the listener that it uses itself.
+    Kafka's controller exits if its leader announces no address for the listener that it uses itself, and so does a
+    broker that asks that controller. So the address of this epoch stands in for a listener that this leader lacks.
     """
     entry = core.voters.voters.get(core.id)
-    listed = entry.endpoints if entry else core.config.endpoints  # it leads until its removal is committed
-    others = [one for one in listed if one.name != core.config.listener]
-    return (*others,) if role.endpoint is None else (role.endpoint, *others)
+    reported = () if role.endpoint is None else (role.endpoint,)
+    by_name: dict[str, Endpoint] = {}
+    for endpoint in (*reported, *(entry.endpoints if entry else ()), *core.config.endpoints):
+        by_name.setdefault(endpoint.name, endpoint)
+    if role.endpoint is not None:
+        for name in [endpoint.name for voter in core.voters.voters.values() for endpoint in voter.endpoints]:
+            by_name.setdefault(name, Endpoint(name, role.endpoint.host, role.endpoint.port))
+    return tuple(by_name.values())
 
 
 def reports_old_endpoint(core: CoreState, role: Leader) -> bool:

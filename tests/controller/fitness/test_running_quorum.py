@@ -225,6 +225,8 @@ async def test_a_further_listener_keeps_its_working_address_and_can_move(tmp_pat
         await quorum.depose()
         assert quorum.entry(1) == entry
         assert f"keeps {entry[1]}" in quorum.said_by(1)
+        registered = quorum.watches[1].machine.image.cluster.controllers[1].listener("BROKERS")
+        assert f"{registered.host}:{registered.port}" == quorum.second[1]
 
         await quorum.restart(1, {"listeners": elsewhere})
         await soon(lambda: quorum.entry(1) == elsewhere.split(","))
