@@ -7,6 +7,7 @@ from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Final, cast
 
+import attrs
 import structlog
 import trio
 
@@ -115,18 +116,8 @@ async def run_controller(
                 closing(AuditLog(config)) as audit,
                 closing(open_node_directory(config, is_controller=True)) as directory,
             ):
-                await _run(
-                    config,
-                    policies,
-                    certificates,
-                    zookeeper,
-                    directory,
-                    audit,
-                    bound,
-                    metrics,
-                    stop,
-                    report_started,
-                )
+                services = _services(config, policies, certificates, zookeeper, directory, audit, bound)
+                await _serve(config, services, certificates, bound, metrics, stop, report_started)
 
     prepare_codecs(*[kind.api_key for kind in _FAILOVER_REQUESTS])
     with explaining_second_founding(config.metadata_log_dir), explaining_replacement(config.metadata_log_dir):
@@ -134,7 +125,27 @@ async def run_controller(
     _log.info("stopped", node=config.node_id)
 
 
-async def _run(
+@attrs.frozen(kw_only=True)
+class _Services:
+    """The parts of a controller, which know each other but do not run yet."""
+
+    rng: random.Random
+    machine: ControllerMachine
+    identity: StandbyIdentity
+    parts: NodeParts
+    succession: Succession
+    migration: "MigrationRequests | None"
+    scheduler: ReadScheduler
+    kafka: KafkaBrokerService
+    older_readers: OlderReaderService
+    watch: FindingsWatch
+    mixed: MixedQuorumWatch
+    fitness: FitnessWatch
+    audit: AuditLog
+    listeners: list[Listener]
+
+
+def _services(
     config: ControllerConfig,
     policies: Policies,
     certificates: NodeCertificates,
@@ -142,10 +153,7 @@ async def _run(
     directory: OpenDirectory,
     audit: AuditLog,
     bound: list[BoundListener],
-    metrics: BoundMetrics | None,
-    stop: trio.Event,
-    report_started: Callable[[Running], None],
-) -> None:
+) -> _Services:
     rng = random.Random()
     machine = ControllerMachine(_active(config, directory, rng, policies), wall_ms=wall_ms, audit=audit.trail)
     identity = StandbyIdentity(config, machine)
@@ -177,34 +185,50 @@ async def _run(
         on_successor=succession.on_announcement,
     )
     listeners = _listeners(config, certificates, server, machine)
+    return _Services(
+        rng=rng,
+        machine=machine,
+        identity=identity,
+        parts=parts,
+        succession=succession,
+        migration=migration,
+        scheduler=scheduler,
+        kafka=kafka,
+        older_readers=older_readers,
+        watch=watch,
+        mixed=mixed,
+        fitness=fitness,
+        audit=audit,
+        listeners=listeners,
+    )
+
+
+async def _serve(
+    config: ControllerConfig,
+    services: _Services,
+    certificates: NodeCertificates,
+    bound: list[BoundListener],
+    metrics: BoundMetrics | None,
+    stop: trio.Event,
+    report_started: Callable[[Running], None],
+) -> None:
+    parts, machine, rng = services.parts, services.machine, services.rng
     async with trio.open_nursery() as nursery:
         await certificates.start(nursery, lambda: machine.image)
-        await _start_node(nursery, config, parts, bound, succession)
-        _watch_other_voters(nursery, parts, listeners, identity, mixed, fitness)
-        _start_background_work(nursery, machine, scheduler, kafka, older_readers, watch, audit)
-        if migration is not None:
-            nursery.start_soon(migration.run)
-        await _start_listeners(nursery, listeners, bound)
+        await _start_node(nursery, config, parts, bound, services.succession)
+        _watch_other_voters(nursery, services)
+        _start_background_work(nursery, services)
+        await _start_listeners(nursery, services.listeners, bound)
         registration = _registration(config, bound, rng)
-        supervise(
-            nursery,
-            "registering",
-            keep_registered,
-            machine,
-            registration,
-            rng,
-            parts.login,
-            fitness.entry.withheld,
-        )
+        withheld = services.fitness.entry.withheld
+        supervise(nursery, "registering", keep_registered, machine, registration, rng, parts.login, withheld)
         if metrics is not None:
-            samples = _start_sampling(nursery, config, parts, machine, mixed, fitness, migration, audit)
-            await _serve_metrics(
-                nursery, metrics, parts, machine, mixed, samples, listeners, certificates, stop
-            )
+            samples = _start_sampling(nursery, config, services)
+            await _serve_metrics(nursery, metrics, services, samples, certificates, stop)
         _log.info("listening", node=config.node_id, on=[str(one.advertised) for one in bound])
         report_started(Running.of(parts.cluster_id, bound, metrics))
         await stop.wait()
-        await _shut_down(config, parts, listeners)
+        await _shut_down(config, parts, services.listeners)
         nursery.cancel_scope.cancel()
 
 
@@ -234,35 +258,30 @@ async def _start_node(
     supervise(nursery, "comparing quorums", warn_of_other_quorums, config, parts.login, parts.node)
 
 
-def _watch_other_voters(
-    nursery: trio.Nursery,
-    parts: NodeParts,
-    listeners: list[Listener],
-    identity: StandbyIdentity,
-    mixed: MixedQuorumWatch,
-    fitness: FitnessWatch,
-) -> None:
-    supervise(nursery, "comparing its id with those of Kafka's voters", identity.run, parts.login)
-    supervise(nursery, "comparing its settings with those of Kafka's voters", mixed.run)
-    supervise(nursery, "judging whether it is fit to lead", fitness.run, parts.login)
-    supervise(nursery, "testing its new addresses", fitness.entry.run, parts.login, listeners)
+def _watch_other_voters(nursery: trio.Nursery, services: _Services) -> None:
+    supervise(
+        nursery, "comparing its id with those of Kafka's voters", services.identity.run, services.parts.login
+    )
+    supervise(nursery, "comparing its settings with those of Kafka's voters", services.mixed.run)
+    supervise(nursery, "judging whether it is fit to lead", services.fitness.run, services.parts.login)
+    supervise(
+        nursery,
+        "testing its new addresses",
+        services.fitness.entry.run,
+        services.parts.login,
+        services.listeners,
+    )
 
 
-def _start_background_work(
-    nursery: trio.Nursery,
-    machine: ControllerMachine,
-    scheduler: ReadScheduler,
-    kafka: KafkaBrokerService,
-    older_readers: OlderReaderService,
-    watch: FindingsWatch,
-    audit: AuditLog,
-) -> None:
-    nursery.start_soon(scheduler.run)
-    supervise(nursery, "serving Kafka's brokers", kafka.run)
-    supervise(nursery, "converting snapshots for earlier releases", older_readers.run)
-    supervise(nursery, "collecting garbage", freeze_as_topics_change, machine.complete_image)
-    supervise(nursery, "checking brokers and ACLs", watch.run)
-    supervise(nursery, "writing the audit log", audit.run)
+def _start_background_work(nursery: trio.Nursery, services: _Services) -> None:
+    nursery.start_soon(services.scheduler.run)
+    supervise(nursery, "serving Kafka's brokers", services.kafka.run)
+    supervise(nursery, "converting snapshots for earlier releases", services.older_readers.run)
+    supervise(nursery, "collecting garbage", freeze_as_topics_change, services.machine.complete_image)
+    supervise(nursery, "checking brokers and ACLs", services.watch.run)
+    supervise(nursery, "writing the audit log", services.audit.run)
+    if services.migration is not None:
+        nursery.start_soon(services.migration.run)
 
 
 def _node_parts(
@@ -394,42 +413,30 @@ def _findings(
     return findings
 
 
-def _start_sampling(
-    nursery: trio.Nursery,
-    config: ControllerConfig,
-    parts: NodeParts,
-    machine: ControllerMachine,
-    mixed: MixedQuorumWatch,
-    fitness: FitnessWatch,
-    migration: "MigrationRequests | None",
-    audit: AuditLog,
-) -> Source:
+def _start_sampling(nursery: trio.Nursery, config: ControllerConfig, services: _Services) -> Source:
     """Returns the source of the metrics that only a controller has. Some are counted in the nursery."""
-    active = machine.active
-    isrs = IsrCounter(config, lambda: machine.image)
+    active = services.machine.active
+    isrs = IsrCounter(config, lambda: services.machine.image)
     supervise(nursery, "counting in-sync replicas", isrs.run)
-    voters = VoterMetrics(config, machine)
-    supervise(nursery, "asking Kafka's leader about the voters", voters.run, parts.login)
+    voters = VoterMetrics(config, services.machine)
+    supervise(nursery, "asking Kafka's leader about the voters", voters.run, services.parts.login)
     return lambda: chain(
         controller_samples(active),
-        health_samples(machine.image.topics.table),
+        health_samples(services.machine.image.topics.table),
         isrs.samples(),
-        mixed.samples(),
-        fitness.samples(),
-        audit.samples(),
+        services.mixed.samples(),
+        services.fitness.samples(),
+        services.audit.samples(),
         voters.samples(),
-        () if migration is None else migration.samples(wall_ms()),
+        () if services.migration is None else services.migration.samples(wall_ms()),
     )
 
 
 async def _serve_metrics(
     nursery: trio.Nursery,
     bound: BoundMetrics,
-    parts: NodeParts,
-    machine: ControllerMachine,
-    mixed: MixedQuorumWatch,
+    services: _Services,
     samples: Source,
-    listeners: list[Listener],
     certificates: NodeCertificates,
     stop: trio.Event,
 ) -> None:
@@ -439,12 +446,12 @@ async def _serve_metrics(
         partial(
             serve_metrics,
             bound,
-            node=parts.node,
-            image=lambda: machine.image,
-            listeners=lambda: listeners,
+            node=services.parts.node,
+            image=lambda: services.machine.image,
+            listeners=lambda: services.listeners,
             certificates=certificates,
             of_the_role=samples,
-            readiness=lambda: parts.node.readiness() | mixed.readiness(),
+            readiness=lambda: services.parts.node.readiness() | services.mixed.readiness(),
             stop=stop,
         )
     )
