@@ -27,7 +27,6 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import CallFailed, ClientSecurity, ConnectFailed, Connection, connect
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResult
 from quorate.metadata.raft.core.events import Fitness
-from quorate.metadata.server.voter_kinds import unmarked_voters
 
 _RETRY_INTERVAL_S: Final = 5.0
 _UNFIT_INTERVAL_S: Final = 2.0
@@ -111,7 +110,8 @@ class PeerSettings:
         leader_id = node.leader.leader_id
         if image is None or leader_id is None or leader_id == self._config.node_id:
             return {}
-        is_beside_kafka = node.voters.kraft_version == 0 or unmarked_voters(image.cluster, voters)
+        registered = image.cluster.registered_controllers.values()
+        is_beside_kafka = node.voters.kraft_version == 0 or not all(one.is_quorate for one in registered)
         return {voters.key(leader_id): node.leader.endpoint} if is_beside_kafka else {}
 
     async def _update(
