@@ -147,7 +147,7 @@ def explaining_second_founding(directory: Path) -> Iterator[None]:
             "This controller stops: its cluster already has another quorum",
             where=directory,
             why=f"{first_error(found)}.\nThis happens when a lost directory is formatted with --standalone again",
-            remedy="move this directory away, format it with --no-initial-controllers, and start the controller.\n"
+            remedy="run `quorate storage set-aside`, format with --no-initial-controllers, and start the controller.\n"
             "Without auto-join, then run `quorate quorum remove-controller` and `add-controller`.\n"
             "If this log is the one to keep, stop the other controllers instead",
         ) from error

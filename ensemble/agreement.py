@@ -176,8 +176,8 @@ def identity_conflicts(config: MemberConfig, cluster_id: str, answers: Answers) 
                 which_is_newer = f"; that of member {reference_member} is the successor"
             yield (
                 f"members {reference_member} and {peer} belong to different ensembles, {reference_cluster} and "
-                f"{response.cluster_id:.40}{which_is_newer}: stop the member whose data is not wanted, and move its "
-                "files away except myid"
+                f"{response.cluster_id:.40}{which_is_newer}: stop the member whose data is not wanted, and run "
+                "`quorate storage set-aside` for it"
             )
 
 
@@ -349,7 +349,7 @@ class Rivals:
         return (
             f"another ensemble answers at {rival_lines:.200}, and its own has only {own_count} of the "
             f"{len(participants)} listed participants. Choose the ensemble whose data is wanted. Stop every other "
-            "member, move its files away except myid, and start it again"
+            "member, run `quorate storage set-aside` for it, and start it again"
         )
 
     @property

@@ -82,7 +82,7 @@ _DUPLICATE_MS: Final = 500
 _SUCCESSOR_MS: Final = 500
 """How long a starting member waits for a peer that may belong to a successor. A silent peer delays Raft's start by
 this much. A slower successor is still found before any client is served."""
-_REJOIN: Final = "move the member's files away, except myid, and start it"
+_REJOIN: Final = "run `quorate storage set-aside`, and start the member"
 """The advice for a member whose directory was reverted to an older copy."""
 
 _log = structlog.get_logger("zookeeper")

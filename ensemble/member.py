@@ -371,7 +371,7 @@ class Member(StateMachine):
             raise InvariantViolated(
                 f"the committed batch at offset {batch.base_offset}, epoch {batch.epoch}, cannot be applied",
                 why=f"{error!r}. A newer release wrote it, or this member's disk is damaged",
-                remedy="Upgrade the member, or move its files away except myid, so that it fetches the log again.",
+                remedy="Upgrade the member, or run `quorate storage set-aside`, so that it fetches the log again.",
             ) from error
 
     def _apply(self, entry: Entry) -> Steps[None]:

@@ -28,7 +28,7 @@ SHOWN_WORDS: Final = {
     "asked": "unknown",
 }
 """The roles and states that people see, where the JSON document keeps an older word."""
-EMPTY_MEMBER: Final = "move its files away except myid, and start it"
+EMPTY_MEMBER: Final = "run `quorate storage set-aside` for it, and start it"
 """What a member of an ensemble needs where a controller is formatted again."""
 _SEVERAL_ENSEMBLES_REMEDY: Final = (
     f"keep one of them. On every member of the others: stop it, {EMPTY_MEMBER}. Changes that were written to the "
@@ -207,7 +207,7 @@ class QuorumView:
                 return f"{condition}, run `quorate quorum replace-controller {replaced[0]}`"
             return None
         if self._has_lost_majority and self.is_ensemble:
-            then = "then move the other members' files away except myid, and start all members"
+            then = "then run `quorate storage set-aside` for the others, and start all members"
             return _RECOVER.format(nodes="members", then=then)
         if self._has_lost_majority:
             then = "then format the others with --no-initial-controllers, and add them as voters"

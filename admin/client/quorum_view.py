@@ -250,7 +250,7 @@ def remarks(responses: Collection[Any]) -> tuple[str, ...]:
     texts = [one.remarks for one in responses if isinstance(one, DescribeQuorumResponse)]
     if has_members(responses):  # members before release 0.5.0 give the advice for controllers
         texts = [
-            re.sub(r"format (\w+ directory[\w ]*?) again", r"move the files of \1 away except myid", one)
+            re.sub(r"format (\w+ directory[\w ]*?) again", r"run `quorate storage set-aside` for \1", one)
             for one in texts
         ]
     return _distinct_lines(texts)

@@ -168,7 +168,7 @@ class Founded:
             *([] if self.aside is None else [f"The old log is kept in {self.aside}."]),
             "",
             "Next:",
-            "  stop every other member, and move its files away, except myid (those in dataLogDir too)",
+            "  stop every other member, and run `quorate storage set-aside zoo.cfg` there",
             "  wait until maxSessionTimeout has passed since the last old member stopped: the copy may lack held locks",
             f"  start {member}, then the others: they fetch the tree, and become voters by themselves",
             "  unless it is a standalone server, run `quorate quorum check-recovery` on a quorum port until it passes",
@@ -198,7 +198,7 @@ def warnings_about_peers(config: MemberConfig) -> list[str]:
     answers = trio.run(ask_peers, config, PeerSecurity(config).login)
     with_log = [
         f"member {peer} at {config.address(peer)} responds: it has the log of another ensemble. "
-        "Stop it and move its files away, except myid"
+        "Stop it, and run `quorate storage set-aside` for it"
         for peer, response in responses(answers).items()
         if response.cluster_id
     ]

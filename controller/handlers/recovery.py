@@ -46,7 +46,8 @@ CLOCK_START_MS: Final = 1_767_225_600_000
 
 HELD: Final = (
     "Apache Kafka's brokers are held back, because the backup was not compared with their disks: outdated metadata "
-    "would make them delete messages. Stop the restored controllers, move their directories aside, and repeat "
+    "would make them delete messages. Stop the restored controllers, "
+    "run `quorate storage set-aside --force` for each, and repeat "
     "`quorate storage restore` with --inventory for each broker, or with --accept-message-loss (docs/recovery.md)."
 )
 

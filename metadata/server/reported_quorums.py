@@ -29,7 +29,7 @@ DESCRIBE_QUORUM: Final = DescribeQuorumRequest(
     )
 )
 SEVERAL_QUORUMS_REMEDY: Final = (
-    "keep one of them. On every controller of the others: stop it, move its metadata.log.dir away, format it with "
+    "keep one of them. On every controller of the others: stop it, run `quorate storage set-aside`, format it with "
     "--no-initial-controllers, start it, and add it as a voter with `quorate quorum add-controller`. Changes that were "
     "written to the other quorums are lost"
 )

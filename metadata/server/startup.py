@@ -64,8 +64,8 @@ DRAIN_MS: Final = 1_000
 """How long a stopping node still sends responses to its clients."""
 
 _REJOIN: Final = (
-    "move this directory away, run `quorate storage format --no-initial-controllers` on an\n"
-    "empty one and start the node; if it was a voter, run `quorate quorum replace-controller`"
+    "run `quorate storage set-aside` and `quorate storage format --no-initial-controllers`,\n"
+    "and start the node; if it was a voter, run `quorate quorum replace-controller`"
 )
 
 _log = structlog.get_logger("node")

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
-from quorate.admin.clusters.cluster_files import format_spare
+from quorate.admin.clusters.cluster_files import format_spare, with_spare_controller
 from quorate.admin.demos.failover_parts import (
     TOPIC,
     TOPICS,
@@ -18,6 +18,7 @@ from quorate.admin.demos.failover_parts import (
     replicated_to,
 )
 from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.ports import HeldPorts
 from quorate.controller.handlers.recovery import HELD
 from quorate.library.cluster.client_settings import load_client_settings
 from quorate.library.cluster.node_client import RequestOptions, call_node
@@ -31,6 +32,7 @@ from tests.e2e.conftest import WITHIN_S, MakeCluster
 from tests.e2e.progress import caught_up, progress
 from tests.e2e.recovering import document_of, kill, settled, topics
 from tests.e2e.voters import quorum, registered, voters
+from tests.rigs.waiting import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
@@ -176,6 +178,32 @@ async def test_old_voters_that_return_stay_stopped_until_they_forget_or_join(
             while not (await check_recovery(cluster, new, code=None))["finished"]:
                 pass
         assert (await document_of("storage", "join", old[0].files.config))["already_prepared"]
+
+
+async def test_a_successor_at_a_new_address_stops_the_old_voter_only_on_request(
+    make_cluster: MakeCluster, tmp_path: pathlib.Path
+) -> None:
+    async with make_cluster(controllers=1, brokers=0) as cluster:
+        old, backup = cluster.node(1), tmp_path / "backup"
+        await document_of("snapshot", "save", backup, *reach(cluster.files, old.files.address))
+        with HeldPorts() as ports:
+            cluster.files, files = with_spare_controller(cluster.files, ports, random.Random())
+            await document_of("storage", "set-aside", files.config)
+            done = await document_of("storage", "restore", backup, files.config)
+            new = cluster.nodes[files.id] = NodeProcess(files)
+            settings = files.config.read_text()
+
+            files.config.write_text(f'"quorate.stop.former.voters" = "of-an-earlier-recovery"\n{settings}')
+            await new.start()
+            await until(
+                lambda: "ignores quorate.stop.former.voters" in files.log.read_text(), within_s=WITHIN_S
+            )
+            await document_of("quorum", "status", *reach(cluster.files, old.files.address))
+            await kill(new)
+
+            files.config.write_text(f'"quorate.stop.former.voters" = "{done["recovery_id"]}"\n{settings}')
+            await new.start()
+            await until_replaced(old)
 
 
 @pytest.mark.parametrize("new_id", [pytest.param(False, marks=pytest.mark.full), True])

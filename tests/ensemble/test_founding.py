@@ -178,7 +178,7 @@ async def test_the_directory_is_checked_before_the_wait_for_peers(tmp_path, logs
         assert "with 1 in myid" in await refusal(m.write(2, lines), IdentityMismatch)
         (m.directory(2) / "meta.properties").unlink()
         text = await refusal(m.write(2, lines), IdentityLost)
-        assert "except myid" in text
+        assert "set-aside" in text
         assert "storage format" not in text
 
 

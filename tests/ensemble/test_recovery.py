@@ -255,7 +255,7 @@ async def test_mistakes_leave_the_log_in_place_and_get_a_members_remedy(tmp_path
     said = (await run("log", "verify", directory)).err
     next(directory.glob("*.log")).unlink()
     said += (await run("snapshot", "save", tmp_path / "other", "--directory", directory)).err
-    assert (said.count("except myid"), "storage format" in said) == (1, False), said
+    assert (said.count("set-aside"), "storage format" in said) == (1, False), said
 
 
 @pytest.mark.slow

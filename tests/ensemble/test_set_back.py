@@ -29,7 +29,10 @@ async def test_an_observer_with_writes_that_the_voter_lost_stops_and_rejoins_as_
         await (await ensemble.client(1)).do(create("/new"), create("/newer"))
 
         config, _ = read_zoo_cfg(ensemble.write(2, lines))
-        with pytest.raises(StorageRefused, match="away, except myid"), trio.fail_after(PATIENCE_S):
+        with (
+            pytest.raises(StorageRefused, match="set-aside`, and start the member"),
+            trio.fail_after(PATIENCE_S),
+        ):
             async with running_member(config):
                 await trio.sleep_forever()
 

@@ -31,21 +31,20 @@ class Remedies:
 
 FOR_KRAFT_NODES: Final = Remedies(
     copied_directory="format its directory again",
-    newer_history="The other controllers were formatted or restored again. If that was intended: stop this node, move "
-    "the directory away, and format an empty one with --no-initial-controllers",
-    newer_recovery="stop this node, move the directory away, format an empty one with --no-initial-controllers, start "
-    "the node and run `quorate quorum add-controller`",
+    newer_history="The other controllers were formatted or restored again. If that was intended: stop this node, run "
+    "`quorate storage set-aside`, and format it with --no-initial-controllers",
+    newer_recovery="stop this node, run `quorate storage join`, and start it",
     other_cluster="controller.quorum.bootstrap.servers or metadata.log.dir is wrong, or the quorum was recovered "
     "without this directory, which then has to be formatted again (docs/recovery.md)",
-    replaced_voters="If all controllers were replaced while this node was down, or formatted again: move its "
-    "metadata.log.dir away, and run `quorate storage format` for it",
+    replaced_voters="If all controllers were replaced while this node was down, or formatted again: run "
+    "`quorate storage set-aside` and `quorate storage format` for it",
     replaced_peer="Or was its directory formatted again (`quorate quorum replace-controller`)?",
     wrong_address="is this address, or that node's advertised.listeners, a mistake?",
 )
 
-_RESET_MEMBER: Final = "stop this member, move its files away except myid, and start it (docs/ensemble.md)"
+_RESET_MEMBER: Final = "stop this member, run `quorate storage set-aside`, and start it (docs/ensemble.md)"
 FOR_MEMBERS: Final = Remedies(
-    copied_directory="move its files away except myid",
+    copied_directory="run `quorate storage set-aside` for it",
     newer_history=f"The other members have begun a new log. If that was intended: {_RESET_MEMBER}",
     newer_recovery=_RESET_MEMBER,
     other_cluster="a server line or dataDir is wrong, or one of the two was recovered or restored. `quorate quorum "

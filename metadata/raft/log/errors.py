@@ -14,14 +14,14 @@ from quorate.metadata.raft.core.log_interface import StorageFailed
 
 REPLACE: str = (
     "this replica may have lost acknowledged data, so it must rejoin as a new one:\n"
-    "move this directory away (keep it until the cluster is healthy), run `quorate storage format`\n"
-    "on an empty one, start the node, and if it was a voter run `quorate quorum replace-controller`;\n"
+    "run `quorate storage set-aside`, which keeps the old files, and `quorate storage format`;\n"
+    "then start the node, and if it was a voter run `quorate quorum replace-controller`;\n"
     "everything is then fetched from the quorum. If no majority of the voters is left, keep the directory:\n"
     "`quorate storage recover` reads what is intact in it (docs/recovery.md)"
 )
 """The remedy after data loss."""
 _REPLACE_MEMBER: str = (
-    "move the member's files away, except myid, and start it: it fetches everything from the other members, and\n"
+    "run `quorate storage set-aside`, and start the member: it fetches everything from the other members, and\n"
     "then votes again. That needs a majority without it. Otherwise, and for a standalone server, keep the files:\n"
     "`quorate storage recover` reads what is intact in it (docs/recovery.md)"
 )

@@ -318,8 +318,8 @@ def test_remedies_for_members_do_not_format():
     view = attrs.evolve(_with_processes("same", "emptied", "emptied"), is_ensemble=True)
     copy = DescribeQuorumResponse(remarks="Stop it, and format its directory again")
 
-    assert ("except myid" in view.remedy, "format" in view.remedy) == (True, False)
-    assert remarks([copy, _OF_MEMBER]) == ("Stop it, and move the files of its directory away except myid",)
+    assert ("set-aside" in view.remedy, "format" in view.remedy) == (True, False)
+    assert remarks([copy, _OF_MEMBER]) == ("Stop it, and run `quorate storage set-aside` for its directory",)
     assert remarks([copy]) == (copy.remarks,)
 
 

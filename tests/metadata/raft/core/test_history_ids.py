@@ -155,7 +155,7 @@ def test_a_member_with_an_older_history_is_not_told_to_format() -> None:
     rig.core.config = attrs.evolve(rig.core.config, remedies=FOR_MEMBERS)
     (warning,) = answer_fetch(rig, history_id=78).warnings
 
-    assert "except myid" in warning
+    assert "this member, run `quorate storage set-aside`" in warning
     assert "format" not in warning
 
 

@@ -123,7 +123,7 @@ def test_a_voter_ignores_a_recovered_quorum_and_logs_the_remedy() -> None:
 
     assert effects.superseded_by is None
     assert rig.epoch == 4
-    assert any("add-controller" in note for note in effects.warnings)
+    assert any("storage join" in note for note in effects.warnings)
 
 
 VOTER = Voter(

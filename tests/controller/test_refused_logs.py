@@ -1,0 +1,70 @@
+"""Which diverging logs of Kafka's brokers a leader refuses, and which it has cut."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from quorate.controller.refused_logs import RefusedLogs
+from quorate.metadata.ids import ReplicaKey
+from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.core.epochs import EpochHistory
+from quorate.metadata.raft.core.log_interface import EpochStart
+from quorate.metadata.raft.core.messages import FetchRequest
+from quorate.metadata.raft.core.state import LogState
+from quorate.metadata.raft.core.voters import VoterHistory
+from quorate.metadata.server.voter_kinds import Fetchers
+from tests.controller.cluster_state import ClusterState
+from tests.metadata.raft.log.building import point, voters
+
+
+def leader(directory, *, kafkas=(), log_start=0):
+    """It leads epoch 2, which began at offset 20. A majority no longer confirms that."""
+    history, image = VoterHistory.of([(2, voters(1, 2, 3))]), ClusterState().image
+    epochs = EpochHistory.of([EpochStart(1, 0), EpochStart(2, 20)]).from_start(log_start, 99)
+    log = LogState(
+        start=log_start, end=point(99, 2), epochs=epochs, snapshots=(), voters=history, flushed_end=99
+    )
+    node = SimpleNamespace(
+        id=1,
+        leads=True,
+        election=ElectionState(2),
+        log_state=log,
+        voters=history,
+        now_ms=lambda: 0,
+        confirm_read=lambda done, needs_state: done(False),
+    )
+    fetchers = Fetchers(in_kafkas_form=frozenset(map(history.last.key, kafkas)))
+    machine = SimpleNamespace(node=node, image=image, caught_up_image=image, fetchers=lambda: fetchers)
+    return RefusedLogs(machine, directory)
+
+
+def fetch(epoch=1, high_watermark=None):
+    return FetchRequest(
+        replica=ReplicaKey(201, None),
+        epoch=max(epoch, 2),
+        offset=25,
+        last_fetched_epoch=epoch,
+        max_wait_ms=0,
+        max_bytes=1000,
+        high_watermark=high_watermark,
+    )
+
+
+@pytest.mark.parametrize(
+    ("kafkas", "high_watermark", "is_refused"),
+    [((), None, True), ((2,), None, False), ((2,), 20, False), ((2,), 21, True)],
+)
+def test_only_an_end_that_may_be_uncommitted_is_cut(tmp_path, kafkas, high_watermark, is_refused):
+    why = leader(tmp_path, kafkas=kafkas).judge(fetch(high_watermark=high_watermark))
+
+    assert (why is not None) is is_refused
+
+
+def test_a_refusal_outlasts_a_restart_and_the_retention_of_its_evidence(tmp_path):
+    assert leader(tmp_path, log_start=50).judge(fetch()) is None
+    assert leader(tmp_path).judge(fetch())
+    assert leader(tmp_path, log_start=50).judge(fetch())
+
+
+def test_a_deposed_leader_does_not_refuse_its_successors_records(tmp_path):
+    assert leader(tmp_path).judge(fetch(epoch=3)) is None
