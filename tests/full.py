@@ -8,6 +8,7 @@
     ensemble     a ZooKeeper ensemble of real processes under faults, and then with overload too
     contest      five processes contend for a lock of the library under faults, on our ensemble and on Apache's
     mixed        a quorum of Kafka's and Quorate's controllers under faults, with one and with two of ours
+    sweep        each line of one voter's file is wrong in turn, beside Kafka's voters and beside our own
     offline      drawn clusters of Apache Kafka leave ZooKeeper (JDK 17, Maven)
     disasters    drawn clusters of Kafka's brokers lose their controllers' disks, and are recovered
     suites       Apache Kafka's own tests on our controllers, and then with killed controllers; Kafka replays the logs
@@ -68,6 +69,7 @@ def matrix(
     faults = ("tests.e2e.ensemble_faults", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     contest = ("tests.e2e.contest", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     mixed = ("tests.e2e.mixed", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
+    sweep = (sys.executable, "-m", "tests.e2e.sweep")
     deck = ("--seed", str(first_seed - first_seed % DECK), "--count", str(clusters))
     suites = (sys.executable, "-m", "tests.e2e.kafka_suites")
     zookeeper_suite = Run((sys.executable, "-m", "tests.e2e.zookeeper_suite", "--tries", "3"))
@@ -92,6 +94,7 @@ def matrix(
         *[Run((sys.executable, "-m", *faults, *load)) for load in ((), ("--overload",)) if fault_minutes],
         *[Run((sys.executable, "-m", *contest, "--server", name)) for name in _ZOOKEEPERS if fault_minutes],
         *[Run((sys.executable, "-m", *mixed, "--ours", count)) for count in ("1", "2") if fault_minutes],
+        *[Run((*sweep, "--others", kind)) for kind in ("kafka", "quorate") if fault_minutes],
         *[Run((sys.executable, "-m", module, *deck)) for module in _DRAWN_CLUSTERS if clusters],
         *[
             Run((*suites, part, "--replay", "--tries", "1" if part == "kills" else "3"))
@@ -126,7 +129,7 @@ def _parser() -> argparse.ArgumentParser:
         "--fault-minutes",
         type=float,
         default=FAULT_MINUTES,
-        help=f"minutes of each fault run (default {FAULT_MINUTES:g}; 0: none)",
+        help=f"minutes of each fault run (default {FAULT_MINUTES:g}; 0: none, and no sweep)",
     )
     parser.add_argument(
         "--clusters",

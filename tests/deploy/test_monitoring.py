@@ -17,8 +17,10 @@ from tests.deploy.files import CONTROLLERS
 from tests.deploy.monitoring import Screen, expect
 from tests.e2e.mixed import manual
 from tests.e2e.mixed.cluster import Cell, MixedCluster
+from tests.e2e.mixed.combined import CombinedCluster
 from tests.e2e.mixed.elections import hand_over
 from tests.e2e.mixed.writes import Writes
+from tests.rigs.cluster import JOINING
 from tests.rigs.nodes import WITHIN_S, Kind, Node
 from tests.rigs.waiting import until
 
@@ -156,3 +158,25 @@ async def test_a_mixed_quorum_is_quiet_under_each_leader_and_reports_lost_nodes(
         await cluster.brokers[0].crash()
         red = {"Fenced brokers", "Offline partitions"}
         await cluster.shows(*BROKER_IS_DOWN, red=red, status="brokers are fenced (101)")
+
+
+class MonitoredCombined(Monitored, CombinedCluster):
+    """Kafka's voters are brokers too."""
+
+
+@pytest.mark.full
+async def test_nodes_in_combined_mode_are_quiet_under_each_leader(tmp_path: pathlib.Path) -> None:
+    cell = Cell(controllers=2, settings={"broker.session.timeout.ms": "30000"})
+    async with MonitoredCombined(tmp_path, cell) as cluster:
+        cluster.servers.append(cluster.new_place(11))
+        await cluster.start()
+        await cluster.admin("kafka-topics", "--create", "--topic", "orders")
+        ours = cluster.new_node(Kind.QUORATE, cluster.servers[-1])
+        await cluster.launch(ours, JOINING)
+        address = ("--address", ours.place.advertised)
+        await cluster.quorate("quorum", "add-controller", ours.id, *address, *manual.reach(cluster))
+        cluster.places[ours.id] = ours.place
+        for leader in (await cluster.leader(), ours):
+            await hand_over(cluster, Writes(cluster), leader)
+            await cluster.ready()
+            assert (await cluster.shows()).panels["Leader"] == leader.id
