@@ -44,7 +44,9 @@ class Sweep:
 
         `at_election`: the voter first starts with its mistake when the leader is gone already.
         """
-        await self.mend()
+        await self._leave_to_others()
+        if at_election or not await self.cluster.has_right_endpoints():
+            await self.mend()
         await self._users.begin_round()
         judged = {node: len(node.lines()) for node in self.cluster.nodes.values()}
         async with background() as nursery:
@@ -57,6 +59,7 @@ class Sweep:
         assert name != UNCHANGED or notes == [LEADS], f"with the right file the voter {notes[0]}"
         allowed = await self._users.wrongly_allowed()
         assert not allowed or name in UNSEEN, f"denied requests have succeeded: {allowed}"
+        assert allowed or name not in UNSEEN or notes != [LEADS], "the denied requests miss this mistake"
         if allowed:
             notes.append(f"allows {', '.join(allowed)}")
         if name in UNSEEN and self.cluster.of_kind(Kind.KAFKA):
@@ -65,14 +68,18 @@ class Sweep:
             notes.append("the broker was fenced for a while")
         return "; ".join(notes)
 
-    async def mend(self) -> None:
-        """Makes the cluster healthy, also after a variant has failed. One of the other voters leads afterwards."""
+    async def _leave_to_others(self) -> None:
+        """Stops the swept voter, and lets all other nodes run, also after a variant has failed."""
         await self._swept.stop()
         for node in (*self.cluster.others, *self.cluster.brokers):
             if node.is_paused:
                 node.resume()
             await node.start()
         await self._writes.write()
+
+    async def mend(self) -> None:
+        """Makes the cluster healthy, with the right file."""
+        await self._leave_to_others()
         assert await self._restart({}), self._swept.last_output()
         await self._writes.settle(*self.cluster.voters)
         await self.cluster.until(self.cluster.has_right_endpoints, "the log has the right endpoints")
@@ -150,7 +157,7 @@ class Sweep:
 
     async def _follows(self) -> bool:
         """Also gives the voter two seconds of an idle leader's records, in which it may change its entry in the log."""
-        end = await self._metric("log_end_offset")
+        end = (await self.cluster.report()).high_watermark
         return await self._holds_within(lambda: self._has_committed_above(end + 4), _FOLLOWS_WITHIN_S)
 
     async def _has_committed_above(self, offset: float) -> bool:
@@ -170,7 +177,6 @@ class Sweep:
 
     async def _found_by_check(self, name: str) -> list[str]:
         """Returns the codes that the check with Kafka's files has for this variant, and not for the right file."""
-        await self.mend()
         codes = await self._check(self.variants[name]) - await self._check({})
         assert codes, "the check with Kafka's files does not find this mistake"
         return sorted(codes)

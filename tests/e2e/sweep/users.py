@@ -45,18 +45,23 @@ class Users:
     async def keep_trying_denied_writes(self) -> None:
         """Runs until cancelled. The requests go through the broker, and straight to the swept voter."""
         cluster = self._cluster
-        deletion = topics.DeleteTopicsRequest(
-            topics=(topics.DeleteTopicState(name=self._protected),), timeout_ms=_TIMEOUT_S * 1000
-        )
         while True:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(trio.sleep, 2.0)
-                for request in (_creation(f"{self._denied_prefix}forwarded"), deletion):
-                    nursery.start_soon(cluster.ask, self._broker, request, _TIMEOUT_S)
+                nursery.start_soon(self._try_through_broker)
                 for name, login in cluster.denied_logins.items():
                     options = RequestOptions(timeout_ms=_TIMEOUT_S * 1000, security=login)
                     request = _creation(self._denied_prefix + name)
                     nursery.start_soon(call_node, cluster.swept.place.address, request, options)
+
+    async def _try_through_broker(self) -> None:
+        """A former leader of Kafka goes on denying requests. Only an allowed one makes the broker look for the new."""
+        deletion = topics.DeleteTopicsRequest(
+            topics=(topics.DeleteTopicState(name=self._protected),), timeout_ms=_TIMEOUT_S * 1000
+        )
+        if await self._forwards():
+            for request in (_creation(f"{self._denied_prefix}forwarded"), deletion):
+                await self._cluster.ask(self._broker, request, _TIMEOUT_S)
 
     async def wrongly_allowed(self) -> list[str]:
         image = await image_of(self._cluster.others[0])
