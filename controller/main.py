@@ -162,7 +162,7 @@ def _services(
     migration = _migration(config, certificates, zookeeper, directory, machine, rng)
     scheduler = ReadScheduler()
     guard = RecoveryGuard(directory.meta.recovery_id)
-    refused = RefusedLogs(machine, directory.path)
+    refused = RefusedLogs(parts.node, machine, directory.path)
     kafka = _kafka_broker_service(config, parts, machine, guard, succession, refused)
     older_readers = OlderReaderService(parts.node, config.metadata_log_dir)
     watch = FindingsWatch(config, machine, guard)

@@ -26,6 +26,7 @@ from quorate.metadata.raft.core import set_back
 from quorate.metadata.raft.core.messages import FetchRequest, FetchSnapshotRequest
 from quorate.metadata.raft.log.files import RealFiles, failing_storage, replace_file
 from quorate.metadata.raft.log.layout import REFUSED_LOGS
+from quorate.metadata.raft.replica import Replica
 from quorate.metadata.server.voter_kinds import VoterKind, voter_kinds
 
 _MAX_BROKERS: Final = 1_000
@@ -39,9 +40,9 @@ _log = structlog.get_logger("controller")
 class RefusedLogs:
     """Each controller has one. A refused broker asks them all in turn, so followers learn of it too."""
 
-    def __init__(self, machine: ControllerMachine, directory: Path) -> None:
+    def __init__(self, node: Replica, machine: ControllerMachine, directory: Path) -> None:
         self._machine = machine
-        self._node = machine.node
+        self._node = node
         self._path = directory / REFUSED_LOGS
         self._ends = _read(self._path)
         self._recent = RejectedBrokers()

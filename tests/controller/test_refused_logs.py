@@ -34,8 +34,8 @@ def leader(directory, *, kafkas=(), log_start=0):
         confirm_read=lambda done, needs_state: done(False),
     )
     fetchers = Fetchers(in_kafkas_form=frozenset(map(history.last.key, kafkas)))
-    machine = SimpleNamespace(node=node, image=image, caught_up_image=image, fetchers=lambda: fetchers)
-    return RefusedLogs(machine, directory)
+    machine = SimpleNamespace(image=image, caught_up_image=image, fetchers=lambda: fetchers)
+    return RefusedLogs(node, machine, directory)
 
 
 def fetch(epoch=1, high_watermark=None):

@@ -207,16 +207,6 @@ def test_unregistering_a_running_broker_warns_and_the_broker_registers_again(run
     settled("brokers list", lambda document: [one["id"] for one in document["brokers"]] == [101, 102])
 
 
-def test_rotate_asks_the_servers_of_the_command_config_before_its_fallback(run, cluster, tmp_path):
-    config = tmp_path / "client.properties"
-    config.write_text(f"bootstrap.controllers={cluster['bootstrap_controllers']}\n")
-    options = ("--command-config", str(config), "--fallback-directory", str(tmp_path / "missing"))
-
-    ran = run("snapshot", "rotate", str(tmp_path), "--keep", "1", *options, "--output", "json")
-
-    assert json.loads(ran.out)["leader_confirmed"]
-
-
 def test_restore_warns_of_a_running_quorum(run, cluster, tmp_path):
     backup, config = tmp_path / "backup", tmp_path / "c9.properties"
     assert run("snapshot", "save", str(backup), "--bootstrap", cluster["bootstrap"]).code == 0

@@ -131,3 +131,14 @@ def test_rotation_refuses_a_path_as_its_name_and_a_missing_folder(rotate, disk, 
     rotate(disk, code=1)
 
     assert not folder.exists()
+
+
+@pytest.mark.e2e
+def test_rotate_asks_the_servers_of_the_command_config_before_its_fallback(run, cluster, tmp_path):
+    config = tmp_path / "client.properties"
+    config.write_text(f"bootstrap.controllers={cluster['bootstrap_controllers']}\n")
+    options = ("--command-config", str(config), "--fallback-directory", str(tmp_path / "missing"))
+
+    ran = run("snapshot", "rotate", str(tmp_path), "--keep", "1", *options, "--output", "json")
+
+    assert json.loads(ran.out)["leader_confirmed"]
