@@ -147,24 +147,26 @@ class ControllerServer:
         self._migration_requests = migration_requests
         self._quorum = QuorumService(node, lambda: self._shared_ids().values())
         self._raft = self._quorum.raft
-        describing = DescribingNode(
-            node_id=config.node_id,
-            static=config.static,
-            own_keys=type(config).own_keys(),
-            observed=self._observed,
-            log_levels=LOG_LEVELS.all,
-        )
         self._reads = ImageReads(
             ReadContext(
                 authorizer=self._authorizer,
                 viewpoint=self._viewpoint,
-                describing=describing,
+                describing=self._describing(config),
                 token_secret=config.delegation_token_secret_key,
             ),
             scheduler,
             {raft.DescribeQuorumRequest: self._describe_quorum},
         )
         self.serves = self._served_apis()
+
+    def _describing(self, config: ControllerConfig) -> DescribingNode:
+        return DescribingNode(
+            node_id=config.node_id,
+            static=config.static,
+            own_keys=type(config).own_keys(),
+            observed=self._observed,
+            log_levels=LOG_LEVELS.all,
+        )
 
     def _served_apis(self) -> frozenset[int]:
         of_migration = () if self._migration_requests is None else (migration.SteerMigrationRequest,)
