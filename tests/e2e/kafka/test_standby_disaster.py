@@ -84,7 +84,7 @@ def test_a_recovery_from_a_standby_that_is_behind_keeps_every_message(tmp_path, 
         broker, inventory = kafka.nodes[FIRST_BROKER], tmp_path / "broker.json"
         quorate("storage", "inspect", broker.files.config, "--out", inventory).checked()
         report = quorate(*recover, "--inventory", inventory).checked()
-        assert "These brokers have a newer metadata log" in report.out
+        assert "These have a newer metadata log" in report.out
         (broker.files.data / "__cluster_metadata-0").rename(tmp_path / "metadata-before-recovery")
         kafka.is_static = False
         kafka.configure(broker)
