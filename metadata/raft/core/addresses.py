@@ -32,6 +32,7 @@ from quorate.metadata.raft.core.effects import Peer
 from quorate.metadata.raft.core.messages import FetchRequest, VersionsRequest, VersionsResponse, VoteRequest
 from quorate.metadata.raft.core.roles import Candidate, Follower, Leader, Prospective
 from quorate.metadata.raft.core.state import CoreState, KnownAddresses
+from quorate.metadata.raft.core.voters import VoterSet
 
 _FOUND_SHARE: Final = 0.9
 
@@ -251,7 +252,7 @@ def own_endpoint(core: CoreState) -> Endpoint | None:
     """The address that this replica reports as leader."""
     logged, mine = _logged(core), _configured(core)
     if logged is None or mine is None:
-        return logged or mine
+        return logged or mine or _last_listing(core).endpoint(core.id, core.config.listener)
     sole = core.voters.ids == (core.id,)
     moved = mine in core.found_at and logged not in core.found_at
     return mine if sole or moved else logged
@@ -263,7 +264,7 @@ def announced(core: CoreState, role: Leader) -> tuple[Endpoint, ...]:
     Kafka's controller exits if its leader announces no address for the listener that it uses itself, and so does a
     broker that asks that controller. So the address of this epoch stands in for a listener that this leader lacks.
     """
-    entry = core.voters.voters.get(core.id)
+    entry = _last_listing(core).voters.get(core.id)
     reported = () if role.endpoint is None else (role.endpoint,)
     by_name: dict[str, Endpoint] = {}
     for endpoint in (*reported, *(entry.endpoints if entry else ()), *core.config.endpoints):
@@ -279,6 +280,12 @@ def reports_old_endpoint(core: CoreState, role: Leader) -> bool:
     return (
         new_endpoint(core) is None and role.endpoint != _logged(core) and role.endpoint not in core.found_at
     )
+
+
+def _last_listing(core: CoreState) -> VoterSet:
+    """Returns the newest voter set that has this replica. It may lead until its removal is committed."""
+    newest_first = (voters for _, voters in reversed(core.log.voters.sets))
+    return next((voters for voters in newest_first if voters.contains(core.config.replica)), core.voters)
 
 
 def _logged(core: CoreState) -> Endpoint | None:
