@@ -10,7 +10,7 @@
     mixed        a quorum of Kafka's and Quorate's controllers under faults, with one and with two of ours
     sweep        each line of one voter's file is wrong in turn, beside Kafka's voters and beside our own
     offline      drawn clusters of Apache Kafka leave ZooKeeper (JDK 17, Maven)
-    disasters    drawn clusters of Kafka's brokers lose their controllers' disks, and are recovered
+    disasters    drawn clusters of Kafka's brokers lose their controllers, and are recovered in spite of mishaps
     suites       Apache Kafka's own tests on our controllers, and then with killed controllers; Kafka replays the logs
     zookeeper    Apache ZooKeeper's own tests on our members
 
@@ -28,13 +28,13 @@ from typing import Final
 
 import attrs
 
+from tests.e2e.disasters.drawing import SERIES
 from tests.e2e.drawn_runs import DECK
 
 SEEDS: Final = 10_000
 FUZZ_SECONDS: Final = 300.0
 FAULT_MINUTES: Final = 10.0
 KAFKA_PARTS: Final = ("whole", "kills")
-_DRAWN_CLUSTERS: Final = ("tests.e2e.offline", "tests.e2e.disasters")
 _ZOOKEEPERS: Final = ("quorate", "apache")
 _LAST_SEED: Final = 2**31
 
@@ -70,7 +70,9 @@ def matrix(
     contest = ("tests.e2e.contest", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     mixed = ("tests.e2e.mixed", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     sweep = (sys.executable, "-m", "tests.e2e.sweep")
-    deck = ("--seed", str(first_seed - first_seed % DECK), "--count", str(clusters))
+    offline = ("tests.e2e.offline", "--seed", str(first_seed - first_seed % DECK), "--count", str(clusters))
+    series = ("--seed", str(first_seed - first_seed % SERIES), "--count", str(clusters * SERIES // DECK))
+    disasters = ("tests.e2e.disasters", *series)
     suites = (sys.executable, "-m", "tests.e2e.kafka_suites")
     zookeeper_suite = Run((sys.executable, "-m", "tests.e2e.zookeeper_suite", "--tries", "3"))
     return (
@@ -95,7 +97,7 @@ def matrix(
         *[Run((sys.executable, "-m", *contest, "--server", name)) for name in _ZOOKEEPERS if fault_minutes],
         *[Run((sys.executable, "-m", *mixed, "--ours", count)) for count in ("1", "2") if fault_minutes],
         *[Run((*sweep, "--others", kind)) for kind in ("kafka", "quorate") if fault_minutes],
-        *[Run((sys.executable, "-m", module, *deck)) for module in _DRAWN_CLUSTERS if clusters],
+        *[Run((sys.executable, "-m", *words)) for words in (offline, disasters) if clusters],
         *[
             Run((*suites, part, "--replay", "--tries", "1" if part == "kills" else "3"))
             for part in kafka_parts
@@ -135,7 +137,7 @@ def _parser() -> argparse.ArgumentParser:
         "--clusters",
         type=int,
         default=DECK,
-        help=f"drawn clusters that leave ZooKeeper, and as many disasters (default {DECK}; 0: none)",
+        help=f"drawn clusters that leave ZooKeeper, and twice as many disasters (default {DECK}; 0: none)",
     )
     parser.add_argument("--no-kafka-suites", action="store_true", help="leave out Apache Kafka's own tests")
     parser.add_argument(

@@ -40,13 +40,13 @@ class Trial:
         sys.stderr.write(f"seed {self.seed} {time.monotonic() - self._began:6.0f} s  {line}\n")
 
 
-def seed_parser(command: str, description: str | None) -> argparse.ArgumentParser:
+def seed_parser(command: str, description: str | None, deck: int = DECK) -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog=command, description=description, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    fresh = DECK * random.randrange(2**27)
+    fresh = deck * random.randrange(2**27)
     parser.add_argument("--seed", type=int, default=fresh, help="the first seed; a fresh one unless given")
-    parser.add_argument("--count", type=_count, default=DECK, help=f"number of clusters (default {DECK})")
+    parser.add_argument("--count", type=_count, default=deck, help=f"number of clusters (default {deck})")
     parser.add_argument("--at-once", type=_count, default=3, help="clusters that run together (default 3)")
     parser.add_argument("--list", action="store_true", help="print what the seeds draw, and run nothing")
     return parser

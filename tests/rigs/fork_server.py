@@ -43,6 +43,7 @@ _PRELOADED: Final = (
 _LAUNCHERS: Final = frozenset({"demo", "dev", "migrate"})
 _FORKED: Final = _LAUNCHERS | {"broker", "console", "controller", "storage", "zookeeper"}
 _VOTER_CHANGES: Final = frozenset(f"{verb}-controller" for verb in ("add", "remove", "replace", "unregister"))
+_QUORUM_COMMANDS: Final = _VOTER_CHANGES | {"check-recovery"}
 _READ_AT_START: Final = ("PYTHON", "LD_", "LC_", "LANG", "TZ", "COVERAGE", "QUORATE_FROZEN_VALUES")
 """Prefixes of the variables that come too late for a fork."""
 _PIPE_ENDS: Final = ("p2cread", "p2cwrite", "c2pread", "c2pwrite", "errread", "errwrite")
@@ -110,7 +111,7 @@ def _can_fork(call: Mapping[str, Any], files: list[int]) -> bool:
     words = [word for word in call["args"] if word != "-P"] if isinstance(call["args"], list) else []
     return (
         words[:3] == [sys.executable, "-m", "quorate.admin"]
-        and (not _FORKED.isdisjoint(words[3:4]) or not _VOTER_CHANGES.isdisjoint(words[4:5]))
+        and (not _FORKED.isdisjoint(words[3:4]) or not _QUORUM_COMMANDS.isdisjoint(words[4:5]))
         and not any(call[name] for name in ("executable", "preexec_fn", "pass_fds", "shell", "uid", "gid"))
         and call["umask"] == call["process_group"] == -1
         and not any(map(os.isatty, files))

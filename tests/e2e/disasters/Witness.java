@@ -5,6 +5,7 @@ import java.io.*;
 import java.time.Duration;
 import java.util.*;
 import java.util.concurrent.*;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.*;
 import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.clients.consumer.*;
@@ -23,7 +24,8 @@ public class Witness {
     static Admin admin;
     /** These two outlive the disaster, with the producer ids and leader epochs that they remember. */
     static Producer<String, String> service, transactional;
-    static int lastValue;
+    static Traffic traffic;
+    static final AtomicInteger lastValue = new AtomicInteger();
 
     public static void main(String[] arguments) throws Exception {
         bootstrap = arguments[0];
@@ -58,6 +60,8 @@ public class Witness {
             case "move" -> move(partition(words.get(0)), Integer.parseInt(words.get(1)));
             case "job" -> job(partitions(words));
             case "service" -> service(partitions(words));
+            case "begin-traffic" -> traffic = new Traffic(partitions(words));
+            case "end-traffic" -> traffic.end();
             case "begin" -> begin(partitions(words));
             case "commit" -> transactional.commitTransaction();
             case "abort" -> transactional.abortTransaction();
@@ -178,8 +182,8 @@ public class Witness {
     }
 
     static Producer<String, String> producer(Map<String, Object> own) {
-        var settings = settings(own);
-        settings.putAll(Map.of("acks", "all", "enable.idempotence", true, "max.block.ms", PATIENCE_MS, "delivery.timeout.ms", PATIENCE_MS));
+        var settings = settings(Map.of("acks", "all", "enable.idempotence", true, "max.block.ms", PATIENCE_MS, "delivery.timeout.ms", PATIENCE_MS));
+        settings.putAll(own);
         return new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
     }
 
@@ -193,7 +197,7 @@ public class Witness {
                     complain("the producer was blocked before it could write to " + one);
                     break;
                 }
-                String value = "<value-" + ++lastValue + ">";
+                String value = nextValue();
                 sent.put(value, producer.send(new ProducerRecord<>(one.topic(), one.partition(), timestamp, null, value)));
             }
         }
@@ -203,6 +207,52 @@ public class Witness {
                 printMessage(stored.topic(), stored.partition(), stored.offset(), one.getKey());
             } catch (ExecutionException error) {
                 complain("a message was rejected: " + error.getCause());
+            }
+        }
+    }
+
+    static String nextValue() {
+        return "<value-" + lastValue.incrementAndGet() + ">";
+    }
+
+    /** Writes all through a disaster, to whichever broker takes the messages. Each partition has its own producer. */
+    static class Traffic {
+        final Map<String, RecordMetadata> acknowledged = new ConcurrentHashMap<>();
+        final List<Future<Void>> writers = new ArrayList<>();
+        volatile boolean isEnding;
+
+        Traffic(List<TopicPartition> partitions) throws Exception {
+            var threads = Executors.newCachedThreadPool();
+            for (var partition : partitions) {
+                var producer = producer(Map.of("delivery.timeout.ms", 86_400_000, "max.block.ms", 86_400_000, "retry.backoff.ms", 500));
+                write(producer, partition);
+                writers.add(threads.submit(() -> keepWriting(producer, partition)));
+            }
+            threads.shutdown();
+        }
+
+        void write(Producer<String, String> producer, TopicPartition partition) throws Exception {
+            String value = nextValue();
+            acknowledged.put(value, producer.send(new ProducerRecord<>(partition.topic(), partition.partition(), null, value)).get());
+        }
+
+        Void keepWriting(Producer<String, String> producer, TopicPartition partition) throws Exception {
+            try (producer) {
+                while (!isEnding) {
+                    write(producer, partition);
+                    Thread.sleep(400);
+                }
+            }
+            return null;
+        }
+
+        void end() throws Exception {
+            isEnding = true;
+            try {
+                until("the messages in flight are acknowledged", () -> writers.stream().allMatch(Future::isDone));
+                for (var writer : writers) writer.get();
+            } finally {
+                acknowledged.forEach((value, stored) -> printMessage(stored.topic(), stored.partition(), stored.offset(), value));
             }
         }
     }

@@ -1,8 +1,9 @@
 """`python -m tests.e2e.disasters --seed N --count K`: drawn clusters of Kafka's brokers lose their controllers' disks.
 
-Each is brought back by the commands of the manual. Kafka's Java client must then read every acknowledged message that a
-surviving disk holds, store new ones, and go on with its group. A seed fixes the cluster and the steps, but not the
-timing. On a fault the exit code is 1, and that cluster's directory is kept. It needs JDK 17 and Maven.
+Each is brought back by the commands of the manual, every second one while its brokers serve. Meanwhile the operator
+slips, and hosts fail or return. No acknowledged message may be lost unless a command has named that risk before.
+A seed fixes the cluster and the steps, but not the timing. On a fault the exit code is 1, and that cluster's directory
+is kept. It needs JDK 17 and Maven.
 """
 
 import functools
@@ -13,7 +14,7 @@ import trio
 from quorate.admin.clusters.cluster import QUORATE
 from tests.e2e.disasters import planted
 from tests.e2e.disasters.disaster import run_disaster
-from tests.e2e.disasters.drawing import draw
+from tests.e2e.disasters.drawing import SERIES, draw
 from tests.e2e.drawn_runs import run_seeds, seed_parser
 from tests.rigs.fork_server import forking
 from tests.rigs.jvms import release
@@ -22,7 +23,7 @@ _COMMAND = "python -m tests.e2e.disasters"
 
 
 def main() -> int:
-    parser = seed_parser(_COMMAND, __doc__)
+    parser = seed_parser(_COMMAND, __doc__, SERIES)
     parser.add_argument(
         "--planted",
         choices=planted.BUGS,

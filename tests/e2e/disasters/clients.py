@@ -12,6 +12,10 @@ from tests.e2e.offline.site import ask_clients
 
 LEDGER: Final = "ledger"
 """The topic of the transactions."""
+TRAFFIC: Final = "traffic"
+"""The topic that is written to all through the disaster."""
+PAIR: Final = "pair"
+"""A topic with one partition on the brokers 1 and 2. Mishaps write to it while only one of them takes part."""
 
 
 class Complaint(Exception):
@@ -86,11 +90,23 @@ class Clients:
 
     async def produce(self, *, jobs: int = 1) -> None:
         """Short jobs and a long-lived service write to every partition. All are idempotent."""
+        for _ in range(jobs):
+            await self._note_acknowledged("job", *self.partitions())
+        await self._note_acknowledged("service", *self.partitions())
+
+    async def produce_to_pair(self) -> None:
+        await self._note_acknowledged("job", f"{PAIR}-0")
+
+    async def begin_traffic(self) -> None:
+        await self.ask("begin-traffic", *self.partitions(TRAFFIC))
+
+    async def end_traffic(self) -> None:
+        await self._note_acknowledged("end-traffic")
+
+    async def _note_acknowledged(self, *words: str) -> None:
         acknowledged: list[Message] = []
         try:
-            for _ in range(jobs):
-                await self.ask("job", *self.partitions(), answer=acknowledged)
-            await self.ask("service", *self.partitions(), answer=acknowledged)
+            await self.ask(*words, answer=acknowledged)
         finally:
             self.promises.new.update(acknowledged)
 

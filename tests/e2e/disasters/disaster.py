@@ -1,4 +1,4 @@
-"""One drawn disaster: the loss, the steps of docs/recovery.md, and the clients' verdict."""
+"""One drawn disaster: the loss, the operator's steps with their mishaps, and the clients' verdict."""
 
 import pathlib
 from collections.abc import Sequence
@@ -7,17 +7,17 @@ from typing import Final
 import attrs
 
 from tests.e2e.disasters.clients import Clients, Complaint
-from tests.e2e.disasters.drawing import THIRD_BROKER, Drawn, Event, OpenTransaction, Runbook, draw
-from tests.e2e.disasters.history import BACKUP, RECREATED, History
-from tests.e2e.disasters.servers import METADATA_LOG, Servers
+from tests.e2e.disasters.drawing import THIRD_BROKER, Drawn, OpenTransaction, Runbook, draw
+from tests.e2e.disasters.history import BACKUP, History
+from tests.e2e.disasters.hosts import LATE, Hosts
+from tests.e2e.disasters.mishaps import Manner, Mishap, Slip, Step
+from tests.e2e.disasters.runbook import Operator
+from tests.e2e.disasters.servers import LEADER, Servers, partition_files
 from tests.e2e.drawn_runs import Trial
 from tests.e2e.offline.site import java_clients
 from tests.rigs import jvms
-from tests.rigs.commands import Ran
 
-_REJECTED: Final = "Unable to register"
-"""Kafka's brokers log this for each registration that fails."""
-_REJECTIONS: Final = 5
+_EARLY_COLLECT: Final = Slip(Step.COLLECT, Manner.EARLY)
 _WITNESS: Final = pathlib.Path(__file__).with_name("Witness.java")
 
 
@@ -27,169 +27,142 @@ async def run_disaster(launcher: Sequence[str], trial: Trial) -> None:
     async with Servers(drawn, trial.directory, launcher) as servers:
         await servers.format_cluster()
         try:
-            async with java_clients([*witness, servers.bootstrap], trial.directory) as process:
-                await Disaster(drawn, servers, Clients(process, trial.directory), trial).run()
+            async with (
+                servers.proxies(),
+                java_clients([*witness, servers.bootstrap], trial.directory) as process,
+            ):
+                await _live(drawn, servers, Clients(process, trial.directory), trial)
         finally:
             trial.faults += servers.crashes()
+    await jvms.share_classes(drawn.release, servers.nodes[LATE].files.home)
 
 
-@attrs.define
+async def _live(drawn: Drawn, servers: Servers, clients: Clients, trial: Trial) -> None:
+    history = History(drawn, servers, clients, trial.say)
+    await history.until_backup()
+    await history.after_backup()
+    await Disaster(drawn, servers, clients, trial).run()
+    if drawn.runbook is Runbook.RESTORE_TWICE and not trial.faults:
+        await history.between_disasters()
+        plain = attrs.evolve(drawn, mishap=None, mishap_before=None, slips=())
+        await Disaster(plain, servers, clients, trial).run()
+
+
 class Disaster:
-    drawn: Drawn
-    servers: Servers
-    clients: Clients
-    trial: Trial
-    _round: int = 1
-    _inventories: list[str] = attrs.field(factory=list)
-    """The options that name the inventories of this round."""
+    def __init__(self, drawn: Drawn, servers: Servers, clients: Clients, trial: Trial) -> None:
+        self._drawn, self._servers, self._clients, self._trial = drawn, servers, clients, trial
+        self._hosts = Hosts(drawn, servers, clients, trial)
+        self._operator = Operator(drawn, servers, clients, trial)
+        self._files_of_lost_broker: dict[pathlib.Path, bytes] = {}
 
     async def run(self) -> None:
-        history = History(self.drawn, self.servers, self.clients, self.trial.say)
-        await history.until_backup()
-        await history.after_backup()
-        await self._lose_and_recover()
-        if self.drawn.runbook is Runbook.RESTORE_TWICE and not self.trial.faults:
-            self._round += 1
-            await history.between_disasters()
-            await self._lose_and_recover()
-
-    async def _lose_and_recover(self) -> None:
-        self.trial.say("disaster")
-        controller_dirs = await self._stop_everything()
-        self._note_surviving_messages()
-        await jvms.share_classes(self.drawn.release, self.servers.nodes[1].files.home)
-        self.trial.say(self.drawn.runbook)
-        match self.drawn.runbook:
-            case Runbook.BROKERS_LOGS | Runbook.BROKERS_LOGS_COMPARED:
-                await self._recover([broker.files.data for broker in self.servers.brokers])
-            case Runbook.CONTROLLER_BEHIND:
-                await self._recover(controller_dirs[-1:])
-            case Runbook.RESTORE | Runbook.RESTORE_TWICE:
-                await self._restore()
-            case Runbook.RESTORE_HELD:
+        if _EARLY_COLLECT in self._drawn.slips:
+            await self._operator.slip(_EARLY_COLLECT)
+            await self._clients.create("latest", [self._servers.running_ids])
+            await self._clients.produce()
+        self._trial.say("disaster")
+        self._operator.surviving_controller = await self._hosts.fail()
+        try:
+            if self._drawn.runbook is Runbook.RESTORE_HELD:
                 await self._restore_without_inventories()
-                await self._restore()
-        await self.servers.start_quorum()
-        await self._expect_unfinished("before the brokers have started")
-        await self._start_brokers()
-        self.trial.say("the clients go on")
+            for step in self._drawn.steps:
+                await self._take(step)
+            await self._clients.await_brokers(self._servers.running_ids)
+        except Complaint as complaint:
+            self._trial.faults.append(f"judge: {complaint}")
+            return  # producers and consumers would only wait as long again
         await self._judge()
 
-    # The loss
-
-    async def _stop_everything(self) -> list[pathlib.Path]:
-        """Returns where the controllers' directories were moved."""
-        self.trial.faults += self.servers.crashes()
-        await self.servers.crash_all()
-        return [self.servers.move_aside(one.files.data) for one in self.servers.voters]
-
-    def _note_surviving_messages(self) -> None:
-        servers, promises = self.servers, self.clients.promises
-        missing = promises.survive(servers.values_on_disks())
-        assert not missing, (
-            f"acknowledged messages were on no disk before the disaster: {sorted(missing)[:5]}"
-        )
-        if self.drawn.loses_broker and self._round == 1:
-            servers.move_aside(servers.nodes.pop(THIRD_BROKER).files.home)
-            gone = promises.survive(servers.values_on_disks())
-            self.trial.say(f"{len(gone)} messages were only on the lost broker")
-
-    # The runbook
-
-    @property
-    def _config(self) -> pathlib.Path:
-        return self.servers.voters[0].files.config
-
-    async def _recover(self, directories: Sequence[pathlib.Path]) -> None:
-        options = [] if self.drawn.runbook is Runbook.BROKERS_LOGS else await self._inspect_brokers()
-        await self.servers.quorate(
-            "storage", "recover", *directories, "--config", self._config, *options, "--yes"
-        )
-        self._move_brokers_metadata_aside()
-
-    async def _restore(self) -> None:
-        # The brokers' copies go first: a backup is for the case that none of them is usable.
-        self._move_brokers_metadata_aside()
-        options = await self._inspect_brokers()
-        await self.servers.quorate("storage", "restore", BACKUP, self._config, *options, "--yes")
-
     async def _restore_without_inventories(self) -> None:
-        """A broker that is started must be held back, and must leave its replicas as they are."""
-        servers = self.servers
-        before = servers.partition_files()
-        await servers.quorate("storage", "restore", BACKUP, self._config, "--yes")
-        self._move_brokers_metadata_aside()
-        await servers.start_quorum()
-        broker = servers.brokers[-1]
+        servers = self._servers
+        controller, broker = servers.voters[0], servers.reachable(servers.brokers)[-1]
+        files = partition_files(broker)
+        await servers.quorate("storage", "restore", BACKUP, controller.files.config, "--yes")
+        await servers.start_nodes([controller.id])
         await broker.start()
-        earlier_lines = len(broker.lines())
+        await self._hosts.expect_held_back(broker, files)
+        if not await self._operator.check():
+            raise Complaint("the check passes while the brokers are held back")
+        await controller.crash()
 
-        async def is_rejected() -> bool:
-            assert not await broker.listens(), f"{broker.name} serves after a restore without inventories"
-            return sum(_REJECTED in line for line in broker.lines()[earlier_lines:]) >= _REJECTIONS
+    async def _take(self, step: Step) -> None:
+        drawn, operator = self._drawn, self._operator
+        for slip in drawn.slips:
+            if slip.before is step:
+                await operator.slip(slip)
+        if step is Step.CHECK:
+            await operator.await_new_leaders()
+        if drawn.mishap_before is step:
+            await self._strike()
+        if step is Step.CHECK:
+            await self._end_mishap()
+        for slip in drawn.slips:
+            if slip.step is step and slip.manner in (Manner.SKIPPED, Manner.INTERRUPTED):
+                await operator.slip(slip)
+        if not self._is_left_out(step):
+            await operator.take(step)
+        if step is Step.START:
+            await self._hosts.expect_old_controllers_to_stop()
+        if step is Step.JOIN and drawn.stops:
+            await operator.check()
 
-        await servers.until(is_rejected, f"{broker} tries to register")
-        await self._expect_unfinished("while the brokers are held back")
-        await self._stop_everything()
-        changed = {str(path) for path, _ in before.items() ^ servers.partition_files().items()}
-        assert not changed, f"a broker that was held back has changed {sorted(changed)}"
+    def _is_left_out(self, step: Step) -> bool:
+        """Logs can be copied at any time, so the operator goes on with copies that were taken too early."""
+        slips = self._drawn.slips
+        has_copies = _EARLY_COLLECT in slips and not self._drawn.stops
+        return Slip(step, Manner.SKIPPED) in slips or (step is Step.COLLECT and has_copies)
 
-    async def _inspect_brokers(self) -> list[str]:
-        """Returns the options that tell `recover` or `restore` about the brokers' disks."""
-        self._inventories = []
-        for broker in self.servers.brokers:
-            inventory = f"{broker}-after-disaster-{self._round}.json"
-            await self.servers.quorate("storage", "inspect", broker.files.config, "--out", inventory)
-            self._inventories += ["--inventory", inventory]
-        options = list(self._inventories)
-        if self.drawn.loses_broker:
-            options += ["--lost-broker", str(THIRD_BROKER)]
-        if self.drawn.outage and Event.RECREATED_TOPIC in self.drawn.outage.events:
-            options += ["--topic-id", f"{RECREATED}={self.clients.topics[RECREATED].id}"]
-        return options
+    async def _strike(self) -> None:
+        servers = self._servers
+        self._trial.say(f"mishap: {self._drawn.mishap}")
+        match self._drawn.mishap:
+            case Mishap.OLD_CONTROLLERS:
+                await self._hosts.boot_old_controllers()
+            case Mishap.LATE_BROKER | Mishap.CUT_OFF_BROKER:
+                if servers.voters[0].running:
+                    await self._operator.check()
+                await self._hosts.bring_back(LATE)
+            case Mishap.LOST_BROKER_RETURNS:
+                self._files_of_lost_broker = partition_files(servers.lost[THIRD_BROKER])
+                await servers.lost[THIRD_BROKER].start()
+            case Mishap.SECOND_ATTEMPT:
+                await self._operator.await_new_leaders()
+                await self._clients.produce_to_pair()
+                await self._operator.begin_again(with_new_files=False)
+            case Mishap.LEADER_DIES:
+                await self._hosts.lose_power(LEADER)
+            case Mishap.LEADER_RESTARTS:
+                await servers.stop_broker(LEADER)
+                await self._hosts.lose_power(LEADER)
 
-    def _move_brokers_metadata_aside(self) -> None:
-        for broker in self.servers.brokers:
-            copy = broker.files.data / METADATA_LOG
-            if copy.exists():
-                self.servers.move_aside(copy)
-
-    async def _start_brokers(self) -> None:
-        outage = self.drawn.outage
-        stale = [outage.broker] if outage else []
-        others = [broker.id for broker in self.servers.brokers if broker.id not in stale]
-        for brokers in (stale, others) if outage and outage.starts_first else (others, stale):
-            await self.servers.start_nodes(brokers)
-
-    async def _check(self, *, tries: int) -> Ran:
-        return await self.servers.attempt("quorum", "check-recovery", *self._inventories, tries=tries)
-
-    async def _expect_unfinished(self, when: str) -> None:
-        check = await self._check(tries=1)
-        if check.code == 0:
-            self.trial.faults.append(f"the check passes {when}:\n{check.transcript}")
-
-    # The verdict
+    async def _end_mishap(self) -> None:
+        """The new quorum serves by now, so it has had its chance to do harm."""
+        match self._drawn.mishap:
+            case Mishap.LOST_BROKER_RETURNS:
+                await self._hosts.expect_held_back(
+                    self._servers.lost[THIRD_BROKER], self._files_of_lost_broker
+                )
+            case Mishap.LEADER_DIES | Mishap.LEADER_RESTARTS:
+                await self._operator.check()
+                await self._hosts.bring_back(LEADER)
+            case Mishap.LEADER_IS_GIVEN_UP:
+                await self._hosts.lose_broker(LEADER)
+                await self._operator.give_up(LEADER)
 
     async def _judge(self) -> None:
         """The clients go on even if the runbook's check fails, so that their verdict does not depend on it."""
-        clients, faults = self.clients, self.trial.faults
+        clients, faults = self._clients, self._trial.faults
+        self._trial.say("the clients go on")
         try:
-            await clients.await_brokers(self.servers.running_ids)
-        except Complaint as complaint:
-            faults.append(f"judge: {complaint}")
-            return  # producers and consumers would only wait as long again
-        check = await self._check(tries=4)
-        if check.code != 0:
-            faults.append(f"the check fails after the last step:\n{check.transcript}")
-        try:
+            await clients.end_traffic()
             await clients.produce(jobs=4)
-            if self.drawn.open_transaction is OpenTransaction.COMMITTED:
+            if self._drawn.open_transaction is OpenTransaction.COMMITTED:
                 await clients.commit()
-            elif self.drawn.open_transaction is OpenTransaction.ABORTED:
+            elif self._drawn.open_transaction is OpenTransaction.ABORTED:
                 await clients.ask("successor")
             await clients.transact()
         except Complaint as complaint:
             faults.append(f"judge: {complaint}")
         faults += [f"judge: {fault}" for fault in await clients.verdict()]
-        self.trial.say(f"judged {len(clients.promises.old)} old and {len(clients.promises.new)} new messages")
+        promises = clients.promises
+        self._trial.say(f"judged {len(promises.old)} old and {len(promises.new)} new messages")

@@ -5,8 +5,9 @@ from typing import Final
 
 import attrs
 
-from tests.e2e.disasters.clients import LEDGER, Clients
+from tests.e2e.disasters.clients import LEDGER, PAIR, TRAFFIC, Clients
 from tests.e2e.disasters.drawing import THIRD_BROKER, Drawn, Event, Outage, Runbook
+from tests.e2e.disasters.mishaps import Mishap
 from tests.e2e.disasters.servers import Servers
 
 BACKUP: Final = "metadata.backup"
@@ -25,14 +26,15 @@ class History:
 
     async def until_backup(self) -> None:
         servers = self.servers
-        await servers.start_quorum()
+        await servers.start_nodes(list(servers.places))
         await self._start(*self.drawn.brokers)
         await self._create_topics()
         if not self.drawn.is_backup_early:
             await self._write()
             await self.clients.consume()
-        self.say("backup")
-        (await servers.attempt("snapshot", "save", BACKUP, tries=3)).checked()
+        if not self.drawn.has_current_log:
+            self.say("backup")
+            (await servers.attempt("snapshot", "save", BACKUP, tries=3)).checked()
         if self.drawn.runbook is Runbook.CONTROLLER_BEHIND:
             await servers.voters[-1].stop()
 
@@ -54,10 +56,11 @@ class History:
     async def _create_topics(self) -> None:
         clients, everywhere = self.clients, self.drawn.brokers
         await clients.create("orders", _BOTH_WAYS)
+        await clients.create(TRAFFIC, _BOTH_WAYS)
         await clients.create(LEDGER, [everywhere, everywhere[::-1]])
         await clients.create("moved", [(1,)])
         await clients.create("single", [(1,), (2,)])
-        for name in ("deleted", RECREATED, "growing"):
+        for name in ("deleted", RECREATED, "growing", PAIR):
             await clients.create(name, [(1, 2)])
         if self.drawn.has_unclean_topic:
             await clients.create("unclean", _BOTH_WAYS, "unclean.leader.election.enable=true")
@@ -75,6 +78,7 @@ class History:
         await self.clients.transact()
 
     async def _leave_work_unfinished(self) -> None:
+        await self.clients.begin_traffic()
         await self.clients.produce()
         if self.drawn.open_transaction:
             await self.clients.begin()
@@ -83,6 +87,8 @@ class History:
         self.say(f"broker {outage.broker} goes down")
         await self.servers.stop_broker(outage.broker, kill=outage.is_killed)
         await self.clients.await_brokers(self.servers.running_ids)
+        if self.drawn.mishap is Mishap.MISSING_DISK:
+            return  # the coordinators' topics may be on that disk, and the judge cannot follow their losses
         await self._write()
         await self._live_through(*outage.events)
         if not self.drawn.loses_broker:  # else the group could get ahead of the surviving replica

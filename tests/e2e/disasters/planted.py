@@ -12,9 +12,10 @@ from unittest import mock
 import attrs
 
 from quorate.admin.entry import main
-from quorate.admin.recovery import disks_comparison
-from quorate.controller.handlers import recovery
+from quorate.admin.recovery import disks_comparison, outdated
+from quorate.controller.handlers import absence, recovery
 from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.raft.core import recovery_ids
 from quorate.metadata.records import PartitionRecord
 
 
@@ -67,6 +68,21 @@ BUGS: Final = {
         patches=(_after_comparison(_with_old_isr),),
         seed=3,
         verdict="acknowledged messages that a disk held are lost",
+    ),
+    "no-successor-rule": Bug(
+        patches=(mock.patch.object(recovery_ids, "is_successor", return_value=False),),
+        seed=13,
+        verdict="old controllers run beside their successor",
+    ),
+    "outdated-inventory": Bug(
+        patches=(mock.patch.object(outdated, "check_inventories"),),
+        seed=0,
+        verdict="new messages were acknowledged and not stored, in .*pair-0",
+    ),
+    "lost-isr-change": Bug(
+        patches=(mock.patch.object(absence, "with_safe_isr", lambda image, partition: partition),),
+        seed=3,
+        verdict="acknowledged messages that a disk held are lost, in .*pair-0",
     ),
 }
 

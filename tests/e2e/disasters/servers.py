@@ -1,33 +1,45 @@
 """The processes and disks of a drawn cluster, and the operator's `quorate` command."""
 
+import contextlib
 import itertools
 import pathlib
+import random
 import re
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from typing import Final
 
+import attrs
 import trio
 
+from quorate.admin.clusters.proxy import CLIENTS, Network, Party, Rule
+from quorate.metadata.protocol.cluster import MetadataRequest
 from tests.e2e.disasters.drawing import Drawn
-from tests.rigs.cluster import JOINING, Cluster, Layout
+from tests.e2e.disasters.mishaps import LOST_CHANGES
+from tests.rigs.cluster import Cluster, Layout
 from tests.rigs.commands import Ran
-from tests.rigs.nodes import Kind
+from tests.rigs.nodes import Kind, Node, Place
 
 METADATA_LOG: Final = "__cluster_metadata-0"
-_TRIES: Final = 6
+LEADER: Final = 1
+"""The broker whose last change of an ISR can be lost."""
+_PROXIED: Final = Party("the leader and the controllers")
+_FETCHERS: Final = Party("the brokers' fetchers of messages and of metadata")
+_FETCHER_ID: Final = re.compile(r"broker-\d-fetcher-\d+|raft-client-\d")
+_ALL_TOPICS: Final = MetadataRequest(topics=None, allow_auto_topic_creation=False)
+_RUNS: Final = "Incarnation "
 _VALUE: Final = re.compile(rb"<value-\d+>")
 _CONTROLLER_SETTINGS: Final = {
     # A busy machine must neither fence a broker nor depose a leader.
-    "broker.session.timeout.ms": "30000",
-    "controller.quorum.fetch.timeout.ms": "15000",
+    "broker.session.timeout.ms": "15000",
+    "controller.quorum.fetch.timeout.ms": "8000",
     "metadata.max.idle.interval.ms": "5000",
 }
 _BROKER_SETTINGS: Final = {
     "auto.create.topics.enable": "false",
     "broker.heartbeat.interval.ms": "1000",
-    "broker.session.timeout.ms": "30000",
-    "controller.quorum.fetch.timeout.ms": "15000",
-    "controller.quorum.request.timeout.ms": "15000",
+    "broker.session.timeout.ms": "15000",
+    "controller.quorum.fetch.timeout.ms": "5000",
+    "controller.quorum.request.timeout.ms": "5000",
     "initial.broker.registration.timeout.ms": "600000",
     "transaction.max.timeout.ms": "86400000",
     "transaction.state.log.min.isr": "1",
@@ -65,17 +77,41 @@ def layout_of(drawn: Drawn) -> Layout:
 
 
 class Servers(Cluster):
-    """Its quorum always grows from one controller, as after a recovery. `brokers` are those that have their disks."""
+    """`brokers` are those that have their disks."""
 
-    within_s = 600.0
+    within_s = 240.0
 
     def __init__(self, drawn: Drawn, directory: pathlib.Path, launcher: Sequence[str]) -> None:
         """`launcher` starts `quorate`, with or without a planted bug."""
+        self._has_proxies = drawn.mishap in LOST_CHANGES
         super().__init__(directory, layout_of(drawn))
         self.quorate_launcher = launcher
+        self.unreachable: set[int] = set()
+        """The nodes on whose hosts the operator cannot run a command."""
+        self.superseded: set[int] = set()
+        """The controllers that have not joined the newest quorum."""
+        self.lost: dict[int, Node] = {}
+        """The brokers that the operator calls lost, until they get new disks."""
+        self._network = Network(random.Random(), _party_of)
+        self._voters_proxies = trio.CancelScope()
         self._moves = itertools.count(1)
         for id, place in self.places.items():
             self.nodes[id] = self.new_node(Kind.QUORATE, place)
+
+    def new_place(self, id: int) -> Place:
+        place = super().new_place(id)
+        if self._has_proxies and id in (LEADER, *self.layout.voter_ids):
+            return attrs.evolve(place, advertised_port=self.new_port())
+        return place
+
+    def settings(self, node: Node) -> dict[str, str]:
+        settings = super().settings(node)
+        settings["advertised.listeners"] = settings["listeners"].replace(
+            node.files.address, node.place.advertised
+        )
+        if self._has_proxies and node.id == LEADER:
+            settings["replica.lag.time.max.ms"] = "5000"
+        return settings
 
     async def attempt(self, *words: object, tries: int) -> Ran:
         """Runs `quorate` against the quorum until it succeeds, at most `tries` times."""
@@ -95,19 +131,11 @@ class Servers(Cluster):
 
     async def format_cluster(self) -> None:
         release = self.layout.version.rpartition(".")[0]
-        await self.format(self.voters[0], "--standalone", "--release-version", release)
+        voters = self.new_voter_list()
+        for node in self.voters:
+            await self.format(node, "--initial-controllers", voters, "--release-version", release)
         for id in self.layout.broker_ids:
             await self.add_broker(id)
-
-    async def start_quorum(self) -> None:
-        """Starts the first controller on its directory, and adds the others with new ones."""
-        first, *others = self.voters
-        await self.start_nodes([first.id])
-        for node in others:
-            await self.format(node, JOINING)
-        await self.start_nodes([node.id for node in others])
-        for node in others:
-            (await self.attempt("quorum", "add-controller", node.id, tries=_TRIES)).checked()
 
     async def start_nodes(self, ids: Sequence[int]) -> None:
         """Returns when they listen. Kafka's brokers do so once they are unfenced."""
@@ -116,20 +144,85 @@ class Servers(Cluster):
         for id in ids:
             await self.until(self.nodes[id].listens, f"{self.nodes[id]} listens")
 
+    async def until_it_runs(self, broker: Node) -> None:
+        """Waits until a broker that was just started has locked its directories. It needs no controller for that."""
+        earlier_lines = len(broker.lines())
+        await self.until(
+            lambda: any(_RUNS in line for line in broker.lines()[earlier_lines:]), f"{broker} runs"
+        )
+
     async def stop_broker(self, id: int, *, kill: bool = False) -> None:
         if kill:
             self.nodes[id].kill()
         await self.nodes[id].stop(self.within_s)
 
+    def reachable(self, nodes: Sequence[Node]) -> list[Node]:
+        return [node for node in nodes if node.id not in self.unreachable]
+
+    async def serve_above(self, leader_epoch: int) -> bool:
+        """Tells whether the brokers that respond know only each other, and only higher leader epochs."""
+        responding = {broker.id for broker in self.brokers if broker.responds}
+        for id in responding:
+            metadata = await self.ask(self.nodes[id], _ALL_TOPICS, 10.0)
+            if metadata is None or {one.node_id for one in metadata.brokers} != responding:
+                return False
+            if any(one.leader_epoch <= leader_epoch for topic in metadata.topics for one in topic.partitions):
+                return False
+        return True
+
+    def may_exit(self, node: Node) -> bool:
+        return node.id in self.superseded or node.id in self.lost
+
     def crashes(self) -> list[str]:
-        exited = [
-            f"{node} has exited:\n{node.last_output()}" for node in self.all_nodes if node.ended_by_itself
-        ]
+        ended = [node for node in self.all_nodes if node.ended_by_itself and not self.may_exit(node)]
+        exited = [f"{node} has exited:\n{node.last_output()}" for node in ended]
         return exited + [
             f"{node} has logged a traceback" for node in self.voters if node.has_logged("Traceback")
         ]
 
+    # The network
+
+    @contextlib.asynccontextmanager
+    async def proxies(self) -> AsyncIterator[None]:
+        """Only a cluster that is to lose a change of an ISR has any."""
+        async with trio.open_nursery() as nursery:
+            if self._has_proxies:
+                nursery.start_soon(self._run_proxies, [self.nodes[LEADER]], trio.CancelScope())
+                nursery.start_soon(self._run_proxies, self.voters, self._voters_proxies)
+            yield
+            nursery.cancel_scope.cancel()
+
+    async def _run_proxies(self, nodes: Sequence[Node], scope: trio.CancelScope) -> None:
+        with scope:
+            async with trio.open_nursery() as nursery:
+                for node in nodes:
+                    nursery.start_soon(
+                        self._network.serve, _PROXIED, node.place.advertised_port, node.place.port
+                    )
+
+    def cut_off_fetchers(self) -> None:
+        """No broker gets metadata, or the leader's messages. Heartbeats and AlterPartition still pass."""
+        self._network.separate([_FETCHERS], [_PROXIED], Rule(swallows=True))
+
+    def reconnect_fetchers(self) -> None:
+        self._network.heal()
+
+    def remove_voters_proxies(self) -> None:
+        """A proxy accepts connections for a dead voter, which `storage recover` would take for a live one."""
+        self._voters_proxies.cancel()
+        for node in self.voters:
+            node.move_to(attrs.evolve(node.place, port=node.place.advertised_port))
+            self.configure(node)
+
     # Disks
+
+    async def replace_disks(self, id: int) -> Node:
+        """Returns a lost broker with empty disks. It does not run yet."""
+        old = self.lost.pop(id)
+        await old.crash()
+        self.unreachable.discard(id)
+        await self.format(self.new_node(Kind.BROKER, old.place))
+        return self.nodes[id]
 
     def move_aside(self, path: pathlib.Path) -> pathlib.Path:
         """Lost disks are only moved too, because they help to explain a failure."""
@@ -138,17 +231,21 @@ class Servers(Cluster):
         name = "-".join(path.relative_to(self.directory).parts)
         return path.rename(aside / f"{next(self._moves)}-{name}")
 
-    def partition_files(self) -> dict[pathlib.Path, bytes]:
-        """The files of all replicas on the surviving disks, except those that their broker is deleting."""
-        return {
-            path: path.read_bytes()
-            for broker in self.brokers
-            for path in broker.files.home.glob("data*/*/*")
-            if path.parent.name != METADATA_LOG and not path.parent.name.endswith("-delete")
-        }
 
-    def values_on_disks(self) -> set[str]:
-        """It searches the bytes, so that the judge does not depend on Quorate's reader of segments."""
-        return {
-            one.decode() for content in self.partition_files().values() for one in _VALUE.findall(content)
-        }
+def _party_of(client_id: str) -> Party:
+    return _FETCHERS if _FETCHER_ID.fullmatch(client_id) else CLIENTS
+
+
+def partition_files(*brokers: Node) -> dict[pathlib.Path, bytes]:
+    """Returns the files of all replicas on their disks, except those that a broker is deleting."""
+    files = {}
+    for path in (path for broker in brokers for path in broker.files.home.glob("data*/*/*")):
+        if path.parent.name != METADATA_LOG and not path.parent.name.endswith("-delete"):
+            with contextlib.suppress(FileNotFoundError):  # a running broker renames its temporary files
+                files[path] = path.read_bytes()
+    return files
+
+
+def values_on(*brokers: Node) -> set[str]:
+    """It searches the bytes, so that the judge does not depend on Quorate's reader of segments."""
+    return {one.decode() for content in partition_files(*brokers).values() for one in _VALUE.findall(content)}

@@ -3,7 +3,8 @@
 import attrs
 import pytest
 
-from tests.e2e.disasters.judge import Message, Promises
+from quorate.admin.recovery.remarks import Kind
+from tests.e2e.disasters.judge import RISKS, Message, Promises
 
 CONSUMED = Message(topic="orders", partition=0, offset=0, value="consumed")
 WAITING = Message(topic="orders", partition=0, offset=1, value="waiting")
@@ -11,9 +12,9 @@ NEW = Message(topic="ledger", partition=1, offset=7, value="new")
 ABORTED = Message(topic="ledger", partition=1, offset=3, value="aborted")
 
 
-def recovered(on_disks: tuple[str, ...] = ("consumed", "waiting", "aborted")) -> Promises:
+def recovered() -> Promises:
     promises = Promises(new={CONSUMED, WAITING}, consumed={CONSUMED})
-    promises.survive(on_disks)
+    promises.note_disaster()
     promises.new.add(NEW)
     return promises
 
@@ -51,11 +52,49 @@ def test_judge_names_a_group_that_stalls_skips_or_starts_over(read: list[Message
     assert words in fault
 
 
-def test_judge_excuses_a_message_that_no_surviving_disk_holds() -> None:
-    promises = recovered(on_disks=("consumed",))
+@pytest.mark.parametrize(("subject", "broker"), [("orders-0", None), ("orders", None), ("broker 3", 3)])
+def test_judge_excuses_a_message_on_a_lost_disk_if_a_report_has_named_the_risk(
+    subject: str, broker: int | None
+) -> None:
+    promises = recovered()
+    promises.note_destroyed({"waiting"}, broker=broker)
+    promises.note_report([{"kind": "lost_broker", "subject": subject}])
 
     assert promises.judge_topics([CONSUMED, NEW]) == []
     assert promises.judge_group([NEW]) == []
+
+
+@pytest.mark.parametrize(
+    ("kind", "subject"), [("moved", "orders-0"), ("lost_broker", "orders-1"), ("lost_broker", "broker 3")]
+)
+def test_judge_names_a_loss_that_the_report_has_left_out(kind: str, subject: str) -> None:
+    promises = recovered()
+    promises.note_destroyed({"waiting"})
+    promises.note_report([{"kind": kind, "subject": subject}])
+
+    (fault,) = promises.judge_topics([CONSUMED, NEW])
+
+    assert "no command has named that risk, in orders-0" in fault
+
+
+def test_report_excuses_no_message_that_a_disk_held() -> None:
+    promises = recovered()
+    promises.note_report([{"kind": kind, "subject": "orders-0"} for kind in RISKS])
+
+    assert "a disk held are lost" in promises.judge_topics([CONSUMED, NEW])[0]
+
+
+def test_judge_excuses_a_group_only_where_it_had_read_what_is_gone() -> None:
+    promises = recovered()
+    promises.note_destroyed({"consumed"})
+
+    (fault,) = promises.judge_group([])
+
+    assert "did not reach the group, in ledger-1;" in fault
+
+
+def test_risks_are_kinds_of_the_report() -> None:
+    assert RISKS.issubset(kind.name.lower() for kind in Kind)
 
 
 def test_judge_excuses_a_deleted_topic_and_rejects_its_messages_in_a_successor() -> None:
@@ -68,6 +107,6 @@ def test_judge_excuses_a_deleted_topic_and_rejects_its_messages_in_a_successor()
 
 def test_second_disaster_owes_the_messages_since_the_first() -> None:
     promises = recovered()
+    promises.note_disaster()
 
-    assert promises.survive({"consumed", "new"}) == {WAITING}
-    assert "a disk held are lost, in ledger-1" in promises.judge_topics([CONSUMED])[0]
+    assert "a disk held are lost, in ledger-1" in promises.judge_topics([CONSUMED, WAITING])[0]
