@@ -119,7 +119,8 @@ def running_remarks(image: MetadataImage, running: Running) -> Iterator[Remark]:
     yield Remark(
         Kind.LEADER_ALONE,
         "a broker that does not answer",
-        "it counts as absent, and its partitions wait for it. `quorate quorum status` then says what to do",
+        "it counts as absent, and its partitions wait for it. If its host has lost power, keep it from starting: "
+        "it would lead, and its unflushed messages would be LOST. `quorate quorum status` says what to do",
     )
     for topic in sorted(image.topics, key=lambda one: one.name):
         for index, before in topic.partitions():

@@ -11,7 +11,7 @@ the response to its own request. So only the leader is known to have every ackno
 """
 
 import uuid
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 import attrs
 
@@ -94,11 +94,18 @@ def why_suspended(partition: PartitionView) -> str:
 
 
 def change_suspended(
-    partition: PartitionRegistration, target: Target, unchanged: PartitionChangeRecord
+    partition: PartitionRegistration,
+    target: Target,
+    unchanged: PartitionChangeRecord,
+    stopped_uncleanly: Collection[int],
 ) -> PartitionChangeRecord | None:
-    """Lets former members leave the ISR, and replicas change their directories. It elects nobody."""
+    """Lets former members leave the ISR, and replicas change their directories. It elects nobody.
+
+    The last former member stays unless it has lost data. Otherwise a rolling restart would leave none to lead.
+    """
     first, *former = partition.isr
-    isr = (first, *(one for one in former if target.isr is None or one in target.isr))
+    staying = [one for one in former if target.isr is None or one in target.isr]
+    isr = (first, *(staying or without(former, *stopped_uncleanly)))
     directories = target.directories or partition.directories
     record = attrs.evolve(
         unchanged,
@@ -110,18 +117,22 @@ def change_suspended(
 
 def returned(context: Context, broker_id: int, rows: Slice) -> Records:
     """Leaves a broker that is back alone in the ISRs of its suspended partitions, so that it is elected."""
-    return Records([
-        attrs.evolve(unchanged, isr=(broker_id,))
-        for partition, unchanged in _suspended_by(context, broker_id, rows)
-        if len(partition.isr) > 1
-    ])  # fmt: skip
+    changes = []
+    for partition, unchanged in _suspended(context, rows):
+        if last_leader(partition) != broker_id:
+            changes += _giving_way(context.image, broker_id, partition, unchanged)
+        elif len(partition.isr) > 1:
+            changes.append(attrs.evolve(unchanged, isr=(broker_id,)))
+    return Records(changes)
 
 
 def given_up(context: Context, broker_id: int, rows: Slice) -> Records:
     """Hands the suspended partitions of a stopped broker to their former ISRs. The others go on waiting for it."""
     changes = []
-    for partition, unchanged in _suspended_by(context, broker_id, rows):
-        if len(partition.isr) > 1:
+    for partition, unchanged in _suspended(context, rows):
+        if last_leader(partition) != broker_id:
+            changes += _giving_way(context.image, broker_id, partition, unchanged)
+        elif len(partition.isr) > 1:
             changes.append(attrs.evolve(unchanged, isr=partition.isr[1:]))
         elif context.keeps_eligible_leaders:
             # Only a last known leader is elected after an unclean shutdown.
@@ -132,15 +143,24 @@ def given_up(context: Context, broker_id: int, rows: Slice) -> Records:
     return Records(changes)
 
 
-def _suspended_by(
-    context: Context, broker_id: int, rows: Slice
+def _giving_way(
+    image: MetadataImage, broker_id: int, partition: PartitionRegistration, unchanged: PartitionChangeRecord
+) -> list[PartitionChangeRecord]:
+    """Nobody has read the disks of a follower that was absent. So it leaves a former ISR that has a better member."""
+    if broker_id not in partition.isr or not without(partition.isr, *image.absent_brokers):
+        return []
+    return [attrs.evolve(unchanged, isr=without(partition.isr, broker_id))]
+
+
+def _suspended(
+    context: Context, rows: Slice
 ) -> Iterator[tuple[PartitionRegistration, PartitionChangeRecord]]:
     """Yields each partition with a record that names it, and changes nothing yet."""
     table = context.image.topics.table
     version = context.version_of(PartitionChangeRecord)
     for row in rows:
         partition = table.partition(row)
-        if partition is None or partition.leader != NO_LEADER or last_leader(partition) != broker_id:
+        if partition is None or not is_suspended(context.image, partition):
             continue
         page, slot = table.pages[row // PAGE_ROWS], row % PAGE_ROWS
         topic_id = uuid_from_bytes(page.topic_ids[slot])
@@ -148,6 +168,20 @@ def _suspended_by(
             partition,
             PartitionChangeRecord(version=version, topic_id=topic_id, partition_id=page.indexes[slot]),
         )
+
+
+def risk_of_crash(image: MetadataImage, broker_id: int) -> list[RecoveryStateRecord]:
+    """Returns the record for the final check, if an absent broker registers without proof of a clean shutdown."""
+    state = image.recovery_state
+    if state is None or broker_id not in state.absent_brokers:
+        return []
+    risk = (
+        f"Broker {broker_id} was absent, and leads again without proof of a clean shutdown. If its host had lost "
+        "power, the messages that it had not flushed are lost on all replicas."
+    )
+    if risk in state.accepted_risks or image.topics.table.count_in_sync(broker_id) == 0:
+        return []
+    return [attrs.evolve(state, accepted_risks=(*state.accepted_risks, risk))]
 
 
 def no_longer_absent(image: MetadataImage, broker_id: int, *, is_given_up: bool) -> RecoveryStateRecord:

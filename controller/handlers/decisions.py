@@ -320,7 +320,7 @@ class Decisions:
             unchanged = PartitionChangeRecord(
                 version=self._version, topic_id=uuid_from_bytes(topic_id), partition_id=index
             )
-            record = absence.change_suspended(partition, target, unchanged)
+            record = absence.change_suspended(partition, target, unchanged, self._stopped_uncleanly)
             return None if record is None else flat_change(record)
         mode = self._mode(topic_id)
         placed = with_directories(partition, target)

@@ -232,6 +232,21 @@ def depends_on_inspected_disk(image: MetadataImage, partition: PartitionRegistra
     return complete == (broker_id,) and len(partition.replicas) > 1
 
 
+def would_empty_others(image: MetadataImage, partition: PartitionRegistration, broker_id: int) -> bool:
+    """Tells whether a replica on a replaced disk must not become the first leader, not even by an unclean election."""
+
+    def has_its_disk(other_id: int) -> bool:
+        other, directory = image.cluster.broker(other_id), partition.directory(other_id)
+        if other is None or directory is None:
+            return other_id in image.awaited_brokers
+        return other.has_online_directory(directory)
+
+    if depends_on_inspected_disk(image, partition, broker_id):
+        return True
+    others = (one for one in partition.replicas if one != broker_id)
+    return awaits_first_leader(image, partition) and any(map(has_its_disk, others))
+
+
 def stop_awaiting(image: MetadataImage, broker_id: int) -> list[RecoveryStateRecord]:
     """Returns the record for an awaited broker that serves again, or that the operator has given up."""
     state = image.recovery_state

@@ -115,8 +115,12 @@ def _registered(
     """Writes the registration after the last changes for the former process."""
     known = context.broker(request.broker_id)
     same_process = known is not None and known.incarnation_id == request.incarnation_id
+    is_intact = same_process or (known is not None and request.previous_broker_epoch == known.epoch)
+    risks = [] if is_intact else absence.risk_of_crash(context.image, request.broker_id)
     # After the partition changes: the epoch follows from the offset of the registration record.
-    new_epoch = recovery.broker_epoch_at(context.image, context.next_offset + len(former.records))
+    new_epoch = recovery.broker_epoch_at(
+        context.image, context.next_offset + len(former.records) + len(risks)
+    )
     epoch = known.epoch if same_process and known is not None else new_epoch
     record = RegisterBrokerRecord(
         version=context.version_of(RegisterBrokerRecord),
@@ -134,7 +138,7 @@ def _registered(
     )
     # Not atomic: any first part of the partition changes is valid by itself, and the broker registers again.
     return ControllerResult(
-        Records(former.records, [record]),
+        Records(former.records, [*risks, record]),
         BrokerRegistrationResponse(broker_epoch=epoch),
         atomic=False,
         more_partitions_of=former.more_partitions_of,

@@ -106,9 +106,7 @@ class _Assignment:
         self._seen.add((topic.id, index))
         is_replaced = self._is_replaced(partition)
         keeps_data = not is_replaced and self._broker.has_online_directory(directory)
-        if is_replaced and recovery.depends_on_inspected_disk(
-            self._context.image, partition, self._broker.id
-        ):
+        if is_replaced and recovery.would_empty_others(self._context.image, partition, self._broker.id):
             # The broker asks again. Meanwhile its empty replica cannot lead, which would empty the others too.
             return ErrorCode.not_leader_or_follower
         target = Target(
