@@ -1,6 +1,6 @@
 """Asks whether a voter of the old quorum still runs, before a new quorum is created."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import trio
@@ -22,6 +22,10 @@ from quorate.metadata.records import Voter
 
 _PROBE_TIMEOUT_MS: Final = 2_000
 """Timeout of the check whether a voter responds."""
+_BESIDE_A_QUORUM: Final = (
+    "Stop it before you start this controller: otherwise there are two quorums. If it has a majority, replace the "
+    "lost voter instead (docs/recovery.md): at a voter's address, this controller STOPS Quorate's other voters"
+)
 
 
 def check_no_voter_responds(choice: Choice, security: ClientSecurity) -> None:
@@ -62,15 +66,16 @@ def check_no_voter_responds(choice: Choice, security: ClientSecurity) -> None:
     )
 
 
-def running_controllers(servers: Sequence[Address], cluster_id: str) -> list[Address]:
-    """The servers that respond as nodes of this cluster, without TLS and authentication."""
-    addresses = {NodeId(number): (server, IDENTITY_REQUEST) for number, server in enumerate(servers)}
+def warnings_about_running(servers: Sequence[Address], cluster_id: str) -> Iterator[str]:
+    """Asks the servers after a restore. It has no login, so any that accepts the connection may be a controller."""
+    addresses = {server: (server, IDENTITY_REQUEST) for server in servers}
     responses = trio.run(call_nodes, addresses, RequestOptions(timeout_ms=_PROBE_TIMEOUT_MS))
-    return [
-        servers[number]
-        for number, response in responses.items()
-        if failure_text(response) is None and response.cluster_id == cluster_id
-    ]
+    for server, response in responses.items():
+        if not isinstance(response, Failure):
+            if response.cluster_id == cluster_id:
+                yield f"{server} responds: a quorum of this cluster is running. {_BESIDE_A_QUORUM}"
+        elif response.kind in ACCEPTED_CONNECTION:
+            yield f"{server} accepts connections: a quorum of this cluster may be running. {_BESIDE_A_QUORUM}"
 
 
 def _check_no_kafka_controller(responses: Mapping[NodeId, Any], addresses: Mapping[NodeId, Address]) -> None:

@@ -382,11 +382,7 @@ def _restore_controller(
     steps = next_steps(beginning, first, order.inventories)
     document["next_steps"] = [one.document() for one in steps]
     printer.show(document, *report, *restore.lines(done), *step_lines(steps))
-    printer.warn(
-        f"{server} responds: a quorum of this cluster is running. Stop it before you start this controller: otherwise "
-        "there are two quorums"
-        for server in old_voters.running_controllers(node.bootstrap_servers, done.meta.cluster_id)
-    )
+    printer.warn(old_voters.warnings_about_running(node.bootstrap_servers, done.meta.cluster_id))
 
 
 def _recover_member(printer: Printer, choice: recover.Choice, tree: ServerState[Any], order: _Order) -> None:
