@@ -271,6 +271,8 @@ async def _stop_findings(
                 remedy=remedy,
             )
         )
+    else:
+        findings += _unfit_rest(replaced, [one for one in voters if one.node_id in working - {node_id}])
     auto_join = (replaced.texts or {}).get(AUTO_JOIN) or ""
     if auto_join.strip().lower() == "true":
         findings.append(
@@ -283,6 +285,30 @@ async def _stop_findings(
             )
         )
     return findings
+
+
+def _unfit_rest(replaced: AskedNode, rest: Sequence[AskedNode]) -> list[MixedFinding]:
+    """Quorate's voters stand aside for a voter of Kafka also after its stop. So one of the rest must agree with it."""
+    if replaced.texts is None or not rest:
+        return []
+    kafkas = [ComparedSettings.of(replaced.node_id, replaced.texts)]
+    harms = []
+    for voter in rest:
+        findings = [] if voter.report is None else settings_findings(voter.report.settings, kafkas)
+        blocking = [finding.what for finding in findings if finding.severity.forbids(voting=True)]
+        if not blocking:
+            return []
+        harms += blocking
+    return [
+        MixedFinding(
+            "no-majority",
+            Severity.NO_VOTE,
+            f"Without voter {replaced.node_id}, only unfit voters would work. {' '.join(harms)}",
+            why="without an active controller, nobody could give the new controller its vote",
+            remedy=f"keep voter {replaced.node_id} running. First correct the other voters' files, or name these keys "
+            f"in their {ACCEPTED}, and restart them in turn",
+        )
+    ]
 
 
 async def _log_findings(

@@ -4,6 +4,9 @@ import uuid
 
 import pytest
 
+from quorate.admin.mixed_quorum import file_check
+from quorate.admin.mixed_quorum.nodes import AskedNode, ask_voters
+from quorate.controller.mixed.compared_settings import ComparedSettings, NodeReport
 from quorate.metadata.protocol import cluster
 from tests.admin.mixed_quorum.described_kafka import DescribedKafka, json_beside, replica, run_beside
 from tests.rigs.ports import free_port
@@ -65,6 +68,24 @@ async def test_the_check_refuses_a_replacement_whose_stop_costs_the_majority(run
 
     assert code == 10
     assert advice in findings["no-majority"]
+
+
+@pytest.mark.parametrize(("second", "expected"), [("true", (10, ["no-majority"])), ("false", (0, []))])
+async def test_the_check_refuses_the_stop_of_the_last_fit_voter(run, tmp_path, monkeypatch, second, expected):
+    kafka = DescribedKafka(delete_topic_enable="false").with_followers()
+
+    async def with_followers_reports(session, report):
+        voters = await ask_voters(session, report)
+        for node_id, deletes in ((71, "true"), (72, second)):
+            texts = kafka.file | {"delete.topic.enable": deletes}
+            own = NodeReport(settings=ComparedSettings.of(node_id, texts, is_kafka=False), findings=())
+            voters.append(AskedNode(node_id=node_id, address=voters[0].address, report=own))
+        return voters
+
+    monkeypatch.setattr(file_check, "ask_voters", with_followers_reports)
+    code, findings = await findings_of_check(run, kafka, tmp_path)
+
+    assert (code, list(findings)) == expected
 
 
 async def test_the_check_warns_that_the_replaced_voter_would_join_again(run, tmp_path):
