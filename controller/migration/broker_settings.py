@@ -17,7 +17,7 @@ from quorate.controller.mixed.settings_check import (
     shown,
     unless_accepted,
 )
-from quorate.controller.wording import listed
+from quorate.controller.wording import listed, one_line
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.records import ConfigRecord
 from quorate.metadata.zookeeper.kafka_znodes import paths
@@ -43,7 +43,7 @@ def settings_issues(
     if not controllers:
         return list(_needed(brokers))
     has_acls = any(batch.records for batch in reading.batches if batch.category is Category.ACLS)
-    issues = list(_unchecked(reading, brokers, controllers))
+    issues = [*_unchecked(reading, brokers, controllers), *_different_chroots(controllers)]
     for controller in filter(None, controllers.values()):
         findings = settings_findings(controller, brokers, Handover.MIGRATION, accepted)
         if has_acls and all(node.values[keys.AUTHORIZER] == "" for node in (controller, *brokers)):
@@ -105,6 +105,24 @@ def _unchecked(
             yield _warning(
                 _NOT_CHECKED, words, "Run `quorate migrate plan` with its file in --controller-config"
             )
+
+
+def _different_chroots(controllers: Mapping[int, ComparedSettings | None]) -> Iterator[Issue]:
+    """Only the active controller connects to ZooKeeper, so another one's mistake would show after an election."""
+    ids_by_chroot: dict[str, list[int]] = {}
+    for controller in filter(None, controllers.values()):
+        if chroot := controller.values.get(keys.CHROOT):
+            ids_by_chroot.setdefault(chroot, []).append(controller.node_id)
+    if len(ids_by_chroot) > 1:
+        each = [f"{one_line(chroot)} on controller {listed(ids)}" for chroot, ids in ids_by_chroot.items()]
+        yield Issue(
+            category=Category.CLUSTER,
+            severity=Severity.BLOCKER,
+            code="another-cluster",
+            path=CONTROLLERS_FILES,
+            words=f"The chroot in {keys.CHROOT} is {', and '.join(each)}",
+            remedy="Give every controller the brokers' chroot",
+        )
 
 
 def _unenforced_acls(node_id: int) -> MixedFinding:

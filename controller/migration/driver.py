@@ -331,6 +331,7 @@ class MigrationDriver:
     async def _claim_again(self, epoch: Epoch, zk: ZooKeeper) -> Claim:
         """Renews the quorum's claim. If that was lost, waits for an order and writes nothing to ZooKeeper."""
         while True:
+            await self._reconciler.require_own_cluster(zk, self._controller.node_id)
             found, ownership = await self._read_ownership(zk)
             if ownership.may_claim:
                 self._move(_S.BECOME_CONTROLLER, "claiming the cluster in ZooKeeper")

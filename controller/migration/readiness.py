@@ -141,7 +141,8 @@ def blockers(
                 "another-cluster",
                 paths.CLUSTER_ID,
                 f"ZooKeeper has cluster {reading.cluster_id}, and the controllers were formatted for {cluster_id}",
-                f"Format new directories for the controllers with --cluster-id {reading.cluster_id}",
+                "Check zookeeper.connect of the controllers. If it is right, format new directories for them with "
+                f"--cluster-id {reading.cluster_id}",
             )
         )
     return tuple(map(blocker_document, found))

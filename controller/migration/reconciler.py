@@ -13,15 +13,18 @@ from quorate.controller.migration.readiness import blocker_document
 from quorate.controller.migration.settings import DriverSettings
 from quorate.controller.migration.status import MigrationStatus
 from quorate.controller.migration.verify import Phase, Verification, VerifyOptions, verify
+from quorate.controller.wording import one_line
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.changes import difference
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.clients import NOTHING_KEPT, Kept
+from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity
 from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
 from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, oversized_znodes
+from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_cluster_id
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import Reading, ReadOptions
 from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
@@ -75,6 +78,25 @@ class Reconciler:
             blocker_document(one) for one in issues if one.severity is Severity.WARNING
         )
         return [one for one in issues if one.severity is Severity.BLOCKER]
+
+    async def require_own_cluster(self, zk: ZooKeeper, node_id: int) -> None:
+        """Each voter has its own zookeeper.connect. In another tree the claim only seems lost: a new claim would take
+        over a foreign cluster, and a rollback would leave the real claim in place.
+
+        Raises:
+            StepBlocked, ZooKeeperError
+        """
+        (znode,) = await zk.get_many((paths.CLUSTER_ID,))
+        try:
+            found = None if znode is None else decode_cluster_id(znode.data)
+        except ZnodeFormatError:
+            found = None
+        if found != self.settings.cluster_id:
+            there = "no cluster id" if found is None else f"the cluster id {one_line(found)}"
+            raise StepBlocked(
+                f"zookeeper.connect of controller {node_id} leads to {there} in {paths.CLUSTER_ID}, and this cluster "
+                f"is {self.settings.cluster_id}. Correct its servers or its chroot, and restart that controller"
+            )
 
     async def decode(self, tree: Tree, level: int) -> tuple[Tree, Reading]:
         """Decodes a tree at a metadata.version."""

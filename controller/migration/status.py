@@ -53,6 +53,7 @@ _DISCONNECTED: Final = (
 _CONNECTS: Final = "Nothing: the controller is connecting to ZooKeeper. A failure will be shown here."
 _NOT_YET: Final = "Nothing: the request was accepted, and is carried out after the current step."
 _FAILING: Final = "Remove the cause of the last error. Dual write then resumes by itself."
+_BLOCKED: Final = "Remove the blockers, then run `quorate migrate run`, which checks again."
 _FINAL_STATES: Final = frozenset({_S.ROLLED_BACK, _S.FINISHED})
 _NOTABLE_LAG_MS: Final = 1_000
 """Every change makes ZooKeeper lag for a moment."""
@@ -200,7 +201,16 @@ class MigrationStatus:
         needs_order = self.state in (_S.WAIT_FOR_ORDER, _S.CLAIM_LOST)
         if needs_order and self.ownership is not None and not self.ownership.may_claim:
             return f"{self.ownership.words}. {self.ownership.remedy}"
-        return WHAT_TO_DO[self.state]
+        return _BLOCKED if self._is_only_blocked(order) else WHAT_TO_DO[self.state]
+
+    def _is_only_blocked(self, order: MigrationOrder) -> bool:
+        """Tells whether the last check has found blockers, and no node is awaited."""
+        is_idle = order is MigrationOrder.WAIT and self.state is not _S.INACTIVE
+        return is_idle and bool(self.blockers) and not self.waiting_for
+
+    def _why(self, image: MetadataImage, wall_ms: int) -> str:
+        of_state = "the last check has found blockers" if self._is_only_blocked(order_of(image)) else self.why
+        return self.obstacle(image) or self._lag_text(wall_ms, _NOTABLE_LAG_MS) or of_state
 
     def move(self, to: DriverState, why: str, wall_ms: int, waiting_for: Iterable[str] = ()) -> bool:
         """Changes the state; returns whether it is a new one.
@@ -268,7 +278,7 @@ class MigrationStatus:
             "state": self.state.value,
             "since_ms": self.since_wall_ms,
             "for_seconds": max(0, wall_ms - self.since_wall_ms) // 1000,
-            "why": self.obstacle(image) or self._lag_text(wall_ms, _NOTABLE_LAG_MS) or self.why,
+            "why": self._why(image, wall_ms),
             "problem": self.problem(image, wall_ms),
             "waiting_for": list(self.waiting_for),
             "what_to_do": self._what_to_do(order_of(image), kafka_brokers),

@@ -95,6 +95,8 @@ OF_THE_QUORUM: Final = (
 )  # fmt: skip
 MOVING: Final = (*FOR_CLIENTS, AUTHORIZER, *POLICIES, SUPER_USERS, ALLOW_EVERYONE, TOKEN_SECRET)
 """The keys that a migration moves from the brokers to the controllers, besides the defaults of topics."""
+CHROOT: Final = "zookeeper.connect"
+"""Only its chroot is kept, because one ensemble has many addresses."""
 ACCEPTED: Final = "quorate.accepted.differences"
 _DYNAMIC: Final = "dynamic "
 """In `Texts`, the prefix of a dynamic config."""
@@ -130,7 +132,7 @@ class ComparedSettings:
         """Returns what the texts do on a node of Kafka, or of Quorate."""
         dynamic = _overridden(texts)
         texts = in_effect(texts, is_kafka=is_kafka)
-        keys = (*MOVING, *OF_THE_QUORUM, *CONNECTION_LIMITS, QUOTA_CALLBACK, AUTO_JOIN, ACCEPTED)
+        keys = (*MOVING, *OF_THE_QUORUM, *CONNECTION_LIMITS, QUOTA_CALLBACK, AUTO_JOIN, ACCEPTED, CHROOT)
         visible = {key: text for key, text in texts.items() if text is not None}
         inherited = topic_defaults(NodeConfigs(static=visible))
         names = [name.strip().upper() for name in visible.get("controller.listener.names", "").split(",")]
@@ -380,6 +382,8 @@ def _canonical(key: str, text: str | None) -> str | None:
         return text.lower()
     if key in PLUGINS:
         return "" if text in BUILT_IN_CLASSES else text
+    if key == CHROOT and text:
+        return "/" + text.partition("/")[2]
     if key == PLAIN_USERS:
         return _users(text)
     if key == MAPPING_RULES:

@@ -110,7 +110,7 @@ class _ClusterReader:
 
     def cluster_id(self) -> str | None:
         missing = "The cluster has no id: this ZooKeeper holds no Kafka cluster, or the chroot is wrong"
-        remedy = "Check the chroot in zookeeper.connect of the brokers"
+        remedy = "Give --zookeeper, and zookeeper.connect of the controllers, the brokers' chroot"
         return self._decoded(paths.CLUSTER_ID, decode_cluster_id, _BROKERS_ID, (missing, remedy))
 
     def controller_epoch(self) -> int | None:

@@ -100,6 +100,16 @@ def test_plan_compares_a_secret_by_the_brokers_file(tmp_path):
     assert "blocker token-secret" in plan(tmp_path, PROTECTED, *file, "--server-properties", broker)[1]
 
 
+@pytest.mark.parametrize(("second", "is_blocked"), [("zk2:2181", True), ("zk2:2181/kafka", False)])
+def test_plan_blocks_controllers_with_different_chroots(tmp_path, second, is_blocked):
+    nodes = controllers(tmp_path, 2, PROTECTED | {"zookeeper.connect": "zk1:2181/kafka"})
+    nodes[1].config.write_text(nodes[1].config.read_text().replace("zk1:2181/kafka", second))
+
+    _, issues = plan(tmp_path, PROTECTED, *(f"--controller-config={node.config}" for node in nodes))
+
+    assert ("blocker another-cluster" in issues) is is_blocked
+
+
 async def test_run_copies_nothing_while_any_voter_loses_a_protection_that_is_not_accepted(tmp_path):
     server = FaultyServer(tree_of_brokers_with(PROTECTED | {"num.partitions": "3"}))
     nodes = controllers(tmp_path, 2, PROTECTED | {DELETION: "true"})
