@@ -165,7 +165,8 @@ class _Comparison:
             before = None if known is None else known.partition(index)
             own = holders.get(index, {})
             replicas = self._replicas(index, before, own) or _rotated(self._disks.broker_ids, index)[:factor]
-            record = self._partition(name, topic_id, index, before, self._with_lost(replicas, before), own)
+            replicas = self._with_absent(self._with_lost(replicas, before), before, own)
+            record = self._partition(name, topic_id, index, before, replicas, own)
             if not own and record.isr[0] not in self._disks.absent_brokers:
                 empty.append(index)
             yield record
@@ -263,8 +264,10 @@ class _Comparison:
         disks = self._disks
         best = in_sync([one for one in replicas if one not in disks.missing_brokers], holders)
         absent = tuple(one for one in replicas if one in disks.absent_brokers)
-        if before is None or not absent:
+        if not absent:
             return best
+        if before is None:
+            return (*absent, *best) if holders else absent
         complete = absence.complete_replicas(before)
         complete_absent = tuple(one for one in complete if one in absent)
         if not holders:
@@ -285,6 +288,19 @@ class _Comparison:
         lost = [one for one in before.replicas if one in self._disks.lost_brokers]
         filled = (*replicas, *lost[: max(factor - len(replicas), 0)])
         return before.replicas if set(filled) == set(before.replicas) else filled
+
+    def _with_absent(
+        self, replicas: tuple[int, ...], before: PartitionRegistration | None, holders: _Holders
+    ) -> tuple[int, ...]:
+        """A partition that is not where an outdated copy has it may be on any absent broker, so it waits for them.
+
+        Another leader would begin a later epoch, and so cut the absent replica when the recovery is repeated.
+        """
+        disks = self._disks
+        is_in_place = before is not None and holders.keys() == set(before.replicas) - disks.missing_brokers
+        if self._is_current or is_in_place:
+            return replicas
+        return (*replicas, *sorted(disks.absent_brokers.difference(replicas)))
 
     def _replicas(
         self, index: int, before: PartitionRegistration | None, holders: _Holders

@@ -60,6 +60,26 @@ def test_an_outdated_copy_holds_an_absent_broker_back_until_it_is_given_up(site,
     assert leaders(controller) == {"led": 2, "followed": 1, "stale": -1, "only": -1}
 
 
+def test_partitions_that_an_outdated_copy_lacks_or_misplaces_wait_for_an_absent_broker(site):
+    site.cluster.add_topic("unmoved", [1])
+    site.cluster.add_topic("moved", [1])
+    site.cluster.add_topic("half-moved", [1, 2])
+    for name in ("unmoved-0", "unmoved-1", "half-moved-0"):
+        site.store(1, name)
+
+    remarks, controller = compare_without_3(site, "--absent-broker", has_current_log=False)
+
+    assert {subject for kind, subject in remarks if kind == "waits"} >= {
+        "unmoved-1",
+        "moved-0",
+        "half-moved-0",
+    }
+    assert {name for name, leader in leaders(controller).items() if leader != -1} == {"unmoved"}
+    assert controller.partition("unmoved", 1).leader == -1
+    controller.finish(UnregisterBrokerRequest(broker_id=3))
+    assert leaders(controller)["half-moved"] == controller.partition("unmoved", 1).leader == 1
+
+
 def test_a_lost_broker_stays_a_replica_outside_the_isr(either_site):
     _, controller = compare_without_3(either_site, "--lost-broker")
 

@@ -53,7 +53,7 @@ def _with_old_isr(compared: PartitionRecord, in_backup: PartitionRegistration) -
 BUGS: Final = {
     "producer-ids": Bug(
         patches=(mock.patch.object(recovery, "skipped_producer_ids", return_value=[]),),
-        seed=9,
+        seed=2,
         verdict="new messages were acknowledged and not stored|InvalidProducerEpoch|OutOfOrderSequence",
     ),
     "leader-epochs": Bug(
@@ -61,12 +61,12 @@ BUGS: Final = {
             mock.patch.object(recovery, "raised_partitions", return_value=[]),
             _after_comparison(_with_old_epoch),
         ),
-        seed=9,
+        seed=2,
         verdict="orders-1",
     ),
     "backup-isr": Bug(
         patches=(_after_comparison(_with_old_isr),),
-        seed=3,
+        seed=12,
         verdict="acknowledged messages that a disk held are lost",
     ),
     "no-successor-rule": Bug(
