@@ -57,12 +57,13 @@ class Sweep:
             faults = faults_in(node.lines()[count:])
             assert not faults, f"{node} has faults: {faults[:3]}"
         assert name != UNCHANGED or notes == [LEADS], f"with the right file the voter {notes[0]}"
+        is_unseen = name in UNSEEN[self.cluster.layout.controller_kind]
         allowed = await self._users.wrongly_allowed()
-        assert not allowed or name in UNSEEN, f"denied requests have succeeded: {allowed}"
-        assert allowed or name not in UNSEEN or notes != [LEADS], "the denied requests miss this mistake"
+        assert not allowed or is_unseen, f"denied requests have succeeded: {allowed}"
+        assert allowed or not is_unseen or notes != [LEADS], "the denied requests miss this mistake"
         if allowed:
             notes.append(f"allows {', '.join(allowed)}")
-        if name in UNSEEN and self.cluster.of_kind(Kind.KAFKA):
+        if is_unseen and self.cluster.of_kind(Kind.KAFKA):
             notes.append(f"the check finds {await self._found_by_check(name)}")
         if self._users.saw_fencing:
             notes.append("the broker was fenced for a while")

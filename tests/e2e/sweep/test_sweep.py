@@ -19,7 +19,7 @@ def test_each_line_of_the_file_is_dropped_or_falsified(tmp_path: pathlib.Path) -
 
     assert all(value != right[key] for key, value in lines)
     assert right.keys() - dict(lines).keys() == {METRICS_KEY}, "the sweep watches the voter through that line"
-    assert mistakes.keys() > UNSEEN
+    assert mistakes.keys() > UNSEEN[Kind.KAFKA] >= UNSEEN[Kind.QUORATE]
     assert len(mistakes) <= 40
 
 

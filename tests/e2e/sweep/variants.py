@@ -5,13 +5,17 @@ from typing import Final
 
 from quorate.admin.ports import LOOPBACK
 from tests.e2e.sweep.cluster import LOGINS_KEY, SweptCluster
+from tests.rigs.nodes import Kind
 
 Mistake = Mapping[str, str | None]
 """The lines that differ from the right file. None drops a line."""
 
 UNCHANGED: Final = "unchanged"
-UNSEEN: Final = frozenset({"one-more-super-user", "one-more-authority", "allows-everyone"})
-"""Kafka hides these values from a running node, so denied requests may succeed. The check must find them."""
+UNSEEN: Final = {
+    Kind.KAFKA: {"one-more-authority", "one-more-super-user", "allows-everyone"},
+    Kind.QUORATE: {"one-more-authority"},
+}
+"""The mistakes that a running voter cannot see, by the kind of the other voters. docs/unfit-voters.md lists them."""
 
 
 def variants(cluster: SweptCluster, right: Mapping[str, str]) -> dict[str, Mistake]:
