@@ -18,6 +18,8 @@ from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest, BrokerRegi
 
 _SESSIONS_OF_TRIAL: Final = 2
 """A new leader grants each broker one session, so only a longer time shows that it gets heartbeats."""
+SILENCE_COUNTS_MS: Final = 3_600_000
+"""The network may have been mended since, and brokers do not call followers. A new trial costs no broker."""
 
 
 class Denial(NamedTuple):
@@ -30,9 +32,13 @@ class Lockout:
     """One broker that has not reached this controller while it was active."""
 
     denial: Denial | None
+    since_ms: int
     is_confirmed: bool = False
     sent_away_ms: int | None = None
     """When a request of this broker has last shown that it runs."""
+
+    def is_over(self, admits: Callable[[Denial], bool], now_ms: int) -> bool:
+        return now_ms >= self.since_ms + SILENCE_COUNTS_MS if self.denial is None else admits(self.denial)
 
     @property
     def cause(self) -> str:
@@ -71,9 +77,13 @@ class Lockouts:
             self._denials[broker.id] = denial
             self.unheard.add(broker.id)
 
-    def on_sent_away(self, request: object, cluster: ClusterImage, now_ms: int) -> None:
+    def on_sent_away(self, request: object, cluster: ClusterImage, now_ms: int, *, is_admitted: bool) -> None:
         broker = _sender(request, cluster)
-        if broker is not None and broker.id in self.brokers:
+        if broker is None or broker.id not in self.brokers:
+            return
+        if is_admitted:
+            self.clear(broker.id)
+        else:
             self.brokers[broker.id].sent_away_ms = now_ms
 
     def endangered(self, cluster: ClusterImage, sessions: BrokerSessions, now_ms: int) -> list[int]:
@@ -90,9 +100,9 @@ class Lockouts:
             return broker_id in self._denials
         return lockout.sent_away_ms is not None and now_ms < lockout.sent_away_ms + self._session_ms
 
-    def suspect(self, broker_ids: Iterable[int]) -> None:
+    def suspect(self, broker_ids: Iterable[int], now_ms: int) -> None:
         for broker_id in self.unheard.intersection(broker_ids):
-            self.brokers[broker_id] = Lockout(self._denials.get(broker_id))
+            self.brokers[broker_id] = Lockout(self._denials.get(broker_id), now_ms)
 
     def review(
         self, cluster: ClusterImage, followed: Epoch | None, admits: Callable[[Denial], bool], now_ms: int
@@ -112,7 +122,7 @@ class Lockouts:
             elif lockout is None:
                 if followed is not None or (broker.fenced and broker_id not in self._denials):
                     self.clear(broker_id)
-            elif lockout.denial is not None and admits(lockout.denial):
+            elif lockout.is_over(admits, now_ms):
                 self.clear(broker_id)
             elif is_tried and not broker.fenced:
                 lockout.is_confirmed = True

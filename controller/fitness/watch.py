@@ -13,6 +13,7 @@ from quorate.controller.fitness import probes
 from quorate.controller.fitness.entry_watch import EntryWatch
 from quorate.controller.fitness.lockouts import Denial, Lockouts
 from quorate.controller.fitness.verdict import KnownVoters, Verdict
+from quorate.controller.mixed.compared_settings import Standing
 from quorate.controller.mixed.peer_watch import MixedQuorumWatch
 from quorate.controller.state_machine import ControllerMachine
 from quorate.controller.wording import listed
@@ -52,8 +53,8 @@ class FitnessWatch:
         self.entry = EntryWatch(machine, node, self._peers)
         self._judged: KnownVoters | None = None
         self._verdict = Verdict()
-        self._is_unchanged = False
-        """All voters have once agreed with the file of this process."""
+        self._standing = Standing.OPEN
+        """It is never UNFIT, because an unchanged voter is fit again if the others change back."""
         self._fitness = Fitness.FIT
         self._is_decided = config.leads_when_unfit
         self._sessions: BrokerSessions | None = None
@@ -71,7 +72,8 @@ class FitnessWatch:
         async with trio.open_nursery() as nursery:
             while True:
                 self._wake = trio.Event()
-                self._peers.ask(nursery, login, self._fitness, self._look_now)
+                differs = bool(self._verdict.harms)
+                self._peers.ask(nursery, login, self._look_now, is_decided=self._is_decided, differs=differs)
                 if self._lockouts.unheard and not self._config.leads_when_unfit:
                     await self._look_for_lockouts()
                 self._tell_raft()
@@ -111,13 +113,16 @@ class FitnessWatch:
         self._lockouts.on_denied(call.request, denial, self._machine.image.cluster)
 
     def on_sent_away(self, call: Call) -> None:
-        self._lockouts.on_sent_away(call.request, self._machine.image.cluster, self._node.now_ms())
+        if self._lockouts.brokers:
+            is_admitted = self._admits(Denial(call.principal, call.client_host))
+            cluster = self._machine.image.cluster
+            self._lockouts.on_sent_away(call.request, cluster, self._node.now_ms(), is_admitted=is_admitted)
 
     # ---- the verdict ---------------------------------------------------------------------------------
 
     def _tell_raft(self) -> None:
         self._judge_settings()
-        self._is_decided = self._is_decided or self._peers.has_asked_enough()
+        self._is_decided = self._is_decided or self._peers.has_asked_enough(differs=bool(self._verdict.harms))
         if self._would_do_harm() and not self._config.leads_when_unfit:
             fitness = Fitness.UNFIT
         else:
@@ -135,12 +140,20 @@ class FitnessWatch:
     def _judge_settings(self) -> None:
         others = self._peers.settings() if self._has_other_voters() else {}
         voters = self._node.voters.last
-        known = KnownVoters({**others, self._node.id: self._mixed.settings}, voters.majority)
+        image = self._machine.caught_up_image
+        standings: dict[int, Standing] = {id: answer.standing for id, answer in self._peers.answers.items()}
+        known = KnownVoters(
+            settings={**others, self._node.id: self._mixed.settings},
+            majority=voters.majority,
+            standings={**standings, self._node.id: self._standing},
+            has_acls=image is None or len(image.acls) > 0,
+        )
         if known != self._judged:
             self._judged = known
-            self._verdict = known.verdict_on(self._node.id, is_unchanged=self._is_unchanged)
+            self._verdict = known.verdict_on(self._node.id)
         if self._node.is_voter and len(known.settings) == len(voters) and not self._verdict.harms:
-            self._is_unchanged = True
+            self._standing = Standing.UNCHANGED
+        self._mixed.standing = Standing.UNFIT if self._verdict.is_unfit else self._standing
 
     def _would_do_harm(self) -> bool:
         return self._has_other_voters() and bool(self._harms() or self._lockouts.brokers)
@@ -172,7 +185,7 @@ class FitnessWatch:
         if not sessions.has_heard_any_broker() and any(voter in kafkas for voter in successors):
             running.update(endangered)  # a firewall may block both ways, and Kafka's voter has served them
         if sessions is self._sessions:
-            self._lockouts.suspect(running)
+            self._lockouts.suspect(running, self._node.now_ms())
 
     async def _clear_doubtful_lockouts(self) -> None:
         """No fit voter has taken over. Only a confirmed lockout of a running broker is worth a quorum that waits."""

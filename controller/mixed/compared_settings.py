@@ -4,6 +4,7 @@ They come from a file, from the DescribeConfigs of Kafka's controller, or from t
 value of every key that its broker does not define, so `super.users` is as invisible from outside as a password.
 """
 
+import enum
 import functools
 import json
 from collections.abc import Mapping
@@ -174,6 +175,15 @@ class ComparedSettings:
         return attrs.evolve(self, values=_without_secrets(self.values), listeners=listeners)
 
 
+class Standing(enum.StrEnum):
+    """What a voter has concluded from comparing its settings with those of the others."""
+
+    OPEN = "open"
+    UNCHANGED = "unchanged"
+    """All voters have once agreed with the file of this process."""
+    UNFIT = "unfit"
+
+
 @attrs.frozen(kw_only=True)
 class NodeReport:
     """What a running controller of Quorate tells the commands that change the voters."""
@@ -185,6 +195,7 @@ class NodeReport:
     """The voters that have registered without Quorate's mark. So a voter of Kafka is known while it is stopped."""
     advertised: tuple[Endpoint, ...] = ()
     """The endpoints that it will ask for as a voter. Release 0.4.0 does not report them."""
+    standing: Standing = Standing.OPEN
 
     def text(self) -> str:
         """Returns the value of `OBSERVED_REPORT`, which has no secrets."""
@@ -196,6 +207,7 @@ class NodeReport:
                 "findings": findings,
                 "unmarked_voters": self.unmarked_voters,
                 "advertised": [(one.name, one.host, one.port) for one in self.advertised],
+                "standing": self.standing,
             }
         )
 
@@ -219,6 +231,7 @@ class NodeReport:
             findings=findings,
             unmarked_voters=tuple(document["unmarked_voters"]),
             advertised=tuple(Endpoint(*parts) for parts in document.get("advertised", ())),
+            standing=Standing(document.get("standing", Standing.OPEN)),
         )
 
 

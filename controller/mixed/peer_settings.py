@@ -17,6 +17,7 @@ from quorate.controller.mixed.compared_settings import (
     OBSERVED_REPORT,
     ComparedSettings,
     NodeReport,
+    Standing,
     described_texts,
     settings_request,
 )
@@ -26,11 +27,10 @@ from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import CallFailed, ClientSecurity, ConnectFailed, Connection, connect
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResult
-from quorate.metadata.raft.core.events import Fitness
 
 _RETRY_INTERVAL_S: Final = 5.0
-_UNFIT_INTERVAL_S: Final = 2.0
-"""No controller can register while none is active, so an unfit voter keeps asking."""
+_DIFFERENT_INTERVAL_S: Final = 2.0
+"""No controller can register while none is active, so a voter whose settings differ keeps asking."""
 
 _log = structlog.get_logger("controller")
 
@@ -38,6 +38,8 @@ _log = structlog.get_logger("controller")
 class Answer(NamedTuple):
     is_kafka: bool
     settings: ComparedSettings | None = None
+    standing: Standing = Standing.OPEN
+    is_denied: bool = False
 
 
 @attrs.define(eq=False)
@@ -67,18 +69,24 @@ class PeerSettings:
     def settings(self) -> dict[int, ComparedSettings]:
         return {id: answer.settings for id, answer in self.answers.items() if answer.settings is not None}
 
-    def has_asked_enough(self) -> bool:
-        """Tells whether a majority of the voters is known, or whether this leader has tried each since it won."""
+    def has_asked_enough(self, *, differs: bool) -> bool:
+        """Tells whether a majority agrees, all voters are known, or this leader has tried each since it won."""
         node = self._machine.node
         if not node.is_voter:
             return False
-        if len(self.answers) + 1 >= node.voters.last.majority:
+        if len(self.answers) + 1 >= (len(node.voters.last) if differs else node.voters.last.majority):
             return True
         epochs = {peer.asked_as_leader_of for peer in self._peers.values()}
         return epochs == {node.leader.epoch}
 
     def ask(
-        self, nursery: trio.Nursery, login: ClientSecurity, fitness: Fitness, on_end: Callable[[], None]
+        self,
+        nursery: trio.Nursery,
+        login: ClientSecurity,
+        on_end: Callable[[], None],
+        *,
+        is_decided: bool,
+        differs: bool,
     ) -> None:
         """Starts the questions that are due. `on_end` is called after each."""
         node = self._machine.node
@@ -89,10 +97,10 @@ class PeerSettings:
         led = node.leader.epoch if node.leads else None
         for key, peer in self._peers.items():
             registration = self._machine.image.cluster.controllers.get(key.id)
-            occasion = (endpoints[key], registration, None if fitness is Fitness.FIT else node.leader)
+            occasion = (endpoints[key], registration, None if is_decided else node.leader)
             pause_s = _RETRY_INTERVAL_S if peer.has_failed else math.inf
-            if fitness is Fitness.UNFIT:
-                pause_s = _UNFIT_INTERVAL_S
+            if differs:
+                pause_s = _DIFFERENT_INTERVAL_S
             is_due = occasion != peer.occasion or trio.current_time() >= peer.ended_at + pause_s
             if is_due and not peer.is_asked_now:
                 peer.occasion = occasion
@@ -134,11 +142,13 @@ class PeerSettings:
             peer.asked_as_leader_of = led
         if answer is not None and (answer.settings is not None or peer.answer is None):
             peer.answer = answer
-            if answer.is_kafka and answer.settings is None:
+            if answer.is_denied:
+                kind = "Kafka's" if answer.is_kafka else "Quorate's"
                 _log.warning(
-                    f"Kafka's controller {peer.key.id} does not describe its settings to this controller, so they are "
+                    f"{kind} controller {peer.key.id} does not describe its settings to this controller, so they are "
                     "not compared",
-                    what_to_do="run `quorate quorum check-controller` with --kafka-config",
+                    what_to_do="allow this node DescribeConfigs on the cluster, or run `quorate quorum "
+                    "check-controller` with --kafka-config",
                 )
         on_end()
 
@@ -176,15 +186,18 @@ async def _ask_on(config: ControllerConfig, connection: Connection, node_id: Nod
         return None
     for result in response.results:
         if result.error_code is ErrorCode.none:
-            return Answer(is_kafka, _described(node_id, result, is_kafka=is_kafka))
+            return _described(node_id, result, is_kafka=is_kafka)
         if result.error_code is ErrorCode.cluster_authorization_failed:
-            return Answer(is_kafka)
+            return Answer(is_kafka, is_denied=True)
     return None
 
 
-def _described(node_id: NodeId, result: DescribeConfigsResult, *, is_kafka: bool) -> ComparedSettings | None:
+def _described(node_id: NodeId, result: DescribeConfigsResult, *, is_kafka: bool) -> Answer:
     """Releases before 0.4.0 report nothing."""
     if is_kafka:
-        return ComparedSettings.of(node_id, described_texts(result))
+        return Answer(is_kafka, ComparedSettings.of(node_id, described_texts(result)))
     reports = [config.value for config in result.configs if config.name == OBSERVED_REPORT and config.value]
-    return NodeReport.parse(reports[0]).settings if reports else None
+    if not reports:
+        return Answer(is_kafka)
+    report = NodeReport.parse(reports[0])
+    return Answer(is_kafka, report.settings, report.standing)

@@ -18,6 +18,7 @@ from quorate.controller.mixed.compared_settings import (
     OBSERVED_REPORT,
     ComparedSettings,
     NodeReport,
+    Standing,
 )
 from quorate.controller.mixed.denied_voters import DeniedVoters
 from quorate.controller.mixed.findings import (
@@ -59,6 +60,8 @@ class MixedQuorumWatch:
         self._is_recovered = is_recovered
         self.denied = DeniedVoters(config, machine)
         self.peers = PeerSettings(config, machine)
+        self.standing = Standing.OPEN
+        """The verdict of `controller.fitness`, for the report."""
         self._findings: list[MixedFinding] | None = None
         """None: no controller of Kafka is known."""
 
@@ -74,6 +77,7 @@ class MixedQuorumWatch:
             settings=self.settings,
             findings=None if findings is None else tuple(findings),
             unmarked_voters=tuple(unmarked),
+            standing=self.standing,
             advertised=self._config.advertised_listeners,
         )
         return {OBSERVED_REPORT: report.text()}

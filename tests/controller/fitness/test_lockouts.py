@@ -6,7 +6,7 @@ import attrs
 import pytest
 
 from quorate.controller.engine.sessions import BrokerSessions
-from quorate.controller.fitness.lockouts import Denial, Lockouts
+from quorate.controller.fitness.lockouts import SILENCE_COUNTS_MS, Denial, Lockouts
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.image.cluster import BrokerRegistration, ClusterImage
 from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest, BrokerRegistrationRequest
@@ -71,7 +71,7 @@ def test_only_an_unheard_broker_near_the_end_of_its_session_is_endangered():
 )
 def test_the_next_leader_confirms_or_clears_a_suspicion(image, epoch, for_ms, expected):
     lockouts, _ = active(SERVED)
-    lockouts.suspect([7])
+    lockouts.suspect([7], 0)
 
     assert follow(lockouts, image, epoch, for_ms) == expected
 
@@ -85,7 +85,7 @@ def test_an_acl_clears_a_denial():
     assert not lockouts.is_known_to_run(7, 0)
     lockouts.on_denied(heartbeat, DENIAL, SERVED)
     assert lockouts.is_known_to_run(7, 0)
-    lockouts.suspect([7])
+    lockouts.suspect([7], 0)
 
     assert follow(lockouts, SERVED, 4, 0) == {7: False}
     assert follow(lockouts, SERVED, 4, 0, admits=True) == {}
@@ -98,7 +98,20 @@ def test_a_denied_registration_causes_one_hand_over_and_only_with_the_brokers_di
     lockouts.on_denied(registration(DISK), DENIAL, FENCED)
     assert endangered(0) == [7]
 
-    lockouts.suspect([7])
+    lockouts.suspect([7], 0)
     follow(lockouts, FENCED, 4, 2 * SESSION_MS)
     lockouts.on_denied(registration(DISK), DENIAL, FENCED)
     assert endangered(0) == []
+
+
+def test_a_late_request_ends_a_lockout_without_a_denial_and_so_does_time():
+    lockouts, _ = active(SERVED)
+    lockouts.suspect([7], 0)
+    lockouts.on_sent_away(registration(DISK), SERVED, 1, is_admitted=False)
+    assert lockouts.is_known_to_run(7, 2)
+    lockouts.on_sent_away(registration(DISK), SERVED, 1, is_admitted=True)
+    assert lockouts.brokers == {}
+
+    lockouts, _ = active(SERVED)
+    lockouts.suspect([7], 0)
+    assert follow(lockouts, SERVED, 4, SILENCE_COUNTS_MS) == {}

@@ -230,3 +230,15 @@ async def test_a_further_listener_keeps_its_working_address_and_can_move(tmp_pat
 
         await quorum.restart(1, {"listeners": elsewhere})
         await soon(lambda: quorum.entry(1) == elsewhere.split(","))
+
+
+async def test_one_right_and_one_wrong_voter_serve_although_only_one_remembers_the_third(
+    tmp_path, monkeypatch
+):
+    async with running(tmp_path, monkeypatch) as quorum:
+        await quorum.restart(1, {"super.users": "User:ANONYMOUS", "delete.topic.enable": "false"})
+        await soon(lambda: "controllers 2, 3" in quorum.said_by(1))
+        await quorum.tasks[3].stop(30)
+        await quorum.restart(2, {})
+
+        assert (await soon(quorum.active)).id == 2

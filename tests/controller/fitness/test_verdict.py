@@ -6,7 +6,7 @@ import attrs
 import pytest
 
 from quorate.controller.fitness.verdict import KnownVoters
-from quorate.controller.mixed.compared_settings import ComparedSettings
+from quorate.controller.mixed.compared_settings import ComparedSettings, Standing
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 
 RIGHT = {
@@ -26,15 +26,16 @@ MISTAKES = {
 each_mistake = pytest.mark.parametrize("mistake", MISTAKES.values(), ids=MISTAKES)
 
 
-def unfit(*changes, kafkas=(), unchanged=()):
+def unfit(*changes, kafkas=(), unchanged=(), say_unfit=(), has_acls=True):
     """Returns the unfit ones among the first of three voters, which have these changes in their files."""
     settings = {
         id: attrs.evolve(ComparedSettings.of(id, RIGHT | change), is_kafka=id in kafkas)
         for id, change in enumerate(changes, 1)
     }
-    known = KnownVoters(settings, majority=2)
+    standings = dict.fromkeys(unchanged, Standing.UNCHANGED) | dict.fromkeys(say_unfit, Standing.UNFIT)
+    known = KnownVoters(settings, 2, standings, has_acls)
     ours = [id for id in settings if id not in kafkas]
-    return [id for id in ours if known.verdict_on(id, is_unchanged=id in unchanged).is_unfit]
+    return [id for id in ours if known.verdict_on(id).is_unfit]
 
 
 @each_mistake
@@ -74,3 +75,22 @@ def test_a_difference_without_harm_makes_nobody_unfit():
 def test_some_voter_is_fit_whatever_the_files(known):
     for changes in itertools.combinations_with_replacement(MISTAKES.values(), known):
         assert len(unfit(*changes)) < known, changes
+
+
+@each_mistake
+def test_the_silence_of_the_third_voter_neither_makes_nor_clears_a_verdict(mistake):
+    assert unfit(mistake, {}, unchanged=(2,)) == [1]
+    assert 2 not in unfit(mistake, {})
+    assert 2 not in unfit({}, mistake, say_unfit=(1,))
+
+
+@pytest.mark.parametrize("usual", [{"allow.everyone.if.no.acl.found": "true"}, MISTAKES["no authorizer"]])
+def test_one_voter_that_denies_more_does_not_depose_the_majority(usual):
+    assert unfit({}, usual, usual, has_acls="authorizer.class.name" not in usual) == [1]
+
+
+def test_only_a_tighter_limit_of_connections_makes_a_voter_unfit():
+    limited = {"max.connections.per.ip": "1"}
+
+    assert unfit({}, {}, limited, kafkas=(3,)) == []
+    assert unfit(limited, {}, {}, kafkas=(3,)) == [1]

@@ -1,0 +1,43 @@
+"""Only an answer shows that a broker runs."""
+
+import contextlib
+import ssl
+from functools import partial
+
+import pytest
+import trio
+
+from quorate.controller.fitness.probes import running_brokers
+from quorate.metadata.ids import ZERO_UUID
+from quorate.metadata.image.cluster import BrokerRegistration
+from quorate.metadata.network.addresses import SecurityProtocol
+from quorate.metadata.records import BrokerEndpoint
+
+
+async def proxy_of_a_dead_broker(stream):
+    await stream.aclose()
+
+
+async def rejects_the_handshake(stream):
+    received, sent = ssl.MemoryBIO(), ssl.MemoryBIO()
+    received.write(await stream.receive_some())
+    with contextlib.suppress(ssl.SSLError):
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).wrap_bio(received, sent, server_side=True).do_handshake()
+    await stream.send_all(sent.read())
+
+
+@pytest.mark.parametrize(
+    ("serve", "protocol", "expected"),
+    [
+        (proxy_of_a_dead_broker, SecurityProtocol.PLAINTEXT, set()),
+        (proxy_of_a_dead_broker, SecurityProtocol.SSL, set()),
+        (rejects_the_handshake, SecurityProtocol.SASL_SSL, {7}),
+    ],
+)
+async def test_a_closed_connection_is_no_sign_of_life_but_an_alert_is(nursery, serve, protocol, expected):
+    (listener,) = await nursery.start(partial(trio.serve_tcp, serve, 0, host="127.0.0.1"))
+    host, port = listener.socket.getsockname()
+    endpoint = BrokerEndpoint(name="A", host=host, port=port, security_protocol=int(protocol))
+    broker = BrokerRegistration(id=7, epoch=5, incarnation_id=ZERO_UUID, listeners=(endpoint,), fenced=False)
+
+    assert await running_brokers([broker], 60_000) == expected
