@@ -266,6 +266,20 @@ def plan_to_remove(report: VoterReport, node_id: int, directory_id: uuid.UUID | 
     return (Step(adds=False, key=known),)
 
 
+def _before_replacing(report: VoterReport, voter: ReplicaKey) -> str:
+    """Returns what to do about a voter that has no successor yet."""
+    if report.is_ensemble:
+        remedy = f"stop the member, {EMPTY_MEMBER}: it then replaces its former vote by itself"
+        return report.instead_of_stop(voter.id) or remedy
+    for other in report.observers:
+        if other.id in report.voters and other in report.fetching and not report.votes(other):
+            return f"check the id: it is node {other.id} that has a new directory, and waits for its vote"
+    remedy = "format its new directory with --no-initial-controllers, start it, then repeat this command"
+    if voter in report.fetching:
+        remedy = f"stop the former voter if it still runs, {remedy}"
+    return report.instead_of_stop(voter.id) or remedy
+
+
 async def plan_to_replace(
     session: Session,
     report: VoterReport,
@@ -277,14 +291,11 @@ async def plan_to_replace(
     known = report.voters.get(node_id)
     new_directories = [one for one in report.observers if one.id == node_id and one != known]
     if known is not None and not new_directories and directory_id in (None, known.directory_id):
-        remedy = "format its new directory with --no-initial-controllers, start it, then repeat this command"
-        if report.is_ensemble:
-            remedy = f"stop the member, {EMPTY_MEMBER}: it then replaces its former vote by itself"
         raise Refused(
             f"The leader knows no new directory of node {node_id}.",
             where=f"the current voter is {known}",
             why="a replaced controller must first be an observer with a new directory id",
-            remedy=report.instead_of_stop(node_id) or remedy,
+            remedy=_before_replacing(report, known),
         )
     key = _observer(report, node_id, directory_id)
     endpoint = await _endpoint(session, report, key, address)

@@ -22,6 +22,7 @@ from quorate.admin.mixed_quorum.spellings import spelling_findings
 from quorate.admin.mixed_quorum.stores import settings_with_stores
 from quorate.admin.mixed_quorum.trial_fetch import fetched_image
 from quorate.controller.config import ControllerConfig
+from quorate.controller.fitness.verdict import KnownVoters
 from quorate.controller.mixed.compared_settings import (
     ACCEPTED,
     AUTO_JOIN,
@@ -291,14 +292,18 @@ def _unfit_rest(replaced: AskedNode, rest: Sequence[AskedNode]) -> list[MixedFin
     """Quorate's voters stand aside for a voter of Kafka also after its stop. So one of the rest must agree with it."""
     if replaced.texts is None or not rest:
         return []
-    kafkas = [ComparedSettings.of(replaced.node_id, replaced.texts)]
+    kafkas = {replaced.node_id: ComparedSettings.of(replaced.node_id, replaced.texts)}
     harms = []
     for voter in rest:
-        findings = [] if voter.report is None else settings_findings(voter.report.settings, kafkas)
-        blocking = [finding.what for finding in findings if finding.severity.forbids(voting=True)]
-        if not blocking:
+        if voter.report is None:
             return []
-        harms += blocking
+        pair = KnownVoters(
+            {**kafkas, voter.node_id: voter.report.settings}, majority=2, standings={}, has_acls=True
+        )
+        verdict = pair.verdict_on(voter.node_id)
+        if not verdict.is_unfit:
+            return []
+        harms += [harm.what for harm in verdict.harms]
     return [
         MixedFinding(
             "no-majority",

@@ -2,6 +2,7 @@
 
 import random
 
+import attrs
 import pytest
 import trio
 
@@ -107,6 +108,16 @@ def test_after_returns_the_voters_that_the_steps_leave() -> None:
 def test_replace_refuses_a_node_without_a_new_directory() -> None:
     with pytest.raises(Refused, match="knows no new directory"):
         to_replace(report(), 3)
+
+
+@pytest.mark.parametrize(("observers", "advice"), [((), "stop the former voter"), ((NEW_3,), "it is node 3")])
+def test_replace_points_to_a_forgotten_stop_or_a_mistyped_id(observers, advice) -> None:
+    running = attrs.evolve(report(*observers), fetching=frozenset({*KEYS.values(), *observers}))
+
+    with pytest.raises(Refused) as refusal:
+        to_replace(running, 2)
+
+    assert advice in refusal.value.remedy
 
 
 def test_a_step_builds_its_request_and_detects_its_completion() -> None:

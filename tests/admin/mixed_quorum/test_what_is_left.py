@@ -72,12 +72,12 @@ async def test_the_check_refuses_a_replacement_whose_stop_costs_the_majority(run
 
 @pytest.mark.parametrize(("second", "expected"), [("true", (10, ["no-majority"])), ("false", (0, []))])
 async def test_the_check_refuses_the_stop_of_the_last_fit_voter(run, tmp_path, monkeypatch, second, expected):
-    kafka = DescribedKafka(delete_topic_enable="false").with_followers()
+    kafka = DescribedKafka(delete_topic_enable="false", max_connections_per_ip="50").with_followers()
 
     async def with_followers_reports(session, report):
         voters = await ask_voters(session, report)
         for node_id, deletes in ((71, "true"), (72, second)):
-            texts = kafka.file | {"delete.topic.enable": deletes}
+            texts = kafka.file | {"delete.topic.enable": deletes, "max.connections.per.ip": "99"}
             own = NodeReport(settings=ComparedSettings.of(node_id, texts, is_kafka=False), findings=())
             voters.append(AskedNode(node_id=node_id, address=voters[0].address, report=own))
         return voters
