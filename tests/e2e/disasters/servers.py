@@ -26,7 +26,8 @@ _PROXIED: Final = Party("the leader and the controllers")
 _FETCHERS: Final = Party("the brokers' fetchers of messages and of metadata")
 _FETCHER_ID: Final = re.compile(r"broker-\d-fetcher-\d+|raft-client-\d")
 _ALL_TOPICS: Final = MetadataRequest(topics=None, allow_auto_topic_creation=False)
-_RUNS: Final = "Incarnation "
+_RUNS: Final = "BrokerLifecycleManager"
+"""It begins to log once the directories are locked, and goes on until the broker serves."""
 _VALUE: Final = re.compile(rb"<value-\d+>")
 _CONTROLLER_SETTINGS: Final = {
     # A busy machine must neither fence a broker nor depose a leader.
@@ -147,9 +148,11 @@ class Servers(Cluster):
     async def until_it_runs(self, broker: Node) -> None:
         """Waits until a broker that was just started has locked its directories. It needs no controller for that."""
         earlier_lines = len(broker.lines())
-        await self.until(
-            lambda: any(_RUNS in line for line in broker.lines()[earlier_lines:]), f"{broker} runs"
-        )
+
+        async def runs() -> bool:
+            return await broker.listens() or any(_RUNS in line for line in broker.lines()[earlier_lines:])
+
+        await self.until(runs, f"{broker} runs")
 
     async def stop_broker(self, id: int, *, kill: bool = False) -> None:
         if kill:
