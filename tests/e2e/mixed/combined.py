@@ -129,7 +129,7 @@ class CombinedSteps:
         await self._check("Quorate's controllers have restarted")
 
     async def roll_back(self) -> None:
-        """Uses Kafka's tools alone. Quorate's leader leaves last, so it is the one that admits Kafka's nodes."""
+        """Kafka's tool moves the votes. Quorate's leader leaves last, so it admits Kafka's nodes."""
         cluster = self._cluster
         cluster.has_auto_join = cluster.cell.has_auto_join
         for node in self._successors:
@@ -144,6 +144,7 @@ class CombinedSteps:
             await self._kafkas_tool("remove-controller", *voter)
             del cluster.places[ours.id]
             await ours.stop()
+            await self._quorum("unregister-controller", "--id", ours.id)
         await self._check("all nodes are in combined mode again")
 
     async def _kafkas_tool(self, *words: str) -> None:
