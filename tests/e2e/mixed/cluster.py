@@ -99,7 +99,11 @@ async def mixed_cluster(
         for place in cluster.places.values() if cell.has_proxies else ():
             target = Party(f"controller-{place.id}")
             await proxies.start(cluster.network.serve, target, place.advertised_port, place.port)
-        await cluster.start()
+        # A broker of Kafka 3.9 that truncates its log to offset 0 during the first elections may never register.
+        await cluster.start(with_brokers=False)
+        for broker in cluster.of_kind(Kind.BROKER):
+            await broker.start()
+        await cluster.ready()
         yield cluster
     for broker in cluster.of_kind(Kind.BROKER)[:1]:
         await jvms.share_classes(cell.version, broker.files.home)
