@@ -41,6 +41,26 @@ def incomplete_partitions(copy: MetadataImage, disks: Disks, *, is_current: bool
                 yield Remark(Kind.NO_COMPLETE_REPLICA, name, text)
             elif gone and not is_current:
                 yield Remark(Kind.MISSING_DISK, name, f"its replica of broker {listed(gone)} was not found")
+    if not is_current:
+        yield from _unknown_to_the_copy(copy, disks, without_a_disk)
+
+
+def _unknown_to_the_copy(copy: MetadataImage, disks: Disks, without_a_disk: set[int]) -> Iterator[Remark]:
+    """An outdated copy does not know all that a missing disk held. A lost broker has a remark of its own."""
+    holders: defaultdict[str, set[int]] = defaultdict(set)
+    for name, stored in disks.by_topic.items():
+        topic = copy.topics.by_name(name)
+        for one in stored:
+            is_replaced = topic is not None and one.replica.topic_id not in (uuid_to_text(topic.id), None)
+            if topic is None or is_replaced or topic.partition(one.replica.partition) is None:
+                holders[one.replica.name].add(one.broker_id)
+    for name, found in sorted(holders.items()):
+        if gone := sorted(without_a_disk - found):
+            text = f"it is newer than this copy, and broker {listed(gone)} may have had a replica"
+            yield Remark(Kind.MISSING_DISK, name, text)
+    for broker_id in sorted(without_a_disk - disks.lost_brokers):
+        text = "its missing disk may have had further partitions, which were created or moved after this copy"
+        yield Remark(Kind.MISSING_DISK, f"broker {broker_id}", text)
 
 
 def _brokers_without_a_disk(copy: MetadataImage, disks: Disks) -> set[int]:

@@ -27,7 +27,16 @@ def test_a_partition_without_a_complete_replica_is_named(site, state, holders, i
     from_logs = named(site.recover(*map(site.keep_log, (1, 2, 3)), *site.inventories()))
 
     assert from_logs == ({("no_complete_replica", "t-0")} if is_named else set())
-    assert from_backup == (from_logs or {("missing_disk", "t-0")})
+    assert from_backup == (from_logs or {("missing_disk", "t-0")}) | {("missing_disk", "broker 1")}
+
+
+def test_a_partition_that_is_newer_than_the_backup_is_named_if_a_missing_disk_may_have_had_it(site):
+    site.cluster.add_broker(1, directories=2)
+    site.cluster.add_topic("t", [2])
+    for broker, name in ((2, "t-0"), (2, "t-1"), (2, "t-2"), (1, "t-2")):
+        site.store(broker, name)
+
+    assert {subject for kind, subject in site.compare() if kind == "missing_disk"} == {"t-1", "broker 1"}
 
 
 def test_a_partition_that_has_moved_since_the_backup_is_not_called_incomplete(site):
