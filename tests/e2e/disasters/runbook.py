@@ -14,7 +14,7 @@ from tests.e2e.disasters import interrupted
 from tests.e2e.disasters.clients import Clients, Complaint
 from tests.e2e.disasters.drawing import Drawn, Event, Runbook
 from tests.e2e.disasters.history import BACKUP, RECREATED
-from tests.e2e.disasters.mishaps import Manner, Slip, Step
+from tests.e2e.disasters.mishaps import Manner, Mishap, Slip, Step
 from tests.e2e.disasters.servers import METADATA_LOG, Servers
 from tests.e2e.drawn_runs import Trial
 from tests.rigs.commands import Ran, quorate_async
@@ -281,9 +281,10 @@ class Operator:
                 await self._wait(broker.listens, f"{broker} serves")
 
     async def await_new_leaders(self) -> None:
-        await self._wait(
-            lambda: self.servers.serve_above(_RAISED_EPOCHS), "the brokers follow the new quorum"
-        )
+        """Only a broker that was never stopped can serve with old metadata. The clients judge the others' epochs."""
+        has_old_metadata = not self.drawn.stops or self.drawn.mishap is Mishap.CUT_OFF_BROKER
+        epoch = _RAISED_EPOCHS if has_old_metadata else -1
+        await self._wait(lambda: self.servers.serve_above(epoch), "the brokers follow the new quorum")
 
     async def give_up(self, id: int) -> None:
         """Confirms that an absent broker has stopped for good."""
