@@ -12,7 +12,7 @@ AGAIN: Final = "python -m tests.sim.classes --rewrite"
 
 
 def test_every_bug_class_has_a_planted_bug() -> None:
-    assert [one.number for one in CLASSES] == list(range(1, 35))
+    assert [one.number for one in CLASSES] == list(range(1, 36))
     assert [one.number for one in CLASSES if not one.bugs] == []
 
 

@@ -32,7 +32,9 @@ from quorate.admin.offline_migration.way_back import (
 )
 from quorate.admin.offline_migration.way_back_rules import Disks
 from quorate.admin.recovery.new_quorum import with_recovery
-from quorate.admin.recovery.restore import beginning_of, restore
+from quorate.admin.recovery.plan import beginning_of
+from quorate.admin.recovery.recover import choice_of_backup
+from quorate.admin.recovery.restore import restore
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.records import PartitionChangeRecord
@@ -120,7 +122,7 @@ class Site:
             shutil.rmtree(self.root / "controller", ignore_errors=True)
             done = restore(
                 attempt.backup,
-                beginning_of(attempt.backup),
+                beginning_of(choice_of_backup(self.root, attempt.backup), None, now_ms=0),
                 directory=self.root / "controller",
                 node_id=NodeId(100),
                 endpoint=Endpoint("CONTROLLER", "c.example", 9093),
