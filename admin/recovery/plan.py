@@ -21,10 +21,12 @@ from quorate.controller.handlers.recovery import holds_kafka_brokers
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import is_sensitive
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.network.addresses import Address, parse_server
 from quorate.metadata.raft.core.recovery_ids import EPOCHS_SKIPPED
 from quorate.metadata.records import RecoveryStateRecord
 
 _MAX_RISKS: Final = 20
+_MAX_HOST_LENGTH: Final = 255
 
 
 def without_inventories(
@@ -85,7 +87,11 @@ def beginning_of(
     ):  # it raises no counter, and awaits nobody
         return beginning
     remarks = [*dict.fromkeys(_remarks(choice, beginning, servers)), *_unnamed_logs(choice, unnamed)]
-    addresses = {f"{node_id}@{address}" for node_id, address in voter_addresses(choice).items()}
+    addresses = {
+        f"{node_id}@{address}"
+        for node_id, address in voter_addresses(choice).items()
+        if _can_be_dialled(address)
+    }
     addresses.update(*(one.former_addresses for one in earlier if one.former_voters > voter_count))
     state = attrs.evolve(
         state, former_addresses=tuple(sorted(addresses)), accepted_risks=_risks(choice, beginning, remarks)
@@ -93,6 +99,14 @@ def beginning_of(
     return attrs.evolve(
         beginning, image=attrs.evolve(beginning.image, recovery_state=state), remarks=tuple(remarks)
     )
+
+
+def _can_be_dialled(address: Address) -> bool:
+    """A controller may have registered any text as its host."""
+    try:
+        return len(parse_server(str(address)).host) <= _MAX_HOST_LENGTH
+    except ValueError:
+        return False
 
 
 def _is_of_cluster(source: Source, choice: Choice) -> bool:

@@ -18,7 +18,7 @@ import trio
 
 from quorate.metadata.clock import now_ms, wall_ms
 from quorate.metadata.errors import LogSetBack
-from quorate.metadata.explained import ExplainedError, Kind
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import Endpoint, ReplicaKey, quorum_name, random_uuid, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.packed import PACKED_FORMAT
@@ -334,12 +334,12 @@ def _address_limits(config: NodeConfig) -> dict[str, int]:
         try:
             found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError) as error:
-            raise ExplainedError(
-                f"The host {host!a} of max.connections.per.ip.overrides is unknown.",
-                kind=Kind.SETTINGS,
+            _log.warning(
+                f"the host {host!a} of max.connections.per.ip.overrides is unknown, so it has the general limit",
                 why=str(error),
-                remedy="correct the name, or write its IP address",
-            ) from None
+                what_to_do="correct the name, or write its IP address, and restart this node",
+            )
+            continue
         limits |= {str(address[0]): limit for *_, address in found}
     return limits
 

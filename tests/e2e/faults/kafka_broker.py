@@ -151,6 +151,11 @@ class KafkaBroker:
     async def _call(self, client: ClusterClient, request: Any) -> Any:
         """The one partition of the response, or None if it has an error."""
         response = await self._ask_leader(client, request)
+        if response.error_code is ErrorCode.broker_not_available:
+            # A starting controller says so. Kafka's broker has the same code for a lost connection, and asks again.
+            self.counts["fetches that had to wait"] += 1
+            await trio.sleep(_BACKOFF_S)
+            return None
         check(response.error_code is ErrorCode.none, f"its request was refused: {response.error_code.name}")
         (topic,) = response.responses if isinstance(response, raft.FetchResponse) else response.topics
         (partition,) = topic.partitions

@@ -126,3 +126,9 @@ async def test_an_idle_leader_responds_to_a_fetch_before_it_times_out(
         node = assemble(made.quorum, directory, None, is_controller=True, rng=rng, login=None).node
 
         assert node.config.fetch_max_wait_ms == wait_ms
+
+
+def test_an_unknown_host_costs_only_its_own_limit_of_connections(tmp_path: pathlib.Path) -> None:
+    settings = config(tmp_path, 0, max_connections_per_ip_overrides="empty..label:3,127.0.0.1:5")
+
+    assert connection_limiter(settings).limits.connections_of_addresses == {"127.0.0.1": 5}
