@@ -120,7 +120,7 @@ class PeerSettings:
             return {}
         registered = image.cluster.registered_controllers.values()
         is_beside_kafka = node.voters.kraft_version == 0 or not all(one.is_quorate for one in registered)
-        return {voters.key(leader_id): node.leader.endpoint} if is_beside_kafka else {}
+        return {ReplicaKey(leader_id): node.leader.endpoint} if is_beside_kafka else {}
 
     async def _update(
         self,

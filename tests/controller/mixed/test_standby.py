@@ -4,6 +4,7 @@ import pytest
 import structlog.testing
 
 from quorate.admin.directories.offline_log import LogFiles
+from quorate.controller.mixed import peer_settings
 from quorate.metadata.image.writer import digest
 from quorate.metadata.network.cluster_client import open_client
 from quorate.metadata.protocol import brokers
@@ -82,3 +83,25 @@ async def test_a_standby_copies_past_an_unknown_record_reports_it_and_cannot_be_
     assert KRAFT_VERSION not in [feature.name for feature in versions.supported_features]
     stored = LogFiles.at(tmp_path / "standby").batches(unknown_at)
     assert [in_kafkas_form(batch) for batch in stored] == [batch.data for batch in kafka.batches[-2:]]
+
+
+async def test_a_standby_of_a_static_quorum_asks_a_leader_that_its_log_does_not_name(tmp_path, monkeypatch):
+    asked_ids = []
+    ask = peer_settings.ask_controller
+
+    async def note_and_ask(config, endpoint, key, login):
+        asked_ids.append(key.id)
+        return await ask(config, endpoint, key, login)
+
+    def faults():
+        return [line for line in lines if line["event"] == "unexpected error"]
+
+    monkeypatch.setattr(peer_settings, "ask_controller", note_and_ask)
+    kafka = RecordedKafka()
+    make_static(kafka)
+    with structlog.testing.capture_logs() as lines:
+        async with kafka.serving(), standby_of(kafka, tmp_path / "standby"):
+            await until(lambda: asked_ids or faults(), within_s=WITHIN_S)
+
+    assert faults() == []
+    assert asked_ids[0] in kafka.voter_ids
