@@ -5,6 +5,8 @@ connect_settings.py   the settings of a connection, from Kafka's configs
 tls_settings.py       those of TLS, in the form in which a node renews certificates
 server_addresses.py   looks up the servers
 kazoo_changes.py      what is changed in kazoo
+kazoo_sockets.py      the sockets of kazoo's thread
+handover.py           from that thread to the event loop
 kazoo_errors.py       kazoo's exceptions as ours
 kerberos_login.py     a login by Kerberos
 multi_read.py         many reads in one request

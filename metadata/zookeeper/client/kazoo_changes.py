@@ -1,20 +1,18 @@
 """What is changed in kazoo: its threads, its attempts to connect, and its transactions (shell)."""
 
-import contextlib
 import logging
 import math
-import queue
-import socket
 import ssl
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from kazoo.client import KazooClient, TransactionRequest
-from kazoo.exceptions import AuthFailedError, ConnectionDropped, SessionClosedRequireSaslError
+from kazoo.client import CLOSED_STATES, KazooClient, TransactionRequest
+from kazoo.exceptions import AuthFailedError, ConnectionDropped, ConnectionLoss, SessionClosedRequireSaslError
 from kazoo.handlers.threading import SequentialThreadingHandler
 from kazoo.protocol.serialization import (
     CheckVersion,
+    CloseInstance,
 )
 from kazoo.protocol.serialization import Create as KazooCreate
 from kazoo.protocol.serialization import Delete as KazooDelete
@@ -26,6 +24,8 @@ from quorate.metadata import system
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.handshakes import explain_handshake, is_tls_refusal
 from quorate.metadata.network.security.kerberos.sasl import KerberosError
+from quorate.metadata.zookeeper.client.handover import Response
+from quorate.metadata.zookeeper.client.kazoo_sockets import BufferedSocket, WakeUp, connect, shake_hands
 from quorate.metadata.zookeeper.client.kerberos_login import client_key, log_in_by_kerberos
 from quorate.metadata.zookeeper.client.server_addresses import ServerAddresses
 from quorate.metadata.zookeeper.interface import ConnectSettings
@@ -67,22 +67,14 @@ def _without_payload(argument: object) -> object:
     return f"{type(argument).__name__}({before}{tokens})"
 
 
-class _CallingQueue(queue.Queue[Any]):
-    """Calls a callback in the thread that puts it. Each of ours only wakes the event loop, so none needs a thread."""
-
-    def put(self, item: Any, block: bool = True, timeout: float | None = None) -> None:
-        if callable(item):
-            item()
-        else:  # it tells the idle worker to end
-            super().put(item, block, timeout)
-
-
 class Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not typed
-    """Responses and events share one queue: with kazoo's two, a response can overtake an earlier event."""
+    """It has no worker threads: with kazoo's two, a response can overtake an earlier event."""
+
+    wake_up: WakeUp
+    """`Client.start_thread` sets it."""
 
     def __init__(self, settings: ConnectSettings, tls: "TlsContexts | None") -> None:
         super().__init__()
-        self.completion_queue = _CallingQueue()
         self._settings = settings
         self._tls = tls
         self._connect_s = min(settings.session_timeout_ms, settings.connect_timeout_ms) / 1000
@@ -123,25 +115,32 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not
             raise OSError(str(error)) from None  # kazoo takes this type for a failed attempt
 
     def create_connection(self, *args: Any, **options: Any) -> Any:
-        options["timeout"] = self.limit_attempt(options["timeout"])
-        context = self._tls_context_of_attempt()
-        if context is None:
-            return super().create_connection(*args, **options)
         host, address = options["hostname"], options["address"]
-        plain: socket.socket = super().create_connection(address=address, timeout=options["timeout"])
+        timeout_s = self.limit_attempt(options["timeout"])
+        context = self._tls_context_of_attempt()
+        plain = connect(address, self.wake_up, timeout_s)
+        if context is None:
+            return BufferedSocket(plain, self.wake_up)
         with plain:
-            secured = context.wrap_socket(plain, server_hostname=host.removesuffix("."))
+            name = host.removesuffix(".")
+            secured = context.wrap_socket(plain, server_hostname=name, do_handshake_on_connect=False)
+        shake_hands(secured, self.wake_up, timeout_s)
         if self._tls is not None:
             self._tls.reached(Address(host, address[1]))
-        return secured
+        return BufferedSocket(secured, self.wake_up)
 
     def select(self, *args: Any, **options: Any) -> Any:
-        """A TLS record may hold several responses. kazoo reads one, and would leave the rest until its next ping."""
-        decrypted = [one for one in args[0] if isinstance(one, ssl.SSLSocket) and one.pending()]
-        return (decrypted, [], []) if decrypted else super().select(*args, **options)
+        """kazoo waits either to write to its socket, or to read from it and perhaps from `wake_up`."""
+        to_read, to_write, _, timeout_s = args
+        if to_write:
+            return [], to_write if to_write[0].wait_for_room(timeout_s) else [], []
+        return to_read[0].wait_for_input(timeout_s, or_request=self.wake_up in to_read), [], []
+
+    def async_result(self) -> Any:
+        return Response()
 
     def dispatch_callback(self, callback: Any) -> None:
-        self.completion_queue.put(partial(callback.func, *callback.args))
+        callback.func(*callback.args)
 
 
 class Transaction(TransactionRequest):  # type: ignore[misc]
@@ -196,6 +195,49 @@ class Client(KazooClient):  # type: ignore[misc]
         connection._authenticate_with_sasl = partial(self._log_in, connection._authenticate_with_sasl)
         connection._submit = partial(self._note_silence, connection._submit)
 
+    def start_thread(self, on_end: Callable[[], None]) -> None:
+        """Takes the place of kazoo's `start`. The thread calls `on_end` last."""
+        wake_up = self._own_handler.wake_up = WakeUp(lambda: bool(self._queue))
+        connection: Any = self._connection
+        connection._read_sock = connection._write_sock = wake_up
+
+        def run() -> None:
+            try:
+                connection.zk_loop()
+            finally:
+                wake_up.close()
+                on_end()
+
+        self._stopped.clear()
+        self.handler.spawn(run)
+
+    @property
+    def has_session(self) -> bool:
+        """Whether the ensemble may still keep a session of this client, connected or not."""
+        return self._session_id is not None
+
+    def close_session(self) -> None:
+        """The thread sends the request on the current connection, or on the one that it is opening, and then ends."""
+        self._stopped.set()
+        self.call_async(CloseInstance)
+
+    def abort(self) -> None:
+        """Makes the thread disconnect and end. The session stays."""
+        self._stopped.set()
+        self._own_handler.wake_up.abort()
+
+    def fail_requests(self) -> None:
+        """For a thread that does not end, because it waits for a KDC."""
+        self._notify_pending(KeeperState.CLOSED)
+
+    def _call(self, request: Any, async_object: Any) -> Any:
+        """When a session ends, kazoo replaces its queue. A request of that moment would never get a response."""
+        queue = self._queue
+        outcome = super()._call(request, async_object)
+        if queue is not self._queue or self._state in CLOSED_STATES:
+            async_object.set_exception(ConnectionLoss())
+        return outcome
+
     def _addresses_in_turn(self) -> Any:
         addresses = self.servers.expand(self.hosts or ())
         self._own_handler.address_count = len(addresses)
@@ -213,7 +255,7 @@ class Client(KazooClient):  # type: ignore[misc]
         finally:
             self._last_xid = self._connection._xid
 
-    def _handshake(self, connect: Callable[..., Any], host: str, hostip: str, port: int) -> Any:
+    def _handshake(self, shake: Callable[..., Any], host: str, hostip: str, port: int) -> Any:
         # kazoo numbers each connection's requests from 1. Apache's server matches a commit to a request by session and
         # number, so it would answer a new request with the result of a write from an earlier connection.
         self._connection._xid = self._last_xid
@@ -221,7 +263,7 @@ class Client(KazooClient):  # type: ignore[misc]
         self._last_sent_s = math.inf
         self.silence_ended_s = -math.inf
         try:
-            read_ms, connect_ms = connect(host, hostip, port)
+            read_ms, connect_ms = shake(host, hostip, port)
         except ConnectionDropped as dropped:
             # TLS 1.3 refuses a client's certificate only after its handshake
             if isinstance(dropped.__context__, ssl.SSLError):
@@ -293,10 +335,8 @@ class Client(KazooClient):  # type: ignore[misc]
         submit(*arguments)
 
     def drop_connection(self) -> None:
-        """kazoo's thread then reads the end of the stream. `SSLSocket.shutdown` would take its TLS state away."""
         if (connection := self._connection._socket) is not None:
-            with contextlib.suppress(OSError):
-                socket.socket.shutdown(connection, socket.SHUT_RDWR)
+            connection.drop()
 
     def prefixed(self, path: str) -> str:
         """Prepends the chroot, without kazoo's normalization, which would repair invalid paths."""

@@ -1,6 +1,6 @@
 """A ZooKeeper client for trio, based on kazoo (shell).
 
-kazoo has its own threads. Its responses, watch events and state changes pass through one queue into the event loop, so
+kazoo has its own thread. Its responses, watch events and state changes pass through one queue into the event loop, so
 they arrive in the order in which the server sent them. Nothing is retried: while disconnected, every call fails at
 once, and the caller decides. kazoo reconnects, and opens a new session after an expired one.
 """
@@ -12,9 +12,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 import trio
-from kazoo.exceptions import (
-    WriterNotClosedException,
-)
 from kazoo.protocol.connection import PURESASL_AVAILABLE
 from kazoo.protocol.serialization import (
     Exists,
@@ -29,9 +26,9 @@ from kazoo.security import ACL, Id
 from quorate.metadata.explained import ExplainedError, Kind
 from quorate.metadata.network.security.kerberos.library import ClientKey
 from quorate.metadata.network.security.kerberos.sasl import KdcUnreachable, KerberosError
-from quorate.metadata.network.workers import run_blocking
 from quorate.metadata.zookeeper import lease_probe
 from quorate.metadata.zookeeper.acls import OPEN, Acl
+from quorate.metadata.zookeeper.client.handover import LoopCalls, run_callback
 from quorate.metadata.zookeeper.client.kazoo_changes import Client, Handler, Transaction
 from quorate.metadata.zookeeper.client.kazoo_errors import known_code, raise_first_error, reading, translated
 from quorate.metadata.zookeeper.client.multi_read import (
@@ -61,6 +58,10 @@ from quorate.metadata.zookeeper.znodes import (
 if TYPE_CHECKING:
     from quorate.metadata.network.security.tls_contexts import TlsContexts
 
+_CLOSE_RESPONSE_S: Final = 3.0
+"""How long a connected server gets to confirm the end of the session."""
+_CLOSE_ATTEMPT_S: Final = 1.0
+"""How long closing waits for an attempt to connect that is under way, and for the end of kazoo's thread."""
 _STATES: Final = {
     KazooState.CONNECTED: SessionState.CONNECTED,
     KazooState.SUSPENDED: SessionState.SUSPENDED,
@@ -94,8 +95,7 @@ async def connected(
         await session.start()
         yield session
     finally:
-        with trio.CancelScope(shield=True):
-            await session.close()
+        await session.close()
 
 
 @attrs.frozen
@@ -117,7 +117,10 @@ class KazooZooKeeper:
     def __init__(self, settings: ConnectSettings, tls: "TlsContexts | None" = None) -> None:
         self._settings = settings
         self._tls = tls
-        self._token = trio.lowlevel.current_trio_token()
+        self._run_in_loop = LoopCalls().put
+        self._thread_ended: trio.Event | None = None
+        """It is None until kazoo's thread is started."""
+        self._keeps_session = False
         self._listeners: list[Callable[[SessionState], None]] = []
         self._state = SessionState.LOST
         self._state_changed = trio.Event()
@@ -157,7 +160,9 @@ class KazooZooKeeper:
             )
         if self._settings.tls:
             await self._check_stores()
-        self._client.start_async()
+        ended = trio.Event()
+        self._client.start_thread(partial(self._run_in_loop, ended.set))
+        self._thread_ended = ended
         with trio.move_on_after(timeout_s):
             await self._authenticated()
             await self._detect_multi_reads()
@@ -325,13 +330,29 @@ class KazooZooKeeper:
         stat = await self._call(lease_probe.PATH, self._client.call_async, Exists(lease_probe.PATH, None))
         return lease_probe.confirmed_session(None if stat is None else Stat(*stat))
 
-    async def close(self) -> None:
-        await run_blocking(self._stop)
+    def keep_session(self) -> None:
+        """From now on `close` only disconnects, so the ephemeral znodes stay until the session expires."""
+        self._keeps_session = True
 
-    def _stop(self) -> None:
-        with contextlib.suppress(WriterNotClosedException):  # a server hangs; the thread ends at its timeout
-            self._client.stop()
-            self._client.close()
+    async def close(self) -> None:
+        """Ends the session if a server responds. It takes at most five seconds, and cannot be cancelled.
+
+        It starts no thread, because Python refuses that while it exits.
+        """
+        ended = self._thread_ended
+        if ended is None:
+            await trio.lowlevel.cancel_shielded_checkpoint()
+            return
+        if self._client.has_session and not self._keeps_session:
+            self._client.close_session()
+            if not self._client.connected:
+                await _wait_shielded(ended, _CLOSE_ATTEMPT_S)
+            if self._client.connected:
+                await _wait_shielded(ended, _CLOSE_RESPONSE_S)
+        self._client.abort()
+        await _wait_shielded(ended, _CLOSE_ATTEMPT_S)
+        self._client.fail_requests()
+        self._changed(SessionState.LOST)
 
     # -- the interface
 
@@ -463,7 +484,7 @@ class KazooZooKeeper:
             acls.append(_kazoo_acl(acl))
         return acls
 
-    # -- from kazoo's threads to the event loop
+    # -- from kazoo's thread to the event loop
 
     async def _call(self, path: str, start: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
         """
@@ -481,7 +502,7 @@ class KazooZooKeeper:
         for waiting, patience_s in self._patience.items():  # the server is busy, and not silent
             waiting.deadline = trio.current_time() + patience_s
         with translated(path):
-            return pending.get_nowait()
+            return pending.get()
 
     async def _read(self, path: str, start: Callable[..., Any], *args: Any) -> Any:
         with reading():
@@ -542,7 +563,7 @@ class KazooZooKeeper:
         for path, one in zip(paths, pending, strict=True):
             try:
                 with translated(path):
-                    found.append(one.get_nowait())
+                    found.append(one.get())
             except ZooKeeperError as e:
                 if e.code is not ErrorCode.NO_NODE:
                     raise
@@ -556,22 +577,14 @@ class KazooZooKeeper:
         """Runs in kazoo's connection thread; uses the same queue as responses."""
         if self._client.client_state == KeeperState.AUTH_FAILED:  # kazoo resets this state at once
             self._auth_failed = True
-        notify = partial(self._run_in_loop, partial(self._changed, _STATES[state]))
-        if self._handler.running:
-            self._handler.completion_queue.put(notify)
-        else:
-            notify()
-
-    def _run_in_loop(self, what: Callable[[], None], *_: object) -> None:
-        with contextlib.suppress(trio.RunFinishedError):
-            self._token.run_sync_soon(_run_callback, what)
+        self._run_in_loop(partial(self._changed, _STATES[state]))
 
     def _changed(self, state: SessionState) -> None:
         if state is not self._state:
             self._state = state
             self._state_changed.set()
             for listener in list(self._listeners):
-                _run_callback(partial(listener, state))
+                run_callback(partial(listener, state))
 
     def _result(self, op: Op, result: Any) -> Result:
         match op:
@@ -591,11 +604,6 @@ def _our_acl(acl: list[ACL]) -> tuple[Acl, ...]:
     return tuple(Acl(one.perms, one.id.scheme, one.id.id) for one in acl)
 
 
-def _run_callback(callback: Callable[[], None]) -> None:
-    """An error that escapes here ends the event loop."""
-    try:
-        callback()
-    except Exception as error:  # noqa: BLE001  `survive` decides
-        from quorate.metadata.network.supervision import survive  # its logging takes long to import
-
-        survive("a callback of the ZooKeeper session", error)
+async def _wait_shielded(event: trio.Event, timeout_s: float) -> None:
+    with trio.CancelScope(deadline=trio.current_time() + timeout_s, shield=True):
+        await event.wait()

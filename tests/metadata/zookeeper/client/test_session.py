@@ -20,6 +20,7 @@ from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.acls import Acl
 from quorate.metadata.zookeeper.client import multi_read
 from quorate.metadata.zookeeper.client.kazoo_changes import Handler
+from quorate.metadata.zookeeper.client.kazoo_sockets import BufferedSocket, WakeUp
 from quorate.metadata.zookeeper.client.session import CannotConnect, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.lock_queue import Place
@@ -38,9 +39,6 @@ from tests.rigs import pkcs12_stores, pki
 
 PATIENCE_S: Final = 30.0
 
-# kazoo drops sockets that it cannot secure without closing them; they are found some time after that test
-pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
-
 
 def settings(port: int, **more: object) -> ConnectSettings:
     return attrs.evolve(ConnectSettings(hosts=f"127.0.0.1:{port}"), **more)
@@ -52,9 +50,6 @@ async def test_connect_fails_when_no_server_responds() -> None:
             pass
 
 
-@pytest.mark.filterwarnings(
-    "ignore::pytest.PytestUnraisableExceptionWarning"
-)  # kazoo drops what it cannot secure
 async def test_tls_connects_with_a_trusted_ca_and_fails_with_another(tmp_path: pathlib.Path) -> None:
     ca, stranger = trustme.CA(), trustme.CA()
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -162,11 +157,16 @@ def test_a_response_that_is_decrypted_already_is_ready_to_be_read() -> None:
             accepted.result() as server,
         ):
             server.sendall(b"ab")
-            client.recv(1)
-            handler = Handler(settings(0), None)
-            assert handler.select([client], [], [], 0)[0] == [client]
-            client.recv(1)
-            assert handler.select([client], [], [], 0)[0] == []
+            client.setblocking(False)
+            wake_up = WakeUp(lambda: False)
+            buffered = BufferedSocket(client, wake_up)
+            assert buffered.wait_for_input(PATIENCE_S, or_request=False)
+            for response in (b"a", b"b"):
+                assert buffered.wait_for_input(0, or_request=False) == [buffered]
+                assert buffered.recv(1) == response
+            assert buffered.wait_for_input(0, or_request=False) == []
+            wake_up.abort()
+            wake_up.close()
 
 
 async def test_znodes_with_a_digest_acl_reject_other_clients(tmp_path: pathlib.Path) -> None:

@@ -1,0 +1,79 @@
+"""Passes results from kazoo's thread to the event loop, so that neither waits for the other (shell)."""
+
+import contextlib
+from collections import deque
+from collections.abc import Callable
+from typing import Any, Final
+
+import trio
+from kazoo.handlers.threading import KazooTimeoutError
+
+
+class Response:
+    """Replaces kazoo's `AsyncResult`, which holds a lock while it runs callbacks. The first outcome counts."""
+
+    def __init__(self) -> None:
+        self._outcomes: Final[list[tuple[Any, Exception | None]]] = []
+        self._callbacks: Final[deque[Callable[[Response], object]]] = deque()
+
+    def set(self, value: Any = None) -> None:
+        self._outcomes.append((value, None))
+        self._call_back()
+
+    def set_exception(self, error: Exception) -> None:
+        self._outcomes.append((None, error))
+        self._call_back()
+
+    def rawlink(self, callback: Callable[["Response"], object]) -> None:
+        """`callback` is called once, in either thread, when there is an outcome."""
+        self._callbacks.append(callback)
+        self._call_back()
+
+    def get(self) -> Any:
+        """It never waits."""
+        if not self._outcomes:
+            raise KazooTimeoutError
+        value, error = self._outcomes[0]
+        if error is not None:
+            raise error
+        return value
+
+    def _call_back(self) -> None:
+        while self._outcomes:
+            try:
+                callback = self._callbacks.popleft()
+            except IndexError:
+                return
+            callback(self)
+
+
+class LoopCalls:
+    """Runs callbacks in the loop that has created it, in their order. A burst of them wakes the loop once."""
+
+    def __init__(self) -> None:
+        self._token: Final = trio.lowlevel.current_trio_token()
+        self._queued: Final[deque[Callable[[], None]]] = deque()
+        self._is_scheduled = False
+
+    def put(self, callback: Callable[[], None], *_: object) -> None:
+        """Any thread may call it."""
+        self._queued.append(callback)
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            with contextlib.suppress(trio.RunFinishedError):
+                self._token.run_sync_soon(self._run_queued)
+
+    def _run_queued(self) -> None:
+        self._is_scheduled = False
+        for _ in range(len(self._queued)):
+            run_callback(self._queued.popleft())
+
+
+def run_callback(callback: Callable[[], None]) -> None:
+    """An error that escapes here ends the event loop."""
+    try:
+        callback()
+    except Exception as error:  # noqa: BLE001  `survive` decides
+        from quorate.metadata.network.supervision import survive  # its logging takes long to import
+
+        survive("a callback of the ZooKeeper session", error)
