@@ -38,9 +38,9 @@ from quorate.metadata.network.accepting import (
 from quorate.metadata.network.connection_limits import DISPLACED, TOO_MANY
 from quorate.metadata.network.direct_socket import accept_now
 from quorate.metadata.network.handshakes import explain_handshake
+from quorate.metadata.network.queue_thread import QueueThread, Stalled
 from quorate.metadata.network.security.tls_stream import TlsStream
 from quorate.metadata.network.supervision import survive, surviving
-from quorate.metadata.network.workers import run_blocking
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.zookeeper.acls import Identity
 from quorate.metadata.zookeeper.messages import read_connect
@@ -48,7 +48,7 @@ from quorate.metadata.zookeeper.messages import read_connect
 _CONNECT_S: Final = 10.0
 """The time in which a new connection must finish TLS and send its first message."""
 _ASIDE_S: Final = 5.0
-"""The time in which a ticket must be checked, including its wait for other tickets. One takes below a millisecond."""
+"""Logins are cut off if no ticket at all is checked in this time. One takes below a millisecond."""
 _CONNECT_BYTES: Final = 1024
 """The size limit of that message, which usually has 45 bytes."""
 _PREFIX_BYTES: Final = 4
@@ -104,7 +104,7 @@ class ClientPorts:
         self._by_host: Counter[str] = Counter()
         """The number of `_sockets` from each client address."""
         self._directory_sizes = DirectorySizes(config.data_dir or config.directory, config.directory)
-        self._thread_aside = trio.CapacityLimiter(1)
+        self._thread_aside = QueueThread(_ASIDE_S)
         self._trace_mask = four_letter_words.DEFAULT_TRACE_MASK
         self._max_per_host = config.max_connections_per_host
         self._max_connections = max(1, connection_budget().connections - reserved)
@@ -211,14 +211,21 @@ class ClientPorts:
         nursery.start_soon(self._run_aside, socket, work)
 
     async def _run_aside(self, socket: ClientSocket, work: Callable[[], None]) -> None:
-        """Checks a ticket in a thread. If that takes too long, it closes the connection, and the client moves on."""
+        """Checks a ticket in a thread. If that stalls, it closes the connection, and the client moves on."""
         assert self._started is not None
+
+        def check_unless_gone() -> None:
+            if not socket.connection.is_gone:
+                work()
+
         with surviving(f"checking the ticket of {socket.connection.address}"):
-            with trio.move_on_after(_ASIDE_S):
-                await run_blocking(work, abandon_on_cancel=True, limiter=self._thread_aside)
+            try:
+                await self._thread_aside.run(check_unless_gone)
+            except Stalled:
+                self._warnings.warn(_SLOW_TICKET_CHECK, client=socket.connection.address, limit_s=_ASIDE_S)
+            else:
                 self._started.member.on_done_aside(socket.connection)
                 return
-            self._warnings.warn(_SLOW_TICKET_CHECK, client=socket.connection.address, limit_s=_ASIDE_S)
         socket.abort()
 
     async def _serve_connection(self, socket: ClientSocket, tls: Callable[[], ssl.SSLContext] | None) -> None:

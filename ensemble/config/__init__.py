@@ -8,6 +8,7 @@ sasl_keys.py       the JAAS file, and the keys of Kerberos
 peer_sasl_keys.py  the logins between members, and their sections of that file
 tls_keys.py        the keystores of both kinds of ports
 jvm_flags.py       the system properties that zkServer.sh would pass
+image_variables.py the variables of other container images, which get a warning
 key_reader.py      gives those modules the keys, and collects their problems and warnings
 unused_keys.py     the keys of Apache's server that are ignored or refused here, each with the reason
 values.py          parses single values

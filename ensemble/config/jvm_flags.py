@@ -8,9 +8,11 @@ Other launchers have other variables, such as KAFKA_OPTS. Those may be meant for
 But every variable is searched, and each property in it that is not in effect gets a warning. No warning shows a value.
 """
 
+import contextlib
 import itertools
 import os
 import pathlib
+import pwd
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final
@@ -29,9 +31,17 @@ _DEBIAN_SCRIPT: Final = "environment"
 """Only the launchers of Debian's package read it, so it is searched but not used."""
 _MAX_CHARACTERS: Final = 256 * 1024
 """Of a script, and of all that it assigns."""
-_PROPERTY: Final = re.compile(r"-D(zookeeper\.|jute\.maxbuffer|java\.security\.auth\.login\.config)")
+_OPTION_FILES: Final = ("jvm.options", "jvm.config")
+"""Some launchers pass the lines of such a file as flags. zkServer.sh does not, so they are searched but not used."""
+_OF_SERVER: Final = (
+    r"zookeeper\.|jute\.maxbuffer|java\.security\.auth\.login\.config|znode\.container\.|readonlymode\.enabled"
+    r"|(?:leader|follower)\.nodelay|fsync\.warningthresholdms"
+)
+"""How the properties that Apache's server reads begin. A few lack its prefix."""
+_PROPERTY: Final = re.compile(rf"-D({_OF_SERVER})")
+_NEEDS_SHELL: Final = re.compile(r"\$[({]|^\$\w|`")
 _SAFEGUARD: Final = re.compile(
-    r"-D(?P<key>(?:zookeeper\.|jute\.maxbuffer|java\.security\.(?:auth\.login\.config|krb5|properties|manager|policy)"
+    rf"-D(?P<key>(?:{_OF_SERVER}|java\.security\.(?:krb5|properties|manager|policy)|sun\.security\.jgss\."
     r"|javax\.net\.ssl\.|jdk\.tls\.|com\.sun\.net\.ssl\.|org\.apache\.kafka\.)[\w.-]*)=?(?P<value>\S*)"
 )
 """Besides ZooKeeper's properties, it matches those that restrict Java's code, its TLS and Kafka's plugins."""
@@ -57,8 +67,23 @@ _MOVE_IT: Final = "If it is meant for this server, move the setting into zoo.cfg
 _NOT_READ: Final = "it is ignored: {}. Put its security settings and jute.maxbuffer into zoo.cfg"
 
 
+def is_server_property(name: str) -> bool:
+    return re.match(_OF_SERVER, name) is not None
+
+
+def built_in_properties() -> dict[str, str]:
+    """Returns those properties of every JVM that have a meaning without one."""
+    properties = {"file.separator": os.sep, "path.separator": os.pathsep}
+    with contextlib.suppress(OSError):
+        properties["user.dir"] = os.getcwd()
+    with contextlib.suppress(KeyError):  # A container's user may have no name.
+        user = pwd.getpwuid(os.getuid())
+        properties.update({"user.name": user.pw_name, "user.home": user.pw_dir})
+    return properties
+
+
 def read_jvm_flags(directory: pathlib.Path | None) -> tuple[dict[str, Text], list[SettingsWarning]]:
-    """The properties that concern ZooKeeper. `directory`: that of zoo.cfg, if there is one."""
+    """Returns all properties that the flags set. `directory` is that of zoo.cfg, if there is one."""
     variables = {name: Text(os.environ.get(name, ""), name) for name in (*os.environ, *_VARIABLES)}
     warnings: list[SettingsWarning] = []
     folders = _script_folders(directory)
@@ -74,6 +99,8 @@ def read_jvm_flags(directory: pathlib.Path | None) -> tuple[dict[str, Text], lis
         if os.path.isfile(folder / _DEBIAN_SCRIPT):
             warnings += _read_script(folder / _DEBIAN_SCRIPT, variables)
             unused += _unused(variables, properties, _MOVE_IT)
+        for name in _OPTION_FILES:
+            unused += _search_options(folder / name, properties)
     explained = {warning.key for warning in warnings}
     warnings += [warning for warning in dict.fromkeys(unused) if warning.key not in explained]
     return properties, warnings
@@ -83,6 +110,21 @@ def unused_jvm_flags(environment: Mapping[str, str], remedy: str) -> list[Settin
     """The warnings for a node that uses none of a JVM's flags."""
     variables = {name: Text(value, name) for name, value in environment.items()}
     return list(_unused(variables, {}, remedy))
+
+
+def _search_options(path: pathlib.Path, used: Mapping[str, Text]) -> Iterator[SettingsWarning]:
+    """Warns of each property in a file of flags that is not in effect."""
+    if not os.path.isfile(path):
+        return
+    try:
+        lines = files.read_text(path).splitlines()
+    except InvalidSettings as error:
+        why = f"it is ignored. {error.problems[0].why} {_MOVE_IT}"
+        yield SettingsWarning(origin=str(path), key="(the whole file)", why=why)
+        return
+    for number, line in enumerate(lines, 1):
+        if not line.lstrip().startswith("#"):
+            yield from _unused({path.name: Text(line, f"{path}:{number}")}, used, _MOVE_IT)
 
 
 def _script_folders(directory: pathlib.Path | None) -> list[pathlib.Path]:
@@ -105,9 +147,15 @@ def _read_flags(name: str, text: Text, properties: dict[str, Text]) -> Iterator[
     for flag in _split(name, text.value):
         if found := _PROPERTY.search(flag):
             key, _, value = flag[found.start() + 2 :].partition("=")
-            if found.start() or re.search(r"\$[({]|^\$\w|`", value):
+            if found.start() or _NEEDS_SHELL.search(value):
                 why = _NOT_READ.format(_why_unknown(value))
                 yield SettingsWarning(origin=text.origin, key=key[:200], why=why)
+            else:
+                properties[key] = Text(value, text.origin)
+        elif flag.startswith("-D"):  # The JAAS file may refer to it.
+            key, _, value = flag.removeprefix("-D").partition("=")
+            if _NEEDS_SHELL.search(value):
+                properties.pop(key, None)
             else:
                 properties[key] = Text(value, text.origin)
 
@@ -127,7 +175,8 @@ def _unused(
             continue
         for flag in _SAFEGUARD.finditer(text.value):
             key = flag["key"]
-            if key in used and (name in _VARIABLES or used[key].value == flag["value"]):
+            is_read = key in used and is_server_property(key)
+            if is_read and (name in _VARIABLES or used[key].value == flag["value"]):
                 continue
             if _PROPERTY.match(flag[0]):
                 why = f"it is ignored: this flag in {name} is not read. {remedy}"

@@ -9,6 +9,7 @@ one set of keys here, with or without the prefix. The properties in the JVM's fl
 in several places, the command line overrides zoo.cfg, and zoo.cfg overrides the flags, as in Apache's server.
 """
 
+import os
 import pathlib
 import re
 from collections.abc import Callable, Mapping
@@ -18,7 +19,8 @@ from typing import Any, Final, NamedTuple, TypeVar
 import attrs
 
 from quorate.ensemble.config import unused_keys
-from quorate.ensemble.config.jvm_flags import read_jvm_flags
+from quorate.ensemble.config.image_variables import unused_image_variables
+from quorate.ensemble.config.jvm_flags import built_in_properties, is_server_property, read_jvm_flags
 from quorate.ensemble.config.values import MAX_INT, parse_number, parse_switch
 from quorate.metadata.network.security.file_names import parse_path
 from quorate.metadata.server.config import files
@@ -59,9 +61,12 @@ class KeyReader:
         self._asked: set[str] = set()
         self._from_flags: set[str] = set()
         """The keys whose value comes from the JVM's flags."""
+        self._properties = built_in_properties()
+        """Java's system properties by their whole names, also those that are no keys."""
         self.add(self.read_file(path))
         self.add({key: Text(value, "-D") for key, value in overrides.items()})
         self._add_flags(path.parent)
+        self.warnings.extend(unused_image_variables(os.environ))
 
     # ---- where keys come from ------------------------------------------------------------------------
 
@@ -89,7 +94,9 @@ class KeyReader:
         """Adds the properties in the JVM's flags, except those that are given already."""
         properties, warnings = read_jvm_flags(directory)
         self.warnings.extend(warnings)
-        for key, flag in _without_prefix(properties).items():
+        self._properties.update({name: flag.value for name, flag in properties.items()})
+        of_server = {name: flag for name, flag in properties.items() if is_server_property(name)}
+        for key, flag in _without_prefix(of_server).items():
             given = self.texts.get(key)
             if unused_keys.ONLY_IN_FILE.fullmatch(key):
                 self._warn_at(flag, key, "it is ignored: Apache's server reads it only from zoo.cfg too")
@@ -141,6 +148,13 @@ class KeyReader:
         """Asks for a key, and returns its value without any check. It is empty if the key is missing."""
         self._asked.add(key)
         return self.texts[key].value.strip() if key in self.texts else ""
+
+    def read_property(self, name: str) -> str | None:
+        """Returns the system property for a `${name}` in the JAAS file. If a key gives it, that key is asked for."""
+        if name in self._properties and not is_server_property(name):
+            return self._properties[name]
+        key = name.removeprefix("zookeeper.")
+        return self.read_text(key) if key in self.texts else self._properties.get(name)
 
     def read_number(self, key: str, default: int, lowest: int, highest: int = MAX_INT) -> int:
         return int(self.read(key, partial(parse_number, lowest=lowest, highest=highest), default))

@@ -10,9 +10,11 @@ Three switches turn SASL on. Each needs the one before it, and a running ensembl
 import itertools
 from typing import Final
 
+import structlog
+
 from quorate.ensemble.config import unused_keys
 from quorate.ensemble.config.key_reader import KeyReader, read_named_file
-from quorate.ensemble.config.sasl_keys import JAAS_FILE, QUORUM_SERVER_SECTION, checked_key
+from quorate.ensemble.config.sasl_keys import JAAS_FILE, QUORUM_SERVER_SECTION, SET_PROPERTY, checked_key
 from quorate.ensemble.config.values import MAX_INT
 from quorate.ensemble.peer_logins import settings
 from quorate.ensemble.peer_logins.settings import (
@@ -37,6 +39,8 @@ _LEARNER_SECTION: Final = "quorum.auth.learner.saslLoginContext"
 _THREADS: Final = "quorum.cnxn.threads.size"
 _KERBEROS_KEYS: Final = (SERVICE_PRINCIPAL, _THREADS)
 _DEFAULT_SERVICE_PRINCIPAL: Final = "zkquorum/localhost"
+
+_log = structlog.get_logger("kerberos")
 
 
 def read_peer_logins(keys: KeyReader, *, has_peers: bool) -> PeerLogins | None:
@@ -87,8 +91,8 @@ def _ignore(keys: KeyReader, names: tuple[str, ...], why: str) -> None:
 def _read_file(keys: KeyReader, path: str, sections: Sections) -> PeerLogins:
     """Raises ValueError, like a parser. The learner's section is checked even before it is used, as in ZooKeeper."""
     text = read_named_file(path)
-    server = _entry(text, sections.server)
-    learner = _entry(text, sections.learner)
+    server = _entry(keys, text, sections.server)
+    learner = _entry(keys, text, sections.learner)
     uses_kerberos = server.module == jaas.KERBEROS
     if uses_kerberos != (learner.module == jaas.KERBEROS):
         raise ValueError(f"The sections {sections.server} and {sections.learner} need the same login module")
@@ -101,8 +105,11 @@ def _read_file(keys: KeyReader, path: str, sections: Sections) -> PeerLogins:
     )
 
 
-def _entry(text: str, section: str) -> jaas.LoginEntry:
-    entry = jaas.section_entry(text, section)
+def _entry(keys: KeyReader, text: str, section: str) -> jaas.LoginEntry:
+    try:
+        entry = jaas.section_entry(text, section, keys.read_property)
+    except jaas.UnsetPlaceholder as error:
+        raise ValueError(f"{error}. {SET_PROPERTY}") from None
     if entry is None:
         raise ValueError(f"It has no section {section}, which {ENABLE} needs")
     return entry
@@ -136,6 +143,10 @@ def _check_user(user: str, password: str, section: str) -> None:
         )
 
 
+def _warn_of_renewal(why: str) -> None:
+    _log.warning("the renewal of a ticket has failed", why=why)
+
+
 def _read_keytabs(
     keys: KeyReader, server: jaas.LoginEntry, learner: jaas.LoginEntry, sections: Sections
 ) -> tuple[Admission, Account]:
@@ -146,6 +157,7 @@ def _read_keytabs(
         keytab=learner.keytab,
         principal=learner.principal,
         server_principal=keys.read(SERVICE_PRINCIPAL, str, _DEFAULT_SERVICE_PRINCIPAL),
+        warn=_warn_of_renewal,
     )
     threads = max(THREADS, keys.read_number(_THREADS, THREADS, lowest=-MAX_INT))  # as in ZooKeeper
     admission = settings.admission_by_kerberos(server_key, sections)

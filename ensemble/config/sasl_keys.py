@@ -18,6 +18,7 @@ from quorate.metadata.network.security.kerberos.sasl import KerberosError
 
 JAAS_FILE: Final = "java.security.auth.login.config"
 QUORUM_SERVER_SECTION: Final = "quorum.auth.server.saslLoginContext"
+SET_PROPERTY: Final = "Add -DNAME=VALUE to SERVER_JVMFLAGS, or write the value itself"
 _REMOVE_HOST: Final = "kerberos.removeHostFromPrincipal"
 _REMOVE_REALM: Final = "kerberos.removeRealmFromPrincipal"
 _RULES: Final = "security.auth_to_local"
@@ -59,7 +60,12 @@ def _read_jaas_file(keys: KeyReader, value: str, section: str) -> SaslLogins:
     text = read_named_file(value)
     if _is_only_for_members(keys, text, section):
         return SaslLogins()
-    entry = jaas.server_entry(text, section)
+    try:
+        entry = jaas.server_entry(text, section, keys.read_property)
+    except jaas.UnsetPlaceholder as error:
+        # The file is meant for this server, so it stops the start even as a flag, as it stops Apache's.
+        keys.problem(JAAS_FILE, f"{error}. {SET_PROPERTY}.")
+        return SaslLogins()
     if entry is None:
         return SaslLogins()
     if entry.module != jaas.KERBEROS:

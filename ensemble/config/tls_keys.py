@@ -3,7 +3,9 @@
 The secure client port and the quorum port have the same keys, with the prefixes `ssl.` and `ssl.quorum.`.
 """
 
+import os
 import re
+from functools import partial
 from typing import Final
 
 import attrs
@@ -15,6 +17,7 @@ from quorate.ensemble.settings import LISTENER
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.network.security.file_names import parse_path
 from quorate.metadata.network.security.settings import StoreKeys, StoreSource, TlsSettings, TlsUse
+from quorate.metadata.network.security.tls import TlsConfigError
 from quorate.metadata.network.security.tls_contexts import TlsContexts
 
 _CLIENT_LISTENER: Final = "ZOOKEEPER"
@@ -131,13 +134,27 @@ def _read_store(keys: KeyReader, store: str) -> StoreSource | None:
         keys.problem(f"{store}.type", "It must be PEM or PKCS12.")
     if path is None:
         return None
+    password_file = keys.read_text(password_file_key)
+    if password_file:
+        password_key = password_file_key
+    can_reread = os.path.isfile(password_file)  # A pipe can be read only once.
     return StoreSource(
         path=path.absolute(),
         store_password=password or "",
         key_password=password,
+        reread=partial(_with_current_password, password_file) if can_reread else None,
         keys=StoreKeys(location=location_key, store_password=password_key, key_password=password_key),
         as_zookeeper=True,
     )
+
+
+def _with_current_password(password_file: str, source: StoreSource) -> StoreSource:
+    try:
+        password = _first_line(password_file)
+    except ValueError as error:
+        remedy = f"restore the file that {source.keys.store_password} names"
+        raise TlsConfigError(f"Cannot read {password_file}", why=str(error), remedy=remedy) from None
+    return attrs.evolve(source, store_password=password, key_password=password)
 
 
 def _first_line(value: str) -> str:

@@ -14,6 +14,7 @@ from quorate.metadata.network.security.client_login import Account, LoginAdvice,
 from quorate.metadata.network.security.jaas import LoginEntry
 from quorate.metadata.network.security.kerberos.library import ClientKey, ServerKey
 from quorate.metadata.network.security.kerberos.quorum_port import KerberosServer, kerberos_account
+from quorate.metadata.network.security.kerberos.renewal import SHORT_WAIT_S
 from quorate.metadata.network.security.sasl_mechanisms import (
     ServerMechanism,
     TokenLogin,
@@ -131,4 +132,4 @@ def account_by_password(entry: LoginEntry, sections: Sections) -> Account:
 
 
 def account_by_kerberos(key: ClientKey, sections: Sections, threads: int) -> Account:
-    return kerberos_account(key, sections.learner_advice(sections.kerberos_advice), threads)
+    return kerberos_account(key, sections.learner_advice(sections.kerberos_advice), SHORT_WAIT_S, threads)

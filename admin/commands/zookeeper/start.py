@@ -15,6 +15,7 @@ from quorate.admin.cli.serving import StopAtEof, serve
 from quorate.admin.errors import WrongUsage
 from quorate.admin.logs import LogForm, configure_process_logs
 from quorate.admin.text.wording import plural
+from quorate.ensemble.config.image_variables import unused_image_variables
 from quorate.ensemble.config.jvm_flags import unused_jvm_flags
 from quorate.ensemble.config.member_config import MemberConfig, standalone_config
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
@@ -77,10 +78,9 @@ def start(
     Every write is flushed to disk before it is acknowledged. Runs until SIGTERM or Ctrl-C. Prints one line when ready.
     """
     if zoo_cfg is None:
-        config, warnings = (
-            _from_flags(directory, listen, tick_ms, properties),
-            unused_jvm_flags(os.environ, "The flags of a JVM are read only with a zoo.cfg"),
-        )
+        config = _from_flags(directory, listen, tick_ms, properties)
+        warnings = unused_jvm_flags(os.environ, "The flags of a JVM are read only with a zoo.cfg")
+        warnings += unused_image_variables(os.environ)
     elif (directory, listen, tick_ms) != (None, None, None):
         raise WrongUsage(
             "--directory, --listen and --tick-ms cannot be combined with ZOO_CFG.",

@@ -60,6 +60,8 @@ class Account:
     begin: Callable[[Address], Awaitable[ClientMechanism]]
     """Prepares one login at a server. It raises AuthenticationFailed."""
     advice: LoginAdvice
+    on_rejected: Callable[[], None] | None = None
+    """Is called when a server has rejected a login. It must not wait."""
 
 
 _CLIENT_ADVICE: Final = LoginAdvice(
@@ -170,6 +172,8 @@ async def _log_in(account: Account, ask: _Ask, address: Address) -> int:
     while token is not None:
         response = await ask(SaslAuthenticateRequest(auth_bytes=token))
         if response.error_code is not ErrorCode.none:
+            if account.on_rejected is not None:
+                account.on_rejected()
             why = response.error_message or response.error_code.name.upper()
             raise AuthenticationFailed(
                 f"{address} rejected the user {account.user}", why=why, remedy=account.advice.rejected

@@ -4,7 +4,7 @@ org.apache.kafka.common.security.plain.PlainLoginModule required username="alice
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -27,6 +27,15 @@ _FILE_TOKEN = re.compile(
 """A quoted text, a brace, or a comment."""
 _ESCAPE = re.compile(r"\\(?:([0-3][0-7]{2}|[0-7]{1,2})|(.))", re.DOTALL)
 _CONTROLS: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
+_PLACEHOLDER = re.compile(r"\$\{(?:\{.*?(?:\}\}|\Z)|(?P<name>[^}]*+)\}|.*)", re.DOTALL)
+"""Only `${name}` is replaced. Java keeps `${{text}}`, and all that follows a brace which is not closed."""
+
+Properties = Callable[[str], str | None]
+"""Returns the value of one of Java's system properties, or None if that is not set."""
+
+
+class UnsetPlaceholder(ValueError):
+    """A JAAS file has a `${name}` without a value. Java rejects such a file too."""
 
 
 @attrs.frozen
@@ -92,7 +101,7 @@ def parse_login(text: str, modules: Sequence[str] = MODULES) -> LoginEntry:
     return LoginEntry(module, _options(rest))
 
 
-def server_entry(text: str, name: str) -> LoginEntry | None:
+def server_entry(text: str, name: str, properties: Properties) -> LoginEntry | None:
     """Returns the login entry of a ZooKeeper server, from the section `name` of a JAAS file. An empty file has none.
 
     Raises:
@@ -100,7 +109,7 @@ def server_entry(text: str, name: str) -> LoginEntry | None:
     """
     if not _file_tokens(text):
         return None
-    entry = section_entry(text, name)
+    entry = section_entry(text, name, properties)
     if entry is None:
         raise ValueError(f'It has no section {name} {{ MODULE required user_NAME="PASSWORD"; }};')
     if entry.module != KERBEROS and not entry.users:
@@ -108,8 +117,10 @@ def server_entry(text: str, name: str) -> LoginEntry | None:
     return entry
 
 
-def section_entry(text: str, name: str) -> LoginEntry | None:
+def section_entry(text: str, name: str, properties: Properties) -> LoginEntry | None:
     """Returns the login entry in the section `name` of a JAAS file, or None if the file has no such section.
+
+    Java replaces `${name}` in the values of a file. Kafka does not do so in `sasl.jaas.config`.
 
     Raises:
         ValueError: with the reason.
@@ -124,7 +135,29 @@ def section_entry(text: str, name: str) -> LoginEntry | None:
     (module, _), (flag, _), *rest = section[:-1]
     if module not in (DIGEST, PLAIN, KERBEROS) or flag.lower() not in _FLAGS:
         raise ValueError(f"The section {name} must begin with {DIGEST} required, or with {KERBEROS} required")
-    return LoginEntry(module, _options(rest))
+    options = {
+        option: _expanded(value, properties, f"In the section {name}, the option {option:.100}")
+        for option, value in _options(rest).items()
+    }
+    return LoginEntry(module, options)
+
+
+def _expanded(value: str, properties: Properties, where: str) -> str:
+    """Errors do not name the property: the value may be a password that only looks like a placeholder."""
+
+    def replacement(match: re.Match[str]) -> str:
+        name = match["name"]
+        if name is None:
+            return match[0]
+        found = "/" if name == "/" else properties(name)
+        if found is None:
+            raise UnsetPlaceholder(f"{where} has a ${{NAME}} whose system property is not set")
+        return found
+
+    expanded = _PLACEHOLDER.sub(replacement, value)
+    if value and not expanded:
+        raise UnsetPlaceholder(f"{where} has a ${{NAME}} whose system property is empty")
+    return expanded
 
 
 def has_section(text: str, name: str) -> bool:

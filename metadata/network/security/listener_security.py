@@ -18,6 +18,7 @@ from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.network.authentication import AuthenticatedStream
 from quorate.metadata.network.call import ANONYMOUS, Call, Service, advertised
 from quorate.metadata.network.handshakes import explain_handshake
+from quorate.metadata.network.queue_thread import QueueThread
 from quorate.metadata.network.security.callers import check_caller
 from quorate.metadata.network.security.principals import ClientName
 from quorate.metadata.network.security.sasl_mechanisms import Credentials, Identity, server_mechanism
@@ -25,7 +26,6 @@ from quorate.metadata.network.security.sasl_server import SASL_KEYS, Mechanisms,
 from quorate.metadata.network.security.settings import ListenerSettings, SaslServerSettings, TlsUse
 from quorate.metadata.network.security.tls_contexts import TlsContexts
 from quorate.metadata.network.security.tls_stream import TlsStream
-from quorate.metadata.network.workers import run_blocking
 from quorate.metadata.protocol import sasl
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.framing import FrameBuffer, framed
@@ -77,7 +77,7 @@ class ListenerSecurity:
         self._settings = settings
         self._credentials = credentials
         self._more_mechanisms = more_mechanisms or {}
-        self._thread = trio.CapacityLimiter(1) if checks_in_thread else None
+        self._thread = QueueThread() if checks_in_thread else None
         self._wall_ms = wall_ms
         if tls is None and settings.tls is not None:
             tls = TlsContexts(settings.tls, TlsUse(name=settings.name, serves=True))
@@ -183,7 +183,7 @@ class ListenerSecurity:
         """Runs one step of a login. A step in the thread is abandoned when the time for the login is over."""
         if self._thread is None:
             return step()
-        return await run_blocking(step, limiter=self._thread, abandon_on_cancel=True)
+        return await self._thread.run(step)
 
     async def _respond(self, frame: bytes, login: SaslServer, service: Service) -> bytes:
         """The response to a request before authentication: only those for authentication are allowed."""

@@ -128,6 +128,8 @@ def read_stores(settings: TlsSettings, in_use: Stores | None = None) -> Stores:
 def _read(kind: type[_Store], source: StoreSource | None, in_use: _Store | None) -> _Store | None:
     if source is None:
         return None
+    if in_use is not None and source.reread is not None:
+        source = source.reread(source)
     if source.path is None:
         return kind(source, (source.text or "").encode(errors="replace"))
     try:

@@ -7,8 +7,10 @@ certificate becomes valid, a peer learns of a new authority.
 `tls_checks` is imported where it is needed. It loads an X.509 parser, which most processes do without.
 """
 
+import contextvars
 import logging
 import ssl
+import threading
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
@@ -26,6 +28,10 @@ if TYPE_CHECKING:
 
 READ_EVERY_MS: Final = 1_000
 _RETRY_S: Final = 10.0
+_READ_WAIT_S: Final = 0.25
+"""How long a connection waits for the files of a renewal, before it goes on with the stores in use."""
+_CHECK_WAIT_S: Final = 5.0
+"""How long it then waits for changed stores to be decoded and checked."""
 _MAX_PEERS: Final = 5
 
 _log = structlog.get_logger("tls")
@@ -91,6 +97,8 @@ class TlsContexts:
         self._refusal: _Refusal | None = None
         self._peers: tuple[Address, ...] = ()
         self._next_read_ms = 0
+        self._renewal: threading.Thread | None = None
+        self._has_read = threading.Event()
 
     def server(self) -> ssl.SSLContext:
         return _present(self._current().server)
@@ -124,16 +132,13 @@ class TlsContexts:
     def renew(self, now_s: float) -> bool:
         """Reads the stores, and adopts what has changed and would work. Returns whether it did. Blocks."""
         try:
-            stores = self._read()
-            if stores == self._loaded.stores:
-                self._refusal = None
-                return False
-            if (
-                self._is_waiting(stores, now_s) or stores != self._read()
-            ):  # the second: files are being written
-                return False
+            stores = self._read_changes(now_s)
         except TlsConfigError as error:
             self._refuse(None, error, now_s)
+            return False
+        finally:
+            self._has_read.set()
+        if stores is None:
             return False
         for candidate in self._candidates(stores):
             try:
@@ -150,8 +155,34 @@ class TlsContexts:
     def _current(self) -> _Loaded:
         if self._reread is None and now_ms() >= self._next_read_ms:
             self._next_read_ms = now_ms() + READ_EVERY_MS
-            self.renew(wall_ms() / 1000)
+            self._renew_aside(wall_ms() / 1000)
         return self._loaded
+
+    def _renew_aside(self, now_s: float) -> None:
+        """Renews in a thread. A file system that hangs then delays one connection briefly, and no later one."""
+        if self._renewal is not None and self._renewal.is_alive():
+            return
+        self._has_read.clear()
+        self._renewal = threading.Thread(
+            target=contextvars.copy_context().run, args=(self.renew, now_s), name="quorate-tls", daemon=True
+        )
+        try:
+            self._renewal.start()
+        except RuntimeError:  # No thread can be started. A later connection tries again.
+            return
+        if self._has_read.wait(_READ_WAIT_S):
+            self._renewal.join(_CHECK_WAIT_S)
+
+    def _read_changes(self, now_s: float) -> Stores | None:
+        """Returns the stores if they have changed, and are to be tried now."""
+        stores = self._read()
+        if stores == self._loaded.stores:
+            self._refusal = None
+            return None
+        if self._is_waiting(stores, now_s):
+            return None
+        are_being_written = stores != self._read()
+        return None if are_being_written else stores
 
     def _read(self) -> Stores:
         return read_stores(self.settings if self._reread is None else self._reread(), self._loaded.stores)

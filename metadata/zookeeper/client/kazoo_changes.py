@@ -26,7 +26,7 @@ from quorate.metadata.network.handshakes import explain_handshake, is_tls_refusa
 from quorate.metadata.network.security.kerberos.sasl import KerberosError
 from quorate.metadata.zookeeper.client.handover import Response
 from quorate.metadata.zookeeper.client.kazoo_sockets import BufferedSocket, WakeUp, connect, shake_hands
-from quorate.metadata.zookeeper.client.kerberos_login import client_key, log_in_by_kerberos
+from quorate.metadata.zookeeper.client.kerberos_login import KerberosLogins, client_key
 from quorate.metadata.zookeeper.client.server_addresses import ServerAddresses
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.kafka_znodes.paths import TOKENS
@@ -191,7 +191,7 @@ class Client(KazooClient):  # type: ignore[misc]
         connection._connect = partial(self._handshake, connection._connect)
         connection._invoke = partial(self._invoke_in_time, connection._invoke)
         if self.kerberos_key is not None:
-            connection._authenticate_with_sasl = partial(log_in_by_kerberos, self.kerberos_key, connection)
+            connection._authenticate_with_sasl = KerberosLogins(self.kerberos_key, connection).log_in
         connection._authenticate_with_sasl = partial(self._log_in, connection._authenticate_with_sasl)
         connection._submit = partial(self._note_silence, connection._submit)
 

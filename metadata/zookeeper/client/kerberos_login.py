@@ -11,7 +11,8 @@ from kazoo.exceptions import EXCEPTIONS, AuthFailedError, ConnectionDropped
 from kazoo.protocol.serialization import SASL
 
 from quorate.metadata.network.security.kerberos import sasl
-from quorate.metadata.network.security.kerberos.library import ClientKey
+from quorate.metadata.network.security.kerberos.library import LONG_WAIT_S, ClientKey
+from quorate.metadata.network.security.kerberos.renewal import SHORT_WAIT_S
 
 
 def client_key(options: Mapping[str, str] | None) -> ClientKey | None:
@@ -25,12 +26,33 @@ def client_key(options: Mapping[str, str] | None) -> ClientKey | None:
     )
 
 
-def log_in_by_kerberos(key: ClientKey, connection: Any, host: str, timeout_s: float) -> None:
-    """Takes the place of kazoo's `_authenticate_with_sasl`.
+class KerberosLogins:
+    """The logins of one kazoo client."""
 
-    Raises:
-        AuthFailedError: its cause is a KerberosError if the login has failed on this side.
-    """
+    def __init__(self, key: ClientKey, connection: Any) -> None:
+        self._key = key
+        self._connection = connection
+        self._patience_s = LONG_WAIT_S
+
+    def log_in(self, host: str, timeout_s: float) -> None:
+        """Takes the place of kazoo's `_authenticate_with_sasl`.
+
+        Raises:
+            AuthFailedError: its cause is a KerberosError if the login has failed on this side.
+        """
+        try:
+            context = self._key.new_context(host, self._patience_s)
+            _exchange_tokens(self._key, context, self._connection, timeout_s)
+            self._key.prepare(other for other, _port in self._connection.client.hosts)
+        except (sasl.KerberosError, ConnectionDropped) as error:
+            raise AuthFailedError(str(error)) from error
+        # From now on a failed login is tried again, at a server for which there may be a ticket.
+        self._patience_s = SHORT_WAIT_S
+
+
+def _exchange_tokens(
+    key: ClientKey, context: sasl.SecurityContext, connection: Any, timeout_s: float
+) -> None:
     xids = itertools.count(1)
 
     def exchange(token: bytes) -> bytes | None:
@@ -47,7 +69,4 @@ def log_in_by_kerberos(key: ClientKey, connection: Any, host: str, timeout_s: fl
             key.drop_server_tickets()
         return response
 
-    try:
-        sasl.log_in(key.new_context(host), exchange)
-    except (sasl.KerberosError, ConnectionDropped) as error:
-        raise AuthFailedError(str(error)) from error
+    sasl.log_in(context, exchange)

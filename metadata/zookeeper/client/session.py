@@ -352,6 +352,8 @@ class KazooZooKeeper:
         self._client.abort()
         await _wait_shielded(ended, _CLOSE_ATTEMPT_S)
         self._client.fail_requests()
+        if self._client.kerberos_key is not None:
+            self._client.kerberos_key.stop_renewing()
         self._changed(SessionState.LOST)
 
     # -- the interface

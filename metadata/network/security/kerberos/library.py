@@ -5,18 +5,30 @@ contacts it: for each login it reads its keytab, and notes the ticket in a repla
 """
 
 import contextlib
+import ctypes
 import importlib
+import logging
 import os
 import pathlib
 import re
 import socket
-from collections.abc import Iterator
+import threading
+import time
+import uuid
+import weakref
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from typing import Any, Final
 
 import attrs
 
+from quorate.metadata.network.security.kerberos.renewal import RenewedTicket, Ticket
 from quorate.metadata.network.security.kerberos.sasl import KdcUnreachable, KerberosError, SecurityContext
 
+LONG_WAIT_S: Final = 120.0
+"""How long a login that is not tried again waits for the KDC. The library usually gives up sooner."""
+_ROUNDING_S: Final = 1
+"""The library counts a ticket's life in whole seconds."""
 _HOST_PATTERN: Final = "_HOST"
 _SERVICE: Final = "zookeeper"
 _FILE_PREFIX: Final = re.compile(r"\AFILE:", re.IGNORECASE)
@@ -137,8 +149,12 @@ class _ServerContext(_Context):
 
 
 class _ClientContext(_Context):
-    def __init__(self, credentials: Any, server: Any) -> None:
+    def __init__(self, credentials: Any, server: Any, ticket: Ticket | None = None) -> None:
+        """The cache of a `ticket` lasts only as long as that object, so the context keeps it."""
         super().__init__(credentials)
+        self.lifetime_s = 0
+        """What remains of the life of the server's ticket, after a step."""
+        self._ticket = ticket
         self._server = server
 
     def step(self, token: bytes) -> bytes:
@@ -152,6 +168,7 @@ class _ClientContext(_Context):
                 flags=[gssapi.RequirementFlag.mutual_authentication, gssapi.RequirementFlag.integrity],
                 input_token=token or None,
             )
+            self.lifetime_s = result.lifetime or 0
             self._context = result.context
             if not result.more_steps:
                 self.client_principal = _name_text(gssapi.inquire_context(result.context).initiator_name)
@@ -180,7 +197,84 @@ class ServerKey:
         return _ServerContext(self._credentials)
 
 
-@attrs.frozen(kw_only=True)
+def _destroy_cache(name: bytes) -> None:
+    """Frees a ticket cache in memory. GSSAPI has no call for that, but the library to which it is linked has."""
+    with contextlib.suppress(ImportError, OSError, AttributeError):  # Otherwise a few kilobytes stay.
+        krb5 = ctypes.CDLL(importlib.import_module("gssapi.raw.creds").__file__)
+        context = ctypes.c_void_p()
+        cache = ctypes.c_void_p()
+        if krb5.krb5_init_context(ctypes.byref(context)) != 0:
+            return
+        if krb5.krb5_cc_resolve(context, name, ctypes.byref(cache)) == 0:
+            krb5.krb5_cc_destroy(context, cache)
+        krb5.krb5_free_context(context)
+
+
+def _client_name(principal: str | None) -> Any:
+    return None if principal is None else _principal_name(_with_host(principal))
+
+
+def _fetch_ticket(keytab: str, principal: str | None, server: Any) -> Ticket:
+    """Asks the KDC. Each ticket has a new cache in memory, so the one in use and those of `kinit` stay untouched."""
+    gssapi = _gssapi()
+    if principal is not None:
+        ServerKey(keytab, principal)  # If the keytab is at fault, this says how.
+    cache = f"MEMORY:quorate-{uuid.uuid4()}".encode()
+    try:
+        with _explained("there is no Kerberos ticket"):
+            credentials = gssapi.acquire_cred_from(
+                {b"client_keytab": _keytab_name(keytab), b"ccache": cache},
+                _client_name(principal),
+                mechs=[gssapi.MechType.kerberos],
+                usage="initiate",
+            ).creds
+        trial = _ClientContext(credentials, server)
+        trial.step(b"")  # This brings the server's ticket into the cache.
+    except KerberosError:
+        _destroy_cache(cache)
+        raise
+    ticket = Ticket(credentials, expires_s=time.time() + trial.lifetime_s - _ROUNDING_S)
+    weakref.finalize(ticket, _destroy_cache, cache).atexit = False
+    return ticket
+
+
+class _ProcessTickets:
+    """The tickets from all keytabs. Sessions share them, so a new one also begins while the KDC is down."""
+
+    def __init__(self) -> None:
+        self._reset()
+        os.register_at_fork(after_in_child=self._reset)  # A child has none of the threads.
+
+    def _reset(self) -> None:
+        self._lock = threading.Lock()
+        self._tickets: dict[tuple[str, str | None, str], RenewedTicket] = {}
+        """By the keytab, the client's principal and the server's."""
+
+    def use(self, key: "ClientKey", keytab: str, server: Any) -> RenewedTicket:
+        """Returns the ticket for this server, which is renewed for `key` from now on."""
+        server_text = _name_text(server)
+        names = (keytab, key.principal, server_text)
+        with self._lock:
+            if names not in self._tickets:
+                self._tickets = {
+                    known: ticket for known, ticket in self._tickets.items() if not ticket.is_obsolete
+                }
+                fetch = partial(_fetch_ticket, keytab, key.principal, server)
+                self._tickets[names] = RenewedTicket(server_text, fetch)
+            self._tickets[names].add_user(key)
+            return self._tickets[names]
+
+    def of(self, key: "ClientKey") -> list[RenewedTicket]:
+        with self._lock:
+            return [
+                ticket for names, ticket in self._tickets.items() if names[:2] == (key.keytab, key.principal)
+            ]
+
+
+_TICKETS: Final = _ProcessTickets()
+
+
+@attrs.frozen(kw_only=True, eq=False)
 class ClientKey:
     """Where a client's tickets come from: a keytab, or else the ticket cache that `kinit` fills."""
 
@@ -188,6 +282,8 @@ class ClientKey:
     principal: str | None = None
     server_principal: str | None = None
     """None stands for the service `zookeeper` on the server's host, whose name krb5.conf may have looked up."""
+    warn: Callable[[str], object] = logging.getLogger("quorate.kerberos").warning
+    """Is told of a failed renewal, in another thread."""
 
     def check(self) -> None:
         """Raises KerberosError if the package is missing, or the keytab lacks the key. It does not ask the KDC."""
@@ -196,45 +292,39 @@ class ClientKey:
             ServerKey(self.keytab, self.principal)  # A login would only say that there is no ticket cache.
 
     def drop_server_tickets(self) -> None:
-        """Makes the next login with the keytab ask for a new ticket, because a server has refused the cached one.
+        """Has the tickets from the keytab replaced, because a server has refused one. It does not wait.
 
-        A server with a new key would otherwise refuse every session of this process, until that ticket expires.
+        A server with a new key would otherwise refuse every session of this process, until the next renewal.
         """
-        if self.keytab is None:
-            return
-        gssapi = _gssapi()
-        with contextlib.suppress(
-            gssapi.GSSError
-        ):  # Without the KDC, the cached tickets are all that there is.
-            unused = self._acquire_by_keytab(self.keytab, self._cache_name() + b":unused")
-            gssapi.store_cred_into({b"ccache": self._cache_name()}, unused, usage="initiate", overwrite=True)
+        for ticket in _TICKETS.of(self):
+            ticket.replace()
 
-    def new_context(self, host: str) -> SecurityContext:
-        """Begins a login at the server on `host`. With a keytab, it gets a new ticket if the last one is old."""
-        gssapi = _gssapi()
-        with _explained("there is no Kerberos ticket"):
-            if self.server_principal is None:
-                server = gssapi.import_name(f"{_SERVICE}@{host}".encode(), gssapi.NameType.hostbased_service)
-            else:
-                server = _principal_name(_with_host(self.server_principal, host))
-            return _ClientContext(self._acquire_credentials(), server)
-
-    def _acquire_credentials(self) -> Any:
+    def prepare(self, hosts: Iterable[str]) -> None:
+        """Has tickets for these servers fetched with the keytab, so that a failover needs no KDC. It does not wait."""
         if self.keytab is not None:
-            return self._acquire_by_keytab(self.keytab, self._cache_name())
+            for host in hosts:
+                _TICKETS.use(self, self.keytab, self._server_name(host))
+
+    def stop_renewing(self) -> None:
+        """Ends the threads that only this key needs. A further login starts them again."""
+        for ticket in _TICKETS.of(self):
+            ticket.remove_user(self)
+
+    def new_context(self, host: str, patience_s: float = LONG_WAIT_S) -> SecurityContext:
+        """Begins a login at the server on `host`. With a keytab, `patience_s` is that of `RenewedTicket.get`."""
         gssapi = _gssapi()
-        return gssapi.acquire_cred(self._name(), mechs=[gssapi.MechType.kerberos], usage="initiate").creds
+        server = self._server_name(host)
+        if self.keytab is not None:
+            ticket = _TICKETS.use(self, self.keytab, server).get(patience_s)
+            return _ClientContext(ticket.credentials, server, ticket)
+        with _explained("there is no Kerberos ticket"):
+            name = _client_name(self.principal)
+            acquired = gssapi.acquire_cred(name, mechs=[gssapi.MechType.kerberos], usage="initiate")
+        return _ClientContext(acquired.creds, server)
 
-    def _acquire_by_keytab(self, keytab: str, cache: bytes) -> Any:
+    def _server_name(self, host: str) -> Any:
         gssapi = _gssapi()
-        store = {b"client_keytab": _keytab_name(keytab), b"ccache": cache}
-        return gssapi.acquire_cred_from(
-            store, self._name(), mechs=[gssapi.MechType.kerberos], usage="initiate"
-        ).creds
-
-    def _name(self) -> Any:
-        return None if self.principal is None else _principal_name(_with_host(self.principal))
-
-    def _cache_name(self) -> bytes:
-        """A cache in memory leaves the user's own tickets alone. This process has one for each key."""
-        return b"MEMORY:quorate:%b:%b" % (_keytab_name(self.keytab or ""), str(self.principal).encode())
+        with _explained("the server's principal is invalid"):
+            if self.server_principal is None:
+                return gssapi.import_name(f"{_SERVICE}@{host}".encode(), gssapi.NameType.hostbased_service)
+            return _principal_name(_with_host(self.server_principal, host))

@@ -21,8 +21,11 @@ from quorate.metadata.network.workers import run_blocking
 
 THREADS: Final = 20
 """How many logins may wait for the KDC at once, by default."""
+_COMMAND_WAIT_S: Final = 10.0
+"""After this time a command names a silent KDC. Its own timeout would blame the member."""
 _WHOLE_NAMES: Final = NameMapping(default_realm="", rules=())
 """Without a rule, the identity of a principal is its whole name."""
+_CHECK_KDC: Final = "Check that the KDC runs, and its address in krb5.conf"
 _CLIENT_ADVICE: Final = LoginAdvice(
     closed="The listener may not use SASL. Check the port and security.protocol",
     unsupported="Change sasl.mechanism",
@@ -63,13 +66,8 @@ class KerberosServer:
 class _KerberosClient:
     """The `ClientMechanism` for one login. Creating it may wait for the KDC, and raises KerberosError."""
 
-    def __init__(self, key: ClientKey, host: str) -> None:
-        try:
-            context = key.new_context(host)
-        except sasl.KerberosError:
-            key.check()  # If the keytab is at fault, this says how. The library only misses a ticket cache.
-            raise
-        self._login = sasl.ClientLogin(context)
+    def __init__(self, key: ClientKey, host: str, patience_s: float) -> None:
+        self._login = sasl.ClientLogin(key.new_context(host, patience_s))
         self._ticket = self._login.ticket()
 
     def first(self) -> bytes:
@@ -84,21 +82,24 @@ class _KerberosClient:
             raise SaslAuthenticationError(str(error)) from None
 
 
-def kerberos_account(key: ClientKey, advice: LoginAdvice, threads: int = THREADS) -> Account:
+def kerberos_account(
+    key: ClientKey, advice: LoginAdvice, patience_s: float, threads: int = THREADS
+) -> Account:
     """Returns the account that logs in with this key. A ticket that arrives too late serves the next attempt."""
     limiter = trio.CapacityLimiter(threads)
 
     async def begin(address: Address) -> _KerberosClient:
-        get_ticket = partial(_KerberosClient, key, address.host)
+        get_ticket = partial(_KerberosClient, key, address.host, patience_s)
         try:
             return await run_blocking(get_ticket, limiter=limiter, abandon_on_cancel=True)
         except sasl.KerberosError as error:
-            raise AuthenticationFailed(
-                f"cannot log in to {address}", why=str(error), remedy=advice.rejected
-            ) from None
+            remedy = _CHECK_KDC if isinstance(error, sasl.KdcUnreachable) else advice.rejected
+            raise AuthenticationFailed(f"cannot log in to {address}", why=str(error), remedy=remedy) from None
 
     user = key.principal or "of the ticket cache"
-    return Account(mechanism=sasl.MECHANISM, user=user, begin=begin, advice=advice)
+    return Account(
+        mechanism=sasl.MECHANISM, user=user, begin=begin, advice=advice, on_rejected=key.drop_server_tickets
+    )
 
 
 def client_account(settings: SaslClientSettings) -> Account:
@@ -107,4 +108,4 @@ def client_account(settings: SaslClientSettings) -> Account:
     key = ClientKey(
         keytab=login.keytab, principal=login.principal, server_principal=settings.server_principal
     )
-    return kerberos_account(key, _CLIENT_ADVICE)
+    return kerberos_account(key, _CLIENT_ADVICE, _COMMAND_WAIT_S)
