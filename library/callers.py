@@ -5,9 +5,12 @@ Everything else runs in a `LoopThread`, whatever the caller is.
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterator
+import contextvars
+import sys
+import threading
+from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 import trio
 
@@ -15,6 +18,28 @@ from quorate.library.pending import Pending
 
 _CANCEL_AGAIN_S: Final = 1.0
 _OUR_CANCELLATION: Final = "the lock is lost"
+
+T = TypeVar("T")
+
+
+class Caller(NamedTuple):
+    thread: threading.Thread
+    task_id: int | None
+    """None: it is blocking code. The task itself is not kept, so that an abandoned one can be collected."""
+
+
+enclosing_holder: Final[contextvars.ContextVar[Caller | None]] = contextvars.ContextVar(
+    "holder", default=None
+)
+"""The last caller that took a lock in this context. Its child tasks inherit it, and it may be waiting for them."""
+
+
+def current_caller() -> Caller:
+    task: object = _asyncio_task()
+    if task is None:
+        with contextlib.suppress(RuntimeError):
+            task = trio.lowlevel.current_task()
+    return Caller(threading.current_thread(), None if task is None else id(task))
 
 
 class Ending(Protocol):
@@ -37,6 +62,49 @@ async def until_done(outcome: Pending[Any]) -> None:
     await is_done.wait()
 
 
+async def until_done_shielded(outcome: Pending[Any], within_s: float) -> None:
+    """Waits for at most that time. A cancellation takes effect only afterwards."""
+    if _asyncio_task() is None:
+        with trio.move_on_after(within_s, shield=True):
+            await until_done(outcome)
+        return
+    loop = asyncio.get_running_loop()
+    waiting = loop.create_future()  # the end of `asyncio.run` would cancel a task
+    timer = loop.call_later(within_s, waiting.cancel)
+    outcome.when_done(partial(_caller_of_this_loop(), waiting.cancel))
+    try:
+        await _outlast_cancellations(waiting)
+    finally:
+        timer.cancel()
+
+
+async def shielded(work: Awaitable[T]) -> T:
+    """Awaits `work` to its end, and then passes on a cancellation that has come meanwhile."""
+    if _asyncio_task() is None:
+        results = []
+        with trio.CancelScope(shield=True):
+            results.append(await work)
+        await trio.lowlevel.checkpoint()
+        return results[0]
+    future = asyncio.ensure_future(work)
+    await _outlast_cancellations(future)
+    await asyncio.sleep(0)  # anyio delivers its cancellation here
+    return future.result()
+
+
+async def _outlast_cancellations(future: "asyncio.Future[Any]") -> None:
+    cancellation: asyncio.CancelledError | None = None
+    anyio = sys.modules.get("anyio")  # it would cancel again in each turn of the loop
+    with contextlib.nullcontext() if anyio is None else anyio.CancelScope(shield=True):
+        while not future.done():
+            try:
+                await asyncio.wait([future])
+            except asyncio.CancelledError as error:
+                cancellation = cancellation or error
+    if cancellation is not None:
+        raise cancellation
+
+
 def cancelled_at(ending: Ending) -> contextlib.AbstractContextManager[None]:
     """Cancels the block when `ending` ends. The code after the block then runs, as after `trio.move_on_at`.
 
@@ -54,15 +122,15 @@ def _asyncio_task() -> "asyncio.Task[Any] | None":
         return None
 
 
-def _caller_of_this_loop() -> Callable[[Callable[[], None]], None]:
+def _caller_of_this_loop() -> Callable[[Callable[[], object]], None]:
     """Returns a function with which any thread has the running loop call something."""
-    schedule: Callable[[Callable[[], None]], object]
+    schedule: Callable[[Callable[[], object]], object]
     if _asyncio_task() is None:
         schedule = trio.lowlevel.current_trio_token().run_sync_soon
     else:
         schedule = asyncio.get_running_loop().call_soon_threadsafe
 
-    def call_soon(callback: Callable[[], None]) -> None:
+    def call_soon(callback: Callable[[], object]) -> None:
         with contextlib.suppress(RuntimeError):  # the loop has ended, so nobody waits
             schedule(callback)
 
@@ -81,6 +149,12 @@ class _TrioWatch(trio.abc.Instrument):
         if not self._ending.remaining_s():
             self._scope.cancel()
 
+    async def wake_at_end(self, waking: trio.CancelScope) -> None:
+        """An idle loop has no rounds."""
+        with waking:
+            while remaining_s := self._ending.remaining_s():  # noqa: ASYNC110  no other thread may tell
+                await trio.sleep(remaining_s)
+
 
 @contextlib.contextmanager
 def _cancelling_trio(ending: Ending) -> Iterator[None]:
@@ -88,9 +162,12 @@ def _cancelling_trio(ending: Ending) -> Iterator[None]:
         ending.on_end(partial(_caller_of_this_loop(), scope.cancel))
         watch = _TrioWatch(ending, scope)
         trio.lowlevel.add_instrument(watch)
+        waking = trio.CancelScope()
+        trio.lowlevel.spawn_system_task(watch.wake_at_end, waking)
         try:
             yield
         finally:
+            waking.cancel()
             trio.lowlevel.remove_instrument(watch)
 
 

@@ -6,18 +6,24 @@ way. A caller that blocks its event loop therefore delays no heartbeat.
 
 import contextlib
 import os
+import sys
 import threading
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, Generic, TypeVar
 
 import trio
 
-from quorate.library.callers import until_done
+from quorate.library.callers import until_done, until_done_shielded
 from quorate.library.errors import Closed
+from quorate.library.interpreter import open_connections, refuse_green_threads
 from quorate.library.pending import Pending
+from quorate.metadata import system
 
 T = TypeVar("T")
 Connection = TypeVar("Connection")
+
+_DISCONNECT_S: Final = 10
+"""How long a caller waits for the thread to disconnect. The thread may be stuck."""
 
 
 class Job(Generic[T]):
@@ -50,14 +56,29 @@ class LoopThread(Generic[Connection]):
     """It is opened once. Any thread of the process that opened it may use it."""
 
     def __init__(
-        self, name: str, connect: Callable[[], contextlib.AbstractAsyncContextManager[Connection]]
+        self,
+        name: str,
+        connect: Callable[[], contextlib.AbstractAsyncContextManager[Connection]],
+        *,
+        lingers_s: float = 0,
+        at_exit: Callable[[], None] | None = None,
     ) -> None:
-        """`name` is the public class, for errors and for the thread."""
+        """
+        name: the public class, for errors and for the thread.
+        lingers_s: how long the end of `connect` may wait before it disconnects.
+        at_exit: is called before the interpreter's exit closes the connection.
+        """
         self._name = name
         self._connect = connect
+        self._lingers_s = lingers_s
+        self._at_exit = at_exit
+        self._closed_by = 0.0
+        self.connection: Connection | None = None
+        """Other threads may read its plain attributes."""
         self._pid = os.getpid()
         self._token: trio.lowlevel.TrioToken | None = None
-        self._whole = trio.CancelScope()
+        self._work = trio.CancelScope()
+        """What closing cancels: the attempt to connect, and later the jobs."""
         self._serving: tuple[Connection, trio.Nursery] | None = None
         """Only the loop's thread uses it."""
         self._is_stopping = False
@@ -69,21 +90,28 @@ class LoopThread(Generic[Connection]):
         """Whether this is a child process, which has the memory of its parent but not its threads."""
         return os.getpid() != self._pid
 
-    def require_open(self) -> None:
+    @property
+    def is_open(self) -> bool:
+        return self.connection is not None and not self._is_stopping and not self.is_forked
+
+    def require_open(self) -> Connection:
         """Raises: Closed: a job would not run."""
-        is_connected = self._opened.done() and self._opened.exception() is None
-        if not is_connected or self._is_stopping or self.is_forked:
+        connection = self.connection
+        if connection is None or not self.is_open:
             raise self._not_open()
+        return connection
 
     def open(self) -> Job[None]:
         """Starts the thread. The job ends when the connection is made, or with the error that prevented it."""
         if self._token is not None:
-            raise RuntimeError(f"A {self._name} can be entered only once. Make a new one.")
+            raise RuntimeError(f"A {self._name} can be started or entered only once. Make a new one.")
+        refuse_green_threads(self._name)
+        open_connections[self] = threading.current_thread()
         self._pid = os.getpid()
         token: Pending[trio.lowlevel.TrioToken] = Pending()
         threading.Thread(target=self._run, args=(token,), name=f"quorate {self._name}", daemon=True).start()
         self._token = token.result()
-        return Job(self._opened, self._stop)
+        return Job(self._opened, self.close)
 
     def submit(self, work: Callable[[Connection], Awaitable[T]]) -> Job[T]:
         """Runs `work` in a task. If the connection is not open, or is closed meanwhile, the job ends with `Closed`."""
@@ -93,18 +121,34 @@ class LoopThread(Generic[Connection]):
             outcome.set_exception(self._not_open())
         return Job(outcome, lambda: self.cancel_soon(scope))
 
-    def close(self) -> Job[None]:
-        """Cancels all jobs. This job ends when the connection is closed."""
-        self._stop()
-        if self.is_forked:
-            nothing: Pending[None] = Pending()
-            nothing.set_result(None)
-            return Job(nothing, self._stop)
-        return Job(self._closed, self._stop)
-
-    def _stop(self) -> None:
+    def close(self) -> None:
+        """Cancels all jobs, and then ends the connection. It returns at once, and may be called anywhere."""
+        if not self._closed_by and self._token is not None:
+            self._closed_by = system.elapsed_s() + self._lingers_s + _DISCONNECT_S
         self._is_stopping = True
-        self.cancel_soon(self._whole)
+        self._call_soon(self._cancel_work)
+
+    def close_at_exit(self) -> None:
+        if self._at_exit is not None:
+            self._at_exit()
+        self.close()
+
+    def wait_closed(self) -> None:
+        """Blocks until `close` has had its effect, or its time is over."""
+        if self._closed.wait(self._closing_s()):
+            self._closed.result()
+
+    async def until_closed(self) -> None:
+        """Does the same under asyncio or trio, also in a task that is cancelled."""
+        if closing_s := self._closing_s():
+            await until_done_shielded(self._closed, closing_s)
+        if self._closed.done():
+            self._closed.result()
+
+    def _closing_s(self) -> float:
+        if self.is_forked or sys.is_finalizing():  # the thread does not run
+            return 0
+        return max(0, self._closed_by - system.elapsed_s())
 
     def cancel_soon(self, scope: trio.CancelScope) -> None:
         """Cancels a scope of the loop's thread. It may be called anywhere, even by the garbage collector."""
@@ -127,7 +171,7 @@ class LoopThread(Generic[Connection]):
         if self._is_stopping:
             return Closed(f"This {self._name} was closed, so it is not open any more.")
         what = f"This {self._name} is not open."
-        return Closed(what, remedy="use it inside its `with` or `async with` block")
+        return Closed(what, remedy="open it first, as its `with` or `async with` block does")
 
     # -- in the loop's thread
 
@@ -138,14 +182,20 @@ class LoopThread(Generic[Connection]):
             _fail_first_pending(error, token, self._opened, self._closed)
         else:
             _fail_first_pending(self._not_open(), self._opened)
-        if not self._closed.done():
-            self._closed.set_result(None)
+        self.connection = None
+        open_connections.pop(self, None)
+        self._closed.set_result(None)
+
+    def _cancel_work(self) -> None:
+        self._work.cancel()
 
     async def _serve(self, token: Pending[trio.lowlevel.TrioToken]) -> None:
         token.set_result(trio.lowlevel.current_trio_token())
-        with self._whole:
+        with self._work:
             async with self._connect() as connection, trio.open_nursery() as nursery:
+                self._work = nursery.cancel_scope
                 self._serving = (connection, nursery)
+                self.connection = connection
                 self._opened.set_result(None)
                 try:
                     await trio.sleep_forever()

@@ -9,6 +9,7 @@ from typing import Protocol, TypeVar
 import trio
 
 from quorate.admin.clusters.ensemble import MAX_MEMBERS, MemberProcess
+from quorate.library.coordination.coordinator import Coordinator, session_of
 from quorate.testing.calls import ClusterError, as_cluster_error, call_cluster, config_texts, unused_directory
 from quorate.testing.ensemble_faults import Faults, launch_ensemble
 from quorate.testing.isolation import in_thread
@@ -80,11 +81,13 @@ class LocalEnsemble:
         """Ends all cuts."""
         self._call(self._faults.heal)
 
-    def expire(self, client: Client | tuple[int, bytes]) -> None:
-        """Ends the session of a KazooClient, or that with this id and password, behind its client's back.
+    def expire(self, client: Coordinator | Client | tuple[int, bytes]) -> None:
+        """Ends the session of a Coordinator or a KazooClient, or that with this id and password, behind its back.
 
         Its ephemeral znodes are deleted. The client learns of the expiry when it has reconnected.
         """
+        if isinstance(client, Coordinator):
+            client = session_of(client)
         session = client if isinstance(client, tuple) else client.client_id
         if session is None or not session[0]:
             raise ClusterError("The client is not connected, so its session is unknown.")

@@ -9,12 +9,9 @@ from typing import Final
 
 import trio
 
-from quorate.library.coordination.proofs import Proofs, gone
+from quorate.library.coordination.proofs import CHECK_SHARE, PlaceGone, Proofs, gone
 from quorate.metadata.zookeeper.lock_queue import Contender, Place
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
-
-_CHECK_SHARE: Final = 1 / 12
-"""The time from one check to the next, as a share of the session timeout."""
 
 
 class Claim:
@@ -27,11 +24,8 @@ class Claim:
         self._contender: Final = Contender(
             session.alarms, path, name.encode(errors="replace"), ensure_root=session.zookeeper.ensure_chroot
         )
-        self._proof = -math.inf
+        self.proof = -math.inf
         """The newest proof, on the session's clock."""
-        self._is_long = False
-        """Whether it has held the lock through a check. Only then is a watch on its znode worth a request."""
-        self._is_watching = False
 
     @property
     def behind(self) -> str | None:
@@ -61,45 +55,42 @@ class Claim:
             return await self._contender.look()
         finally:
             if self._contender.place is not former_place:
-                self._proof = began if self._proofs.trusts_write(began) else -math.inf
+                self.proof = began if self._proofs.trusts_write(began) else -math.inf
 
     async def first_proof(self, place: Place) -> float:
         """Returns a proof with which the lock may be used. Raises as `next_proof`."""
-        outdated = self._session.clock() - _CHECK_SHARE * self._session.timeout_s
-        if self._proof <= outdated:
-            self._proof = await self._proofs.after(place, outdated, is_urgent=True)
-        return self._proof
+        outdated = self._session.clock() - CHECK_SHARE * self._session.timeout_s
+        if self.proof <= outdated:
+            self.proof = await self._proofs.after(place, outdated, is_urgent=True)
+        return self.proof
 
     async def next_proof(self, place: Place) -> float:
-        """Waits until the next check is due, or its znode or the connection changes, and then until a check succeeds.
+        """Waits until the next check is due, and then until one succeeds. Raises: PlaceGone: the lock is lost."""
+        await self._proofs.until_due(self.proof)
+        self.proof = await self._proofs.renew(place, self.proof)
+        return self.proof
 
-        Raises:
-            PlaceGone: the lock is lost.
-        """
-        if not self._is_watching:
-            self._contender.alarm = self._session.alarms.new()
-        due_in_s = self._proof + _CHECK_SHARE * self._session.timeout_s - self._session.clock()
-        with trio.move_on_after(max(0.0, due_in_s)):
-            if self._is_long and not self._is_watching:
-                await self._watch(place)
-            await self._contender.alarm.rung.wait()
-            self._is_watching = False
-            await self._watch(place)
-        self._proof = await self._proofs.after(place, self._proof)
-        self._is_long = True
-        return self._proof
-
-    async def _watch(self, place: Place) -> None:
-        """Another lock's check does not look at this znode, so a watch must tell of its deletion. Raises: PlaceGone."""
-        self._contender.alarm = self._session.alarms.new()
+    async def until_gone(self, place: Place) -> PlaceGone:
+        """Watches its znode, at which another lock's check does not look. Returns why the lock is lost."""
+        await self._proofs.renewed.wait()  # a shorter tenure is not worth the request
         try:
-            if not await self._contender.watch_place():
-                raise ZooKeeperError(ErrorCode.NO_NODE, place.znode)
+            while await self._watch():
+                await self._contender.alarm.rung.wait()
         except ZooKeeperError as error:
-            if not error.outcome_unknown:
-                raise gone(place, error) from None
-        else:
-            self._is_watching = True
+            return gone(place, error)
+        return gone(place, ZooKeeperError(ErrorCode.NO_NODE, place.znode))
+
+    async def _watch(self) -> bool:
+        """Returns False if the znode is missing. Raises: ZooKeeperError: the ensemble refused."""
+        async with self._proofs.watch_turns:
+            while True:
+                self._contender.alarm = self._session.alarms.new()
+                try:
+                    return await self._contender.watch_place()
+                except ZooKeeperError as error:
+                    if not error.outcome_unknown:
+                        raise
+                await self._session.until_worth_retrying()
 
     async def leave(self) -> None:
         """Deletes its znode, however long that takes. Raises: ZooKeeperError: the ensemble refused."""

@@ -2,28 +2,33 @@
 
 the caller's thread or task              the Coordinator's thread
 Lock, Election ─▶ Ticket ── Attempt ──▶ Holder ─▶ Claim ─▶ Contender ─▶ ensemble
-Tenure.check ────────────── Deadline ◀──┘ each proof moves it on
+Tenure.check ────────────── Deadline ◀─ Keeper: each proof moves it on
 """
 
 import math
 import os
 import socket
+import threading
 from collections.abc import Mapping
 from functools import partial
 from types import TracebackType
-from typing import Final, Self
+from typing import Final, Literal, Self
 
 import attrs
 
-from quorate.library.coordination.holding import Attempt, open_holder
+from quorate.library.callers import current_caller, enclosing_holder
+from quorate.library.coordination.attempts import Attempts
+from quorate.library.coordination.holding import open_holder
 from quorate.library.coordination.leaders import Leaders
 from quorate.library.coordination.locks import Election, Lock
-from quorate.library.errors import InvalidArgument, public_error
+from quorate.library.coordination.ticket import Candidate
+from quorate.library.errors import Closed, InvalidArgument, public_error
 from quorate.library.loop_thread import LoopThread
-from quorate.library.settings import Config, check_seconds, log_warnings, raw_settings
+from quorate.library.settings import Config, check_seconds, log, log_warnings, raw_settings
 from quorate.metadata.zookeeper.client.server_addresses import why_invalid_hosts
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.paths import is_reserved, why_invalid
+from quorate.metadata.zookeeper.znodes import SessionState
 
 _LONGEST_S: Final = 3600
 _DEFAULT_TIMEOUT_MS: Final = 10_000
@@ -33,9 +38,10 @@ _MAX_NAME_BYTES: Final = 4096
 
 
 class Coordinator:
-    """A connection to a ZooKeeper ensemble, for one `with` or `async with` block. Threads and tasks may share it.
+    """A connection to a ZooKeeper ensemble, which threads and tasks may share.
 
-    It reconnects by itself, and replaces an expired session. The end of the block releases all its locks.
+    It is open for one `with` or `async with` block, or from `start` to `close`. It reconnects by itself, and replaces
+    an expired session. The interpreter's exit closes it too.
     """
 
     def __init__(
@@ -44,12 +50,14 @@ class Coordinator:
         *,
         session_timeout: float | None = None,
         timeout: float | None = None,
+        close_timeout: float = 10,
         config: Config | None = None,
     ) -> None:
         """
         hosts: `HOST:PORT,HOST:PORT`, optionally followed by a chroot.
         session_timeout: how many seconds a dead holder keeps its locks. The ensemble limits it. Default: 18.
         timeout: how many seconds to wait for the first connection. Default: 10.
+        close_timeout: how many seconds closing waits for holders to leave their blocks.
         config: TLS and logins, by Kafka's `zookeeper.` keys: a mapping, or the path of a file.
 
         Raises:
@@ -62,7 +70,63 @@ class Coordinator:
         if timeout is not None:
             check_seconds("timeout", timeout, least=0.1, most=_LONGEST_S)
             settings = attrs.evolve(settings, connect_timeout_ms=round(timeout * 1000))
-        self._thread = LoopThread("Coordinator", partial(open_holder, settings))
+        check_seconds("close_timeout", close_timeout, least=0, most=_LONGEST_S)
+        self._wanted_timeout_s = session_timeout
+        self._attempts = Attempts("Coordinator")
+        self._thread = LoopThread(
+            "Coordinator",
+            partial(open_holder, settings, close_timeout),
+            lingers_s=close_timeout + settings.session_timeout_ms / 1000 / 2,
+            at_exit=self._at_exit,
+        )
+
+    @property
+    def state(self) -> Literal["connected", "reconnecting", "failed", "closed"]:
+        """The state of the connection, for a health check. "failed" and "closed" do not pass by waiting."""
+        try:
+            zookeeper = self._thread.require_open().session.zookeeper
+        except Closed:
+            return "closed"
+        if zookeeper.has_failed_login:
+            return "failed"
+        return "connected" if zookeeper.state is SessionState.CONNECTED else "reconnecting"
+
+    @property
+    def session_timeout(self) -> float:
+        """The seconds that the ensemble has granted. Raises: Closed."""
+        return self._thread.require_open().session.timeout_s
+
+    def start(self) -> Self:
+        """Connects, and blocks meanwhile. A Coordinator starts only once.
+
+        Raises:
+            Unreachable, Rejected, InvalidArgument: there is no session.
+        """
+        self._thread.open().result()
+        self._finish_start()
+        return self
+
+    async def astart(self) -> Self:
+        """Does what `start` does, under asyncio or trio."""
+        await self._thread.open().awaited()
+        self._finish_start()
+        return self
+
+    def close(self) -> None:
+        """Ends all waits and tenures, waits until the holders have left, and only then releases their locks.
+
+        After `close_timeout` it disconnects, and the remaining locks stay taken until the session expires. Any thread
+        or signal handler may call it. If the caller is a holder, it returns at once, and closing goes on.
+        """
+        self._begin_closing()
+        if not self._would_wait_for_caller(blocks_thread=True):
+            self._thread.wait_closed()
+
+    async def aclose(self) -> None:
+        """Does what `close` does, under asyncio or trio. A cancellation takes effect only afterwards."""
+        self._begin_closing()
+        if not self._would_wait_for_caller(blocks_thread=False):
+            await self._thread.until_closed()
 
     def lock(self, path: str, *, name: str | None = None, timeout: float | None = None) -> Lock:
         """Returns a context manager that waits for the lock at `path`, and holds it.
@@ -74,36 +138,85 @@ class Coordinator:
         if timeout is not None:
             check_seconds("timeout", timeout, least=0, most=math.inf)
         timeout_s = math.inf if timeout is None else timeout
-        return Lock(self._thread, Attempt(_checked_path(path), _checked_name(name), timeout_s))
+        return Lock(self._candidate(path, name, timeout_s))
 
     def election(self, path: str, *, name: str | None = None) -> Election:
         """Returns an iterable that stands for election at `path`, and gives one `Tenure` after another.
 
         name: what others see of the leader, such as its address. Default: `HOST:PID`.
         """
-        return Election(self._thread, _checked_path(path), _checked_name(name))
+        return Election(self._candidate(path, name, math.inf))
 
     def leaders(self, path: str) -> Leaders:
         """Returns an iterator over the leaders of the election, or the holders of the lock, at `path`."""
         return Leaders(self._thread, _checked_path(path))
 
     def __enter__(self) -> Self:
-        self._thread.open().result()
-        return self
+        return self.start()
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        self._thread.close().result()
+        self._begin_closing()
+        if kind is not GeneratorExit:  # the garbage collector may run this in any thread, and amid any work
+            self._release_callers_locks()
+            self.close()
 
     async def __aenter__(self) -> Self:
-        await self._thread.open().awaited()
-        return self
+        return await self.astart()
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        await self._thread.close().awaited()
+        self._begin_closing()
+        if kind is not GeneratorExit:
+            self._release_callers_locks()
+            await self.aclose()
+
+    def _candidate(self, path: str, name: str | None, timeout_s: float) -> Candidate:
+        return Candidate(self._thread, (self._attempts,), _checked_path(path), _checked_name(name), timeout_s)
+
+    def _finish_start(self) -> None:
+        """Raises: Closed: it was closed before, or meanwhile."""
+        if self._attempts.is_closed:
+            self._thread.close()
+        wanted_s, granted_s = self._wanted_timeout_s, self.session_timeout
+        if wanted_s is not None and not math.isclose(wanted_s, granted_s, abs_tol=0.01):
+            log.warning(
+                "The ensemble has granted a session timeout of %g s in place of %g s.", granted_s, wanted_s
+            )
+
+    def _begin_closing(self) -> None:
+        self._attempts.close()
+        self._thread.close()
+
+    def _would_wait_for_caller(self, *, blocks_thread: bool) -> bool:
+        """Tells whether a holder cannot leave while the caller waits."""
+        caller = current_caller()
+        owners = {attempt.owner for attempt in self._attempts.holding()}
+        if caller in owners or enclosing_holder.get() in owners:
+            return True
+        in_this_thread = [owner for owner in owners if owner.thread is caller.thread]
+        return any(blocks_thread or owner.task_id is None for owner in in_this_thread)
+
+    def _release_callers_locks(self) -> None:
+        """Whoever leaves the Coordinator's block has left its locks, even if it keeps an election's iterator."""
+        caller = current_caller()
+        for attempt in self._attempts.holding():
+            if attempt.owner == caller:
+                attempt.give_up()
+
+    def _at_exit(self) -> None:
+        self._attempts.close()
+        for attempt in self._attempts.holding():
+            thread = attempt.owner.thread
+            if thread is threading.main_thread() or not thread.is_alive():
+                attempt.give_up()
+
+
+def session_of(coordinator: Coordinator) -> tuple[int, bytes]:
+    """Returns the id and the password with which `quorate.testing` ends the session. Raises: Closed."""
+    return coordinator._thread.require_open().session.zookeeper.session
 
 
 def _settings(hosts: object, config: Config | None) -> ConnectSettings:

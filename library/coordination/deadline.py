@@ -1,10 +1,12 @@
 """The time until which a holder may use its lock. Any thread may ask (shell)."""
 
+import math
 import os
 from collections.abc import Callable
-from typing import Final
+from typing import Final, NamedTuple
 
 from quorate.library.pending import Pending
+from quorate.metadata import system
 
 SHARE: Final = 2 / 5
 """How long a proof lasts, as a share of the session timeout T.
@@ -18,6 +20,11 @@ _NO_PROOF: Final = (
 )
 
 
+class _End(NamedTuple):
+    why: str
+    is_loss: bool
+
+
 class Deadline:
     """It moves on with each proof. Once it has passed, or `end` was called, it stays ended."""
 
@@ -25,8 +32,12 @@ class Deadline:
         self._clock: Final = clock
         self._at = at
         self._pid: Final = os.getpid()
-        self._end: Final[Pending[str]] = Pending()
-        """Its result says why it has ended."""
+        self._end: Final[Pending[_End]] = Pending()
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether it has ended against the program's will."""
+        return self._end.done() and self._end.result().is_loss
 
     def why_ended(self) -> str | None:
         """Reads the clock. None: the lock may be used now."""
@@ -34,7 +45,7 @@ class Deadline:
             return "it belongs to the parent process, which can release it at any time"
         if self._clock() >= self._at:
             self.end(_NO_PROOF)
-        return self._end.result() if self._end.done() else None
+        return self._end.result().why if self._end.done() else None
 
     def remaining_s(self) -> float:
         """Reads the clock. 0: it has ended."""
@@ -46,16 +57,23 @@ class Deadline:
         if self.why_ended() is None:
             self._at = at
 
-    def end(self, why: str) -> None:
+    def end(self, why: str, *, is_loss: bool = True) -> None:
         """Keeps the first reason."""
         if os.getpid() == self._pid:
-            self._end.set_result(why)
+            self._end.set_result(_End(why, is_loss))
+
+    def release(self) -> None:
+        self.end("it was released", is_loss=False)
 
     def wait(self, timeout_s: float | None) -> bool:
-        """Blocks until it has ended, and returns whether it has. After a pause, no other thread may know that yet."""
-        if self.why_ended() is None:
-            self._end.wait(timeout_s)
-        return self.why_ended() is not None
+        """Blocks until it has ended, and returns whether it has. It relies on no other thread."""
+        give_up_at = math.inf if timeout_s is None else system.elapsed_s() + timeout_s
+        while remaining_s := self.remaining_s():
+            patience_s = give_up_at - system.elapsed_s()
+            if patience_s <= 0:
+                return False
+            self._end.wait(min(remaining_s, patience_s))
+        return True
 
     def on_end(self, callback: Callable[[], None]) -> None:
         """`callback` is called once, in the thread that notices the end; now, if it has ended."""

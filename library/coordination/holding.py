@@ -1,24 +1,25 @@
 """The part of a `Coordinator` that runs in its thread: it takes locks, keeps them, and releases them (shell)."""
 
 import contextlib
-import math
-from collections.abc import AsyncIterator, Iterator
-from typing import Final, NamedTuple
+from collections.abc import AsyncIterator, Callable, Iterator
+from typing import Final
 
 import trio
 
-from quorate.library.coordination import deadline as deadlines
+from quorate.library.coordination.attempts import Attempt, Held
 from quorate.library.coordination.claim import Claim
 from quorate.library.coordination.deadline import Deadline
+from quorate.library.coordination.keeper import Keeper, locks_text
+from quorate.library.coordination.outages import report_outages
 from quorate.library.coordination.proofs import PlaceGone, Proofs
 from quorate.library.coordination.session import SILENCE_SHARE, Session
 from quorate.library.errors import (
+    Closed,
     LockTimeout,
     Rejected,
     Unreachable,
     public_error,
 )
-from quorate.library.pending import Pending
 from quorate.library.settings import log
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.zookeeper.client.session import CannotConnect, connected
@@ -26,9 +27,6 @@ from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.lock_queue import Place
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
 
-RELEASED: Final = "it was released"
-_LOOK_EVERY_S: Final = 0.1
-"""Timers stand still while the machine is suspended, so the deadlines' clock is read this often."""
 _REMEDIES: Final = {
     ErrorCode.NO_AUTH: "log in as a user who may create, read and delete znodes there",
     ErrorCode.AUTH_FAILED: "check user, password and mechanism, and make a new Coordinator",
@@ -37,51 +35,87 @@ _REMEDIES: Final = {
 }
 
 
-class Held(NamedTuple):
-    """A lock that was acquired."""
-
-    place: Place
-    deadline: Deadline
-
-
 class Holder:
     """Holds all locks of one session."""
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: Session, tasks: trio.Nursery) -> None:
         self.session: Final = session
-        self._deadlines: Final[set[Deadline]] = set()
+        self._tasks: Final = tasks
         self._proofs: Final = Proofs(session)
-        self.claims = 0
-        """So many attempts may have a znode."""
+        self._keeper: Final = Keeper(self._proofs)
+        self._queued: Final[set[Attempt]] = set()
+        """These attempts may have a znode."""
+        self._holding: Final[set[Attempt]] = set()
+        """The holders of these have not left."""
+        self._fewer = trio.Event()
+        """One of the two sets has lost an attempt."""
+        tasks.start_soon(self._keeper.run)
 
-    async def watch_deadlines(self) -> None:
-        """Ends each deadline when it passes, which tells its holder. Runs until it is cancelled."""
-        while True:
-            remaining = [deadline.remaining_s() for deadline in self._deadlines]
-            await trio.sleep(min([_LOOK_EVERY_S, *filter(None, remaining)]))
+    async def contend(self, attempt: Attempt) -> None:
+        """Starts a task that outlives the thread's jobs, because closing must not release a lock that is in use."""
+        self._queued.add(attempt)
+        self._tasks.start_soon(self._hold_and_leave, attempt)
 
-    async def contend(self, attempt: "Attempt") -> None:
+    async def close(self, within_s: float) -> None:
+        """Waits until the holders have left, and decides whether the session may be closed. The checks go on."""
+        await self._until(lambda: not self._holding, within_s)
+        self._keeper.report_losses()
+        if self._holding:  # no other lock should have to wait for the expiry
+            await self._until(lambda: self._queued == self._holding, SILENCE_SHARE * self.session.timeout_s)
+        if self._holding:
+            self.session.zookeeper.keep_session()
+            log.warning(
+                "The Coordinator has waited %g s in vain for the program to leave %s. It disconnects, so the next "
+                "holder begins when the session expires. Check the tenure more often, or raise close_timeout.",
+                within_s,
+                locks_text([attempt.path for attempt in self._holding]),
+            )
+        elif self._queued:
+            await self.session.prepare_closing()
+
+    async def _until(self, is_true: Callable[[], bool], within_s: float) -> None:
+        with trio.move_on_after(within_s):
+            while not is_true():
+                self._fewer = trio.Event()
+                await self._fewer.wait()
+
+    def _discard(self, attempts: set[Attempt], attempt: Attempt) -> None:
+        attempts.discard(attempt)
+        self._fewer.set()
+
+    async def _hold_and_leave(self, attempt: Attempt) -> None:
         """Acquires the lock, keeps it until it is not wanted, and leaves the queue whatever has happened."""
         claim = Claim(self._proofs, attempt.path, attempt.name)
-        self.claims += 1
-        failure: Exception | None = None
+        try:
+            failure = await self._hold(claim, attempt)
+            async with trio.open_nursery() as nursery:
+                has_left = trio.Event()
+                nursery.start_soon(_leave, claim, attempt.path, has_left)
+                with trio.move_on_after(SILENCE_SHARE * self.session.timeout_s):
+                    await has_left.wait()
+                attempt.finish(failure)
+        except BaseException:
+            attempt.finish(
+                Closed(f"The lock {attempt.path} was not acquired.", why="the connection has ended")
+            )
+            raise
+        self._discard(self._queued, attempt)
+
+    async def _hold(self, claim: Claim, attempt: Attempt) -> Exception | None:
+        """Returns the reason why the lock was not acquired. The caller gets it after its znode is gone."""
         with attempt.wanted:
             try:
+                await trio.lowlevel.checkpoint_if_cancelled()
                 held = await self._acquire(claim, attempt)
-            except Exception as error:  # noqa: BLE001  the caller gets it, after its znode is gone
-                failure = error
-            else:
-                attempt.acquired.set_result(held)
-                await self._keep(claim, held)
-        async with trio.open_nursery() as nursery:
-            has_left = trio.Event()
-            nursery.start_soon(_leave, claim, attempt.path, has_left)
-            with trio.move_on_after(SILENCE_SHARE * self.session.timeout_s):
-                await has_left.wait()
-            attempt.finish(failure)
-        self.claims -= 1
+            except Exception as error:  # noqa: BLE001
+                return error
+            self._holding.add(attempt)
+            attempt.acquired.set_result(held)
+            await self._keeper.keep(claim, held)
+        self._discard(self._holding, attempt)
+        return None
 
-    async def _acquire(self, claim: Claim, attempt: "Attempt") -> Held:
+    async def _acquire(self, claim: Claim, attempt: Attempt) -> Held:
         give_up_at = trio.current_time() + attempt.timeout_s
         with trio.move_on_at(give_up_at + self.session.patience_s), rejections(attempt.path):
             while (place := await claim.become_first(give_up_at)) is not None:
@@ -96,45 +130,9 @@ class Holder:
     async def _first_deadline(self, claim: Claim, place: Place) -> Deadline:
         """A slow check may be outdated when it succeeds. Raises: PlaceGone."""
         proof = await claim.first_proof(place)
-        while self._lasts_until(proof) <= self.session.clock():
+        while self._keeper.lasts_until(proof) <= self.session.clock():
             proof = await claim.next_proof(place)
-        return Deadline(self.session.clock, self._lasts_until(proof))
-
-    async def _keep(self, claim: Claim, held: Held) -> None:
-        """Runs until it is cancelled. After a missed deadline the znode stays, because the holder may still work."""
-        self._deadlines.add(held.deadline)
-        try:
-            while True:
-                held.deadline.move_to(self._lasts_until(await claim.next_proof(held.place)))
-        except PlaceGone as gone:
-            held.deadline.end(str(gone))
-            await trio.sleep_forever()
-        finally:
-            held.deadline.end(RELEASED)  # before the znode is deleted, or the session is closed
-            self._deadlines.discard(held.deadline)
-
-    def _lasts_until(self, proof: float) -> float:
-        return proof + deadlines.SHARE * self.session.timeout_s
-
-
-class Attempt:
-    """What a caller and `Holder.contend` share. The caller waits for the results."""
-
-    def __init__(self, path: str, name: str, timeout_s: float = math.inf) -> None:
-        self.path: Final = path
-        self.name: Final = name
-        self.timeout_s: Final = timeout_s
-        self.wanted: Final = trio.CancelScope()
-        """Cancelling it releases the lock, or ends the wait."""
-        self.acquired: Final[Pending[Held]] = Pending()
-        self.released: Final[Pending[None]] = Pending()
-        """The znode is deleted, or the ensemble is slow and the deletion goes on in the background."""
-
-    def finish(self, failure: BaseException | None) -> None:
-        """Ends the caller's waits. `failure` is the reason why the lock was not acquired."""
-        if failure is not None:
-            self.acquired.set_exception(failure)
-        self.released.set_result(None)
+        return Deadline(self.session.clock, self._keeper.lasts_until(proof))
 
 
 async def _leave(claim: Claim, path: str, has_left: trio.Event) -> None:
@@ -158,19 +156,20 @@ def rejections(path: str) -> Iterator[None]:
 
 
 @contextlib.asynccontextmanager
-async def open_holder(settings: ConnectSettings) -> AsyncIterator[Holder]:
+async def open_holder(settings: ConnectSettings, close_timeout_s: float) -> AsyncIterator[Holder]:
     """Raises: Unreachable, Rejected, InvalidArgument: there is no session."""
     async with contextlib.AsyncExitStack() as stack:
         try:
             zookeeper = await stack.enter_async_context(connected(settings))
         except CannotConnect as error:
             raise public_error(error) from None
-        holder = Holder(Session(zookeeper, settings.connect_timeout_ms / 1000))
+        session = Session(zookeeper, settings.connect_timeout_ms / 1000)
         try:
             async with background_tasks() as tasks:
-                tasks.start_soon(holder.watch_deadlines)
+                tasks.start_soon(report_outages, session, settings.hosts)
+                holder = Holder(session, tasks)
                 yield holder
-        finally:
-            if holder.claims:
-                with trio.CancelScope(shield=True):
-                    await holder.session.prepare_closing()
+                await holder.close(close_timeout_s)
+        except Exception:
+            zookeeper.keep_session()  # holders may still work
+            raise

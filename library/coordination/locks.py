@@ -5,11 +5,12 @@ from collections.abc import AsyncIterator, Iterator
 from types import TracebackType
 from typing import Self
 
-from quorate.library.coordination.holding import Attempt, Holder
+import attrs
+
+from quorate.library.coordination.attempts import Attempts
 from quorate.library.coordination.tenure import Tenure
-from quorate.library.coordination.ticket import Ticket
+from quorate.library.coordination.ticket import Candidate, Ticket
 from quorate.library.errors import Closed
-from quorate.library.loop_thread import LoopThread
 
 
 class Lock:
@@ -19,16 +20,14 @@ class Lock:
     interrupted, so it gets that error from `Tenure.check`, or else at the end of the block.
     """
 
-    def __init__(self, thread: LoopThread[Holder], attempt: Attempt) -> None:
+    def __init__(self, candidate: Candidate) -> None:
         """Use `Coordinator.lock`."""
-        self._thread = thread
-        self._unused = [attempt]
+        self._unused = [candidate]
         self._exits = contextlib.ExitStack()
         self._async_exits = contextlib.AsyncExitStack()
 
     def __enter__(self) -> Tenure:
-        ticket = self._ticket()
-        held = ticket.queue().result()
+        ticket, held = self._use().acquire()
         self._exits.enter_context(ticket.block(held))
         return Tenure(ticket, held, is_in_block=True)
 
@@ -38,8 +37,7 @@ class Lock:
         self._exits.__exit__(kind, error, traceback)
 
     async def __aenter__(self) -> Tenure:
-        ticket = self._ticket()
-        held = await ticket.queue().awaited()
+        ticket, held = await self._use().acquire_async()
         await self._async_exits.enter_async_context(ticket.async_block(held))
         return Tenure(ticket, held, is_in_block=True)
 
@@ -48,43 +46,51 @@ class Lock:
     ) -> None:
         await self._async_exits.__aexit__(kind, error, traceback)
 
-    def _ticket(self) -> Ticket:
+    def _use(self) -> Candidate:
         try:
-            attempt = self._unused.pop()  # in one step, since two threads may try
+            return self._unused.pop()  # in one step, since two threads may try
         except IndexError:
             raise RuntimeError("A Lock serves one block. Call lock() again for each.") from None
-        return Ticket(self._thread, attempt)
 
 
 class Election:
     """`for` and `async for` wait until this candidate leads, and give its `Tenure`.
 
     Each further turn of the loop resigns, and queues again. Leaving the loop resigns for good. The loop ends when the
-    `Coordinator` is closed.
+    election or its `Coordinator` is closed.
     """
 
-    def __init__(self, thread: LoopThread[Holder], path: str, name: str) -> None:
+    def __init__(self, candidate: Candidate) -> None:
         """Use `Coordinator.election`."""
-        self._thread = thread
-        self._path = path
-        self._name = name
+        self._attempts = Attempts("Election")
+        self._candidate = attrs.evolve(candidate, groups=(*candidate.groups, self._attempts))
+
+    @property
+    def is_leader(self) -> bool:
+        """Whether a loop over this election has a live tenure. It reads the clock, and any thread may ask."""
+        return any(held.deadline.remaining_s() for held in self._attempts.holding().values())
+
+    def close(self) -> None:
+        """Ends the wait or the tenure, and the loop. The next leader begins when this one has left the loop's body.
+
+        It returns at once, and any thread, task or signal handler may call it.
+        """
+        self._attempts.close()
 
     def __iter__(self) -> Iterator[Tenure]:
-        return _Tenures(self._thread, self._path, self._name)
+        return _Tenures(self._candidate)
 
     def __aiter__(self) -> AsyncIterator[Tenure]:
-        return _Tenures(self._thread, self._path, self._name)
+        return _Tenures(self._candidate)
 
 
 class _Tenures:
     """It is no generator, because an async one that `break` abandons is finalized late, or with a warning."""
 
-    def __init__(self, thread: LoopThread[Holder], path: str, name: str) -> None:
+    def __init__(self, candidate: Candidate) -> None:
         self._ticket: Ticket | None = None
-        self._thread = thread
-        self._path = path
-        self._name = name
-        thread.require_open()
+        self._candidate = candidate
+        candidate.thread.require_open()
 
     def __iter__(self) -> Self:
         return self
@@ -93,26 +99,23 @@ class _Tenures:
         return self
 
     def __next__(self) -> Tenure:
-        ticket = self._next_ticket()
+        self._resign()
         try:
-            return Tenure(ticket, ticket.queue().result())
+            self._ticket, held = self._candidate.acquire()
         except Closed:
             raise StopIteration from None
+        return Tenure(self._ticket, held)
 
     async def __anext__(self) -> Tenure:
-        ticket = self._next_ticket()
+        self._resign()
         try:
-            return Tenure(ticket, await ticket.queue().awaited(), needs_block=True)
+            self._ticket, held = await self._candidate.acquire_async()
         except Closed:
             raise StopAsyncIteration from None
+        return Tenure(self._ticket, held, needs_block=True)
 
     def __del__(self) -> None:
         self._resign()
-
-    def _next_ticket(self) -> Ticket:
-        self._resign()
-        self._ticket = Ticket(self._thread, Attempt(self._path, self._name))
-        return self._ticket
 
     def _resign(self) -> None:
         if self._ticket is not None:

@@ -16,6 +16,10 @@ from quorate.library.coordination.session import SILENCE_SHARE, Session
 from quorate.metadata.zookeeper.lock_queue import Place, current_session
 from quorate.metadata.zookeeper.znodes import ANY_VERSION, Check, ErrorCode, SessionState, ZooKeeperError
 
+CHECK_SHARE: Final = 1 / 12
+"""The time from one check to the next, as a share of the session timeout."""
+_WATCHES_AT_ONCE: Final = 2
+"""A new connection needs a watch for each lock, and a check must not queue behind them."""
 _REPORT_SHARE: Final = 1 / 4
 """Apache's followers report their clients to the leader every half tick, which is up to this share of T."""
 
@@ -31,7 +35,11 @@ def gone(place: Place, error: ZooKeeperError) -> PlaceGone:
     return PlaceGone(f"the check of its znode failed: {error}")
 
 
-class _Proof(NamedTuple):
+def expired() -> PlaceGone:
+    return PlaceGone("the session has expired")
+
+
+class Proof(NamedTuple):
     session: int
     sent: float
 
@@ -42,13 +50,31 @@ class Proofs:
     def __init__(self, session: Session) -> None:
         self.session: Final = session
         self._zookeeper: Final = session.zookeeper
-        self._checking: Final = trio.Lock()
-        self._newest = _Proof(session=0, sent=-math.inf)
+        self.watch_turns: Final = trio.CapacityLimiter(_WATCHES_AT_ONCE)
+        self.renewed = trio.Event()
+        """The next `renew` sets it."""
+        self._checked: trio.Event | None = None
+        """The end of the check that is under way."""
+        self.newest = Proof(session=0, sent=-math.inf)
         self._took_s = 0.0
         """How long the latest check has waited."""
         self._may_know_probe = True
         """Whether the present server may. One that does not know it is asked only once."""
         session.zookeeper.on_state(self._on_state)
+
+    async def until_due(self, proof: float) -> None:
+        """Waits until the check after this proof is due, or the connection changes."""
+        alarm = self.session.alarms.new()
+        due_in_s = proof + CHECK_SHARE * self.session.timeout_s - self.session.clock()
+        with trio.move_on_after(max(0.0, due_in_s)):
+            await alarm.rung.wait()
+
+    async def renew(self, place: Place, proof: float) -> float:
+        """Returns the next proof of a lock that is held. Raises as `after`."""
+        proof = await self.after(place, proof)
+        self.renewed.set()
+        self.renewed = trio.Event()
+        return proof
 
     async def after(self, place: Place, time: float, *, is_urgent: bool = False) -> float:
         """Returns a proof for the session of `place` that is newer than `time`, however long that takes.
@@ -58,15 +84,21 @@ class Proofs:
         Raises:
             PlaceGone: the lock is lost.
         """
-        async with self._checking:
-            while self._newest.session != place.session or self._newest.sent <= time:
-                try:
-                    if not await self._check(place, is_urgent=is_urgent):
-                        await self.session.until_worth_retrying()
-                except ZooKeeperError as error:
-                    raise gone(place, error) from None
-                is_urgent = False  # the write may wait behind other clients' data
-            return self._newest.sent
+        while self.newest.session != place.session or self.newest.sent <= time:
+            if self._checked is not None:
+                await self._checked.wait()
+                continue
+            checked = self._checked = trio.Event()
+            try:
+                while not await self._check(place, is_urgent=is_urgent):
+                    await self.session.until_worth_retrying()
+                    is_urgent = False  # the write may wait behind other clients' data
+            except ZooKeeperError as error:
+                raise gone(place, error) from None
+            finally:
+                self._checked = None
+                checked.set()
+        return self.newest.sent
 
     def trusts_write(self, sent: float) -> bool:
         """Tells whether a confirmed write is a proof.
@@ -94,10 +126,10 @@ class Proofs:
             return False
         # A pause of this process is no reason to wait much longer for a server.
         self._took_s = min(clock() - sent, self.session.timeout_s / 2)
-        self._newest = _Proof(confirmed, sent)
+        self.newest = Proof(confirmed, sent)
         # kazoo replaces an expired session, and the life of the new one says nothing about the lock.
         if confirmed != place.session:
-            raise PlaceGone(f"the session that created {place.znode} has expired")
+            raise expired()
         return True
 
     async def _confirm(self, place: Place, sent: float, *, is_urgent: bool) -> int | None:
@@ -108,6 +140,7 @@ class Proofs:
             if confirmed is not None:
                 # A member that lags must not extend the lock, since it would not tell of a deleted znode.
                 if await zookeeper.exists(place.znode) is None:
+                    self.newest = Proof(confirmed, sent)  # it holds for the other locks
                     raise ZooKeeperError(ErrorCode.NO_NODE, place.znode)
                 return confirmed
             self._may_know_probe = False

@@ -2,13 +2,17 @@
 
 import contextlib
 import threading
+from collections.abc import Awaitable
 from types import TracebackType
-from typing import Final, Self
+from typing import Final, Self, TypeVar
 
+from quorate.library.callers import shielded
+from quorate.library.coordination.attempts import Held
 from quorate.library.coordination.deadline import Deadline
-from quorate.library.coordination.holding import Held
 from quorate.library.coordination.ticket import Ticket
 from quorate.metadata.explained import error_text
+
+T = TypeVar("T")
 
 _NOT_ENTERED: Final = error_text(
     "A tenure of `async for` is used outside of `async with tenure:`.",
@@ -43,7 +47,8 @@ class Tenure:
     """The time for which a lock is held, or an election is won. It ends once, and never begins again.
 
     In an election, `with tenure:` and `async with tenure:` end their block when the leadership is lost, without an
-    error, so that the loop queues again. They release the lock at the end of the block.
+    error, so that the loop queues again. They release the lock at the end of the block. Entering a tenure that has
+    ended raises `LockLost`.
     """
 
     def __init__(
@@ -82,6 +87,13 @@ class Tenure:
         """
         self._require_block()
         self._ticket.check(self._held)
+
+    async def shield(self, work: Awaitable[T]) -> T:
+        """Awaits `work` to its end, and only then lets a cancellation through.
+
+        So the block is not left while `work` runs. `asyncio.shield` would let it run on beside the next holder.
+        """
+        return await shielded(work)
 
     def __enter__(self) -> Self:
         self._enter_once()

@@ -1,29 +1,36 @@
 """One attempt on a lock, in the caller's own thread or task (shell). `holding.py` has the other side."""
 
 import contextlib
+import math
+import sys
 import weakref
 from collections.abc import AsyncIterator, Iterator
-from functools import partial
 from typing import Final
 
-from quorate.library.callers import cancelled_at
-from quorate.library.coordination.holding import RELEASED, Attempt, Held, Holder
+import attrs
+
+from quorate.library.callers import cancelled_at, current_caller, enclosing_holder, until_done_shielded
+from quorate.library.coordination.attempts import Attempt, Attempts, Held
+from quorate.library.coordination.holding import Holder
 from quorate.library.errors import LockLost
 from quorate.library.loop_thread import Job, LoopThread
+from quorate.metadata import system
+
+_RELEASE_S: Final = 10
+"""A holder waits no longer for its release, even if the Coordinator's thread is stuck."""
 
 
 class Ticket:
     """Giving up the wait for the lock leaves the queue, even if the lock has just come."""
 
     def __init__(self, thread: LoopThread[Holder], attempt: Attempt) -> None:
-        self.release_soon: Final = partial(thread.cancel_soon, attempt.wanted)
+        self.release_soon: Final = attempt.give_up
         """Returns at once, and may be called anywhere, even by the garbage collector."""
         self._thread: Final = thread
         self._attempt: Final = attempt
         self._losses: Final[weakref.WeakSet[LockLost]] = weakref.WeakSet()
         """The errors that `check` has raised."""
         self.path: Final = attempt.path
-        self._releasing: Final = Job(attempt.released, self.release_soon)
 
     def __del__(self) -> None:
         """Ctrl-C can strike between the arrival of the lock and the block that would release it."""
@@ -33,8 +40,14 @@ class Ticket:
     def queue(self) -> Job[Held]:
         """Joins the queue. The job ends when the lock is acquired."""
         attempt = self._attempt
-        contending = self._thread.submit(lambda holder: holder.contend(attempt)).outcome
-        contending.when_done(lambda: attempt.finish(contending.exception()))
+        self._take_over()
+        started = self._thread.submit(lambda holder: holder.contend(attempt)).outcome
+
+        def pass_on_failure() -> None:
+            if started.exception() is not None:
+                attempt.finish(started.exception())
+
+        started.when_done(pass_on_failure)
         return Job(attempt.acquired, self.release_soon)
 
     def check(self, held: Held) -> None:
@@ -47,8 +60,10 @@ class Ticket:
 
     @contextlib.contextmanager
     def block(self, held: Held) -> Iterator[None]:
-        """Releases the lock at the end. Raises: LockLost: it was lost before that."""
+        """Releases the lock at the end. Raises: LockLost: the tenure has ended before that, or before the block."""
         try:
+            self._take_over()
+            self.check(held)
             yield
             self.check(held)
         except GeneratorExit:
@@ -56,12 +71,14 @@ class Ticket:
             raise
         finally:
             if self._begin_release(held):
-                self._releasing.result()
+                self._attempt.released.wait(_RELEASE_S)
 
     @contextlib.asynccontextmanager
     async def async_block(self, held: Held) -> AsyncIterator[None]:
         """Does what `block` does, and cancels the block at a loss."""
         try:
+            self._take_over()
+            self.check(held)
             with cancelled_at(held.deadline):
                 yield
             self.check(held)
@@ -70,7 +87,7 @@ class Ticket:
             raise
         finally:
             if self._begin_release(held):
-                await self._releasing.awaited()
+                await until_done_shielded(self._attempt.released, _RELEASE_S)
 
     @contextlib.contextmanager
     def ignoring_loss(self) -> Iterator[None]:
@@ -85,9 +102,53 @@ class Ticket:
             if others is not None:
                 raise
 
+    def _take_over(self) -> None:
+        self._attempt.owner = current_caller()
+        enclosing_holder.set(self._attempt.owner)
+
     def _begin_release(self, held: Held) -> bool:
         """Returns whether to wait for the release. After a loss the caller must learn of it without delay."""
         was_held = held.deadline.why_ended() is None
-        held.deadline.end(RELEASED)
+        held.deadline.release()
         self.release_soon()
-        return was_held
+        return was_held and not sys.is_finalizing()
+
+
+@attrs.frozen
+class Candidate:
+    """Queues until it has a live tenure. A lock may come and be lost again while its caller is blocked or paused."""
+
+    thread: LoopThread[Holder]
+    groups: tuple[Attempts, ...]
+    """Closing any of them ends its attempts."""
+    path: str
+    name: str
+    timeout_s: float = math.inf
+
+    def acquire(self) -> tuple[Ticket, Held]:
+        tickets = self._tickets()
+        while True:
+            ticket = next(tickets)
+            held = ticket.queue().result()
+            if held.deadline.remaining_s():
+                return ticket, held
+
+    async def acquire_async(self) -> tuple[Ticket, Held]:
+        tickets = self._tickets()
+        while True:
+            ticket = next(tickets)
+            held = await ticket.queue().awaited()
+            if held.deadline.remaining_s():
+                return ticket, held
+
+    def _tickets(self) -> Iterator[Ticket]:
+        """Each further ticket gives up the former, and has what is left of the timeout."""
+        timeout_s = self.timeout_s
+        give_up_at = system.elapsed_s() + timeout_s
+        while True:
+            attempt = Attempt(self.path, self.name, timeout_s, cancel=self.thread.cancel_soon)
+            for group in self.groups:
+                group.add(attempt)
+            yield Ticket(self.thread, attempt)
+            attempt.give_up()
+            timeout_s = max(0, give_up_at - system.elapsed_s())

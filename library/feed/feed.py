@@ -147,7 +147,9 @@ class Feed:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        self._thread.close().result()
+        self.close()
+        if kind is not GeneratorExit:  # the garbage collector may run this in any thread
+            self._thread.wait_closed()
 
     async def __aenter__(self) -> Self:
         await self._thread.open().awaited()
@@ -156,7 +158,9 @@ class Feed:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        await self._thread.close().awaited()
+        self.close()
+        if kind is not GeneratorExit:
+            await self._thread.until_closed()
 
 
 def _checked_servers(bootstrap: object) -> tuple[Address, ...]:

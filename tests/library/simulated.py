@@ -6,7 +6,8 @@ import math
 import trio
 import trio.testing
 
-from quorate.library.coordination.holding import Attempt, Holder
+from quorate.library.coordination.attempts import Attempt
+from quorate.library.coordination.holding import Holder
 from quorate.library.coordination.session import Session
 from quorate.metadata.zookeeper.client.session import KazooZooKeeper
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
@@ -24,6 +25,7 @@ class SlowZooKeeper(FaultyZooKeeper):
 
     granted_timeout_ms = TIMEOUT_S * 1000
     has_failed_login = False
+    connection_problems = ()
     silence_ended_s = -math.inf
     delay_s = 0.0
 
@@ -33,6 +35,9 @@ class SlowZooKeeper(FaultyZooKeeper):
             self.disconnect()
         self.silence_ended_s = -math.inf
         super().reconnect()
+
+    def keep_session(self):
+        self.kept_at = trio.current_time()
 
     def forget_zxid(self):
         pass
@@ -64,9 +69,8 @@ class Client:
         self.suspended_s = 0.0
         """How long its machine was suspended, which trio's clock does not show."""
         self.holder = Holder(
-            Session(self.zookeeper, PATIENCE_S, lambda: trio.current_time() + self.suspended_s)
+            Session(self.zookeeper, PATIENCE_S, lambda: trio.current_time() + self.suspended_s), rig.nursery
         )
-        rig.nursery.start_soon(self.holder.watch_deadlines)
 
     def begin(self, timeout_s=math.inf, path=PATH):
         attempt = Attempt(path, "name", timeout_s)

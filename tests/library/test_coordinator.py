@@ -52,15 +52,6 @@ def in_trio(main):
 both_loops = pytest.mark.parametrize("run", [in_asyncio, in_trio])
 
 
-def expire(server, coordinator):
-    """Ends its session behind its back."""
-
-    async def session_of(holder):
-        return holder.session.zookeeper.session
-
-    server.expire(coordinator._thread.submit(session_of).result())
-
-
 def queue_has(client, path, count):
     wait_until(lambda: client.exists(path) and len(client.get_children(path)) == count, f"{count} contenders")
 
@@ -129,7 +120,7 @@ def test_attempts_that_time_out_leave_nothing_in_the_client(coordinator, path):
 def test_a_blocking_holder_gets_the_event_and_then_the_error(server, coordinator, path):
     def hold():
         with coordinator.lock(path) as tenure:
-            expire(server, coordinator)
+            server.expire(coordinator)
             assert tenure.lost.wait(WITHIN_S)
 
     with pytest.raises(quorate.LockLost, match="expired"):
@@ -140,7 +131,7 @@ def test_a_blocking_holder_gets_the_event_and_then_the_error(server, coordinator
 def test_an_async_holder_is_cancelled_and_gets_the_error(run, server, path):
     async def main(sleep):
         async with connect(server) as coordinator, coordinator.lock(path):
-            expire(server, coordinator)
+            server.expire(coordinator)
             await sleep(WITHIN_S)
             pytest.fail("it was not cancelled")
 
@@ -157,7 +148,7 @@ def test_a_blocking_election_queues_again_after_each_loss_and_resigns_at_break(
         if len(tokens) == 3:
             break
         with tenure:
-            expire(server, coordinator)
+            server.expire(coordinator)
             assert tenure.lost.wait(WITHIN_S)
             tenure.check()
             pytest.fail("the check succeeded")
@@ -178,7 +169,7 @@ def test_an_async_election_queues_again_after_each_loss(run, server, client, pat
                     tokens.append(tenure.token)
                     if len(tokens) == 3:
                         break
-                    expire(server, coordinator)
+                    server.expire(coordinator)
                     await sleep(WITHIN_S)
                     pytest.fail("it was not cancelled")
             assert client.get_children(path) == []
@@ -221,7 +212,7 @@ def test_an_election_does_not_hide_the_loss_of_another_lock(coordinator, path):
 def test_an_election_goes_on_after_a_failed_check_in_a_task_group(server, coordinator, path):
     def fail_in_a_group(tenure, *other_errors):
         with tenure:
-            expire(server, coordinator)
+            server.expire(coordinator)
             tenure.lost.wait(WITHIN_S)
             with pytest.raises(quorate.LockLost) as loss:
                 tenure.check()

@@ -195,20 +195,30 @@ class _LockedRun:
     async def _keep_checking(self, session: Session, claim: Claim, place: Place, command: Guarded) -> None:
         """The first proof starts the command. It must come within a session timeout."""
         try:
-            with trio.move_on_after(session.timeout_s) as starting:
-                proof = await claim.first_proof(place)
-                starting.deadline = math.inf
+            with trio.move_on_after(session.timeout_s) as checking:
+                await claim.first_proof(place)
+                checking.deadline = math.inf
                 await trio.lowlevel.checkpoint_if_cancelled()  # a signal may have ended the wait
                 self._running = command
-                while True:
-                    timeout_s = session.timeout_s
-                    await command.allow(
-                        proof + _SIGTERM_SHARE * timeout_s, proof + _SIGKILL_SHARE * timeout_s
-                    )
-                    proof = await claim.next_proof(place)
+                async with background_tasks() as tasks:
+                    tasks.start_soon(self._watch, claim, place, checking)
+                    await self._allow_at_each_proof(session, claim, place, command)
         except PlaceGone as gone:
             self._why_lost = str(gone)
         await command.end()
+
+    async def _allow_at_each_proof(
+        self, session: Session, claim: Claim, place: Place, command: Guarded
+    ) -> None:
+        """Ends by raising `PlaceGone`."""
+        while True:
+            proof, timeout_s = claim.proof, session.timeout_s
+            await command.allow(proof + _SIGTERM_SHARE * timeout_s, proof + _SIGKILL_SHARE * timeout_s)
+            await claim.next_proof(place)
+
+    async def _watch(self, claim: Claim, place: Place, checking: trio.CancelScope) -> None:
+        self._why_lost = str(await claim.until_gone(place))
+        checking.cancel()
 
 
 def _has_terminal() -> bool:

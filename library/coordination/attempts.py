@@ -1,0 +1,101 @@
+"""What the callers share with the Coordinator's thread: their attempts on locks (shell).
+
+Any thread, a signal handler and the garbage collector may use these classes, so they have no mutex (`pending.py`).
+"""
+
+import math
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+import trio
+
+from quorate.library.callers import current_caller
+from quorate.library.coordination.deadline import Deadline
+from quorate.library.errors import Closed
+from quorate.library.pending import Pending
+from quorate.metadata.zookeeper.lock_queue import Place
+
+
+class Held(NamedTuple):
+    """A lock that was acquired."""
+
+    place: Place
+    deadline: Deadline
+
+
+class Attempt:
+    """One wait for a lock, and the tenure that follows. `Holder.contend` gives the results."""
+
+    def __init__(
+        self,
+        path: str,
+        name: str,
+        timeout_s: float = math.inf,
+        *,
+        cancel: Callable[[trio.CancelScope], None] = trio.CancelScope.cancel,
+    ) -> None:
+        """`cancel` reaches a scope of the holder's thread from the caller's."""
+        self.path: Final = path
+        self.name: Final = name
+        self.timeout_s: Final = timeout_s
+        self._cancel: Final = cancel
+        self.owner = current_caller()
+        self.wanted: Final = trio.CancelScope()
+        """Cancelling it releases the lock, or ends the wait."""
+        self.is_given_up = False
+        self.acquired: Final[Pending[Held]] = Pending()
+        self.released: Final[Pending[None]] = Pending()
+        """The znode is deleted, or the ensemble is slow and the deletion goes on in the background."""
+
+    @property
+    def held(self) -> Held | None:
+        """The lock, once it is acquired. Its tenure may have ended since."""
+        has_succeeded = self.acquired.done() and self.acquired.exception() is None
+        return self.acquired.result() if has_succeeded else None
+
+    def give_up(self) -> None:
+        """Has the znode deleted, and returns at once."""
+        self._cancel(self.wanted)
+        self.is_given_up = True
+
+    def interrupt(self, why: str) -> None:
+        """Ends the wait or the tenure. A holder keeps its znode, because it may still work."""
+        self.acquired.set_exception(Closed(f"The lock {self.path} was not acquired.", why=why))
+        held = self.held
+        if held is None:
+            self.give_up()
+        else:
+            held.deadline.end(why, is_loss=False)
+
+    def finish(self, failure: BaseException | None) -> None:
+        """Ends the caller's waits. `failure` is the reason why the lock was not acquired."""
+        if failure is not None:
+            self.acquired.set_exception(failure)
+        self.released.set_result(None)
+
+
+class Attempts:
+    """Those of a `Coordinator` or of an `Election`, which are closed together."""
+
+    def __init__(self, name: str) -> None:
+        """`name` is the public class."""
+        self._why_closed: Final = f"its {name} was closed, so it is not open any more"
+        self._unfinished: Final[set[Attempt]] = set()
+        self.is_closed = False
+
+    def add(self, attempt: Attempt) -> None:
+        self._unfinished.add(attempt)
+        attempt.released.when_done(lambda: self._unfinished.discard(attempt))
+        if self.is_closed:
+            attempt.interrupt(self._why_closed)
+
+    def close(self) -> None:
+        """Ends the waits before the tenures, so that no lock passes to another caller of this process."""
+        self.is_closed = True
+        for attempt in sorted(self._unfinished.copy(), key=lambda one: one.acquired.done()):
+            attempt.interrupt(self._why_closed)
+
+    def holding(self) -> dict[Attempt, Held]:
+        """Returns those whose holder has not left, even if the tenure has ended."""
+        wanted = [attempt for attempt in self._unfinished.copy() if not attempt.is_given_up]
+        return {attempt: attempt.held for attempt in wanted if attempt.held is not None}

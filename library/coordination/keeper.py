@@ -1,0 +1,106 @@
+"""Keeps the deadlines of all locks of a session (shell).
+
+One proof moves them all in one step. Beside busy threads each turn of the loop waits for the interpreter's lock, so a
+turn for each lock would take longer than a proof lasts.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+import trio
+
+from quorate.library.coordination.attempts import Held
+from quorate.library.coordination.claim import Claim
+from quorate.library.coordination.deadline import SHARE
+from quorate.library.coordination.proofs import PlaceGone, Proofs, expired
+from quorate.library.settings import log
+from quorate.metadata.zookeeper.paths import parent_of
+
+_LOOK_EVERY_S: Final = 0.1
+"""Timers stand still while the machine is suspended, so the deadlines' clock is read this often."""
+_MAX_NAMED: Final = 10
+
+
+class Keeper:
+    def __init__(self, proofs: Proofs) -> None:
+        self._proofs: Final = proofs
+        self._session: Final = proofs.session
+        self._proven: Final[dict[Held, float]] = {}
+        """The newest proof of each lock that still has its znode, the oldest lock first."""
+        self._has_locks = trio.Event()
+        self._unreported: Final[set[Held]] = set()
+        """The tenures that were live at the latest look."""
+
+    def lasts_until(self, proof: float) -> float:
+        return proof + SHARE * self._session.timeout_s
+
+    async def keep(self, claim: Claim, held: Held) -> None:
+        """Runs until it is cancelled. After the deadline the znode stays, because the holder may still work."""
+        self._proven[held] = claim.proof
+        self._unreported.add(held)
+        self._has_locks.set()
+        try:
+            self._drop(held, await claim.until_gone(held.place))
+            await trio.sleep_forever()
+        finally:
+            held.deadline.release()  # before the znode is deleted, or the session is closed
+            self._proven.pop(held, None)
+
+    async def run(self) -> None:
+        """Renews the deadlines, and ends each when it passes. Runs until it is cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._keep_renewing)
+            while True:
+                remaining = [held.deadline.remaining_s() for held in self._unreported]
+                if not all(remaining):
+                    self.report_losses()
+                await trio.sleep(min([_LOOK_EVERY_S, *filter(None, remaining)]))
+
+    def report_losses(self) -> None:
+        """Logs a line for each reason. A line for each lock would hold up the loop."""
+        lost: dict[str, list[str]] = {}
+        for held in list(self._unreported):
+            why = held.deadline.why_ended()
+            if why is not None:
+                self._unreported.remove(held)
+                if held.deadline.is_lost:
+                    lost.setdefault(why, []).append(parent_of(held.place.znode))
+        for why, paths in lost.items():
+            log.warning("This process has lost %s: %s.", locks_text(paths), why)
+
+    async def _keep_renewing(self) -> None:
+        while True:
+            while not self._proven:
+                self._has_locks = trio.Event()
+                await self._has_locks.wait()
+            await self._proofs.until_due(min(self._proven.values()))
+            if self._proven:
+                await self._renew()
+
+    async def _renew(self) -> None:
+        oldest = next(iter(self._proven))
+        try:
+            await self._proofs.renew(oldest.place, self._proven[oldest])
+        except PlaceGone as gone:
+            self._drop(oldest, gone)
+        newest = self._proofs.newest
+        until = self.lasts_until(newest.sent)
+        present_session = self._session.zookeeper.session_id
+        for held, proof in list(self._proven.items()):
+            if present_session not in (0, held.place.session):
+                self._drop(held, expired())
+            elif held.place.session == newest.session and newest.sent > proof:
+                self._proven[held] = newest.sent
+                held.deadline.move_to(until)
+
+    def _drop(self, held: Held, gone: PlaceGone) -> None:
+        held.deadline.end(str(gone))
+        self._proven.pop(held, None)
+
+
+def locks_text(paths: Sequence[str]) -> str:
+    """Names the locks in a line of bounded length."""
+    if len(paths) == 1:
+        return f"the lock {paths[0]}"
+    more = f" and {len(paths) - _MAX_NAMED} more" if len(paths) > _MAX_NAMED else ""
+    return f"the locks {', '.join(sorted(paths)[:_MAX_NAMED])}{more}"

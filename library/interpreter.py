@@ -1,0 +1,66 @@
+"""What a connection needs of the interpreter: real threads, and to be closed before the exit (shell)."""
+
+import atexit
+import contextlib
+import importlib
+import os
+import sys
+import threading
+from typing import Final, Protocol
+
+from quorate.library.errors import Error
+
+_PATCHERS: Final = {"gevent.monkey": "is_module_patched", "eventlet.patcher": "is_monkey_patched"}
+
+
+class Closable(Protocol):
+    def close_at_exit(self) -> None:
+        """Begins to close. The main thread has finished, and other threads may still run."""
+        ...
+
+    def wait_closed(self) -> None:
+        """Blocks for a bounded time."""
+        ...
+
+
+open_connections: Final[dict[Closable, threading.Thread]] = {}
+"""It has the thread that opened each."""
+
+
+def refuse_green_threads(name: str) -> None:
+    """`name` is the public class. Raises: Error: the standard library is patched."""
+    for module, question in _PATCHERS.items():
+        is_patched = getattr(sys.modules.get(module), question, None)
+        if is_patched is not None and any(map(is_patched, ("select", "socket", "thread", "threading"))):
+            package = module.partition(".")[0]
+            raise Error(
+                f"A {name} cannot run in a process that {package} has patched.",
+                why="its connection needs a real thread, and Python's own sockets",
+                remedy=f"use it in a process without {package}, such as a worker with threads or asyncio",
+            )
+
+
+def _close_all() -> None:
+    """All begin before the first is awaited, because a holder of one may wait for another."""
+    connections = list(open_connections.copy())
+    for connection in connections:
+        connection.close_at_exit()
+    for connection in connections:
+        connection.wait_closed()
+
+
+def _close_after_crash() -> None:
+    """Python joins its threads before `atexit`. One that stands for election would keep a crashed program alive."""
+    if hasattr(sys, "last_value"):
+        for connection, opener in open_connections.copy().items():
+            if opener is threading.main_thread():
+                connection.close_at_exit()
+
+
+atexit.register(_close_all)
+os.register_at_fork(after_in_child=open_connections.clear)
+# The main thread may have finished already, and a later Python may lack this private hook.
+with contextlib.suppress(RuntimeError, KeyError):
+    # That module's hook joins the pools of threads, and the later hook runs first.
+    importlib.import_module("concurrent.futures.thread")
+    vars(threading)["_register_atexit"](_close_after_crash)
