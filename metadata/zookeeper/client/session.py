@@ -171,20 +171,26 @@ class KazooZooKeeper:
             raise self._refused_tls()
         problems = [
             f"no response within {self._settings.connect_timeout_ms} ms",
-            *self._client.servers.problems,
+            *self.connection_problems,
         ]
-        if self._client.tls_refusals:
-            problems += sorted(set(self._client.tls_refusals.values()))
-        elif self._client.tls_problem is not None:
-            problems.append(self._client.tls_problem)
-        if self._client.kerberos_key is not None and self._client.is_logging_in:
-            problems.append("a server has answered, but the login by Kerberos waits, usually for the KDC")
         raise CannotConnect(
             f"No ZooKeeper session at {self._settings.hosts}.",
             why="; ".join(problems),
             remedy="check the addresses, that the servers run, and whether they require TLS or authentication",
             kind=Kind.NO_ANSWER,
         )
+
+    @property
+    def connection_problems(self) -> list[str]:
+        """What is known of why there is no connection."""
+        problems = list(self._client.servers.problems)
+        if self._client.tls_refusals:
+            problems += sorted(set(self._client.tls_refusals.values()))
+        elif self._client.tls_problem is not None:
+            problems.append(self._client.tls_problem)
+        if self._client.kerberos_key is not None and self._client.is_logging_in:
+            problems.append("a server has answered, but the login by Kerberos waits, usually for the KDC")
+        return problems
 
     async def _check_kerberos(self, key: ClientKey) -> None:
         try:
