@@ -2,14 +2,16 @@
 
 import asyncio
 import contextlib
+import itertools
 import threading
 
+import anyio
 import pytest
-import trio
 
-from quorate.library.callers import cancelled_at
+from quorate.library.callers import cancelled_at, shielded
 from quorate.library.coordination.deadline import Deadline
 from quorate.library.coordination.tenure import _EndEvent
+from tests.library.rig import both_loops
 
 
 class Clock:
@@ -22,17 +24,6 @@ class Clock:
 @pytest.fixture
 def clock():
     return Clock()
-
-
-def in_asyncio(main):
-    return asyncio.run(main(asyncio.sleep))
-
-
-def in_trio(main):
-    return trio.run(main, trio.sleep)
-
-
-both_loops = pytest.mark.parametrize("run", [in_asyncio, in_trio])
 
 
 def test_a_proof_after_the_deadline_does_not_revive_it(clock):
@@ -202,3 +193,67 @@ def test_a_loss_during_the_cleanup_after_a_cancellation_does_not_swallow_that(cl
 
     with pytest.raises(asyncio.CancelledError):
         asyncio.run(main())
+
+
+def unattended_deadline():
+    """It passes after twenty readings of its clock, and no other thread tells of that."""
+    return Deadline(itertools.count(0, 0.001).__next__, 0.02)
+
+
+def test_a_blocking_wait_ends_by_its_own_clock():
+    assert unattended_deadline().wait(None)
+
+
+@both_loops
+def test_an_idle_block_is_cancelled_by_its_own_clock(run):
+    async def main(sleep):
+        with cancelled_at(unattended_deadline()):
+            await sleep(3600)
+            return "slept"
+        return "cancelled"
+
+    assert run(main) == "cancelled"
+
+
+@both_loops
+def test_a_shielded_cleanup_ends_inside_its_block(run, clock, monkeypatch):
+    monkeypatch.setattr("quorate.library.callers._CANCEL_AGAIN_S", 0)
+    deadline = Deadline(clock, 3600)
+    events = []
+
+    async def clean_up(sleep):
+        for _ in range(50):
+            await sleep(0)
+        events.append("cleaned")
+
+    async def main(sleep):
+        with cancelled_at(deadline):
+            try:
+                deadline.end("lost")
+                await sleep(3600)
+            finally:
+                await shielded(clean_up(sleep))
+        events.append("left")
+
+    run(main)
+
+    assert events == ["cleaned", "left"]
+
+
+@pytest.mark.parametrize("backend", ["asyncio", "trio"])
+def test_a_loop_of_shielded_steps_is_cancelled_after_the_present_step(backend):
+    steps = []
+
+    async def step(scope):
+        scope.cancel()
+        await anyio.lowlevel.checkpoint()
+        steps.append("whole")
+
+    async def main():
+        with anyio.CancelScope() as scope:
+            for _ in range(3):
+                await shielded(step(scope))
+
+    anyio.run(main, backend=backend)
+
+    assert steps == ["whole"]

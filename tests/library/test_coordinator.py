@@ -1,7 +1,6 @@
 """`quorate.Coordinator` on a real server, as programs use it: blocking, under asyncio and under trio."""
 
 import asyncio
-import concurrent.futures
 import contextlib
 import gc
 import socket
@@ -19,41 +18,11 @@ import quorate
 from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.testing import ensemble
+from tests.library.rig import both_loops, connect, queue_has
 from tests.rigs.waiting import wait_until
 from tests.testing.kazoo_client import WITHIN_S
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
-
-
-def connect(server, **options):
-    return quorate.Coordinator(server.hosts, session_timeout=600, timeout=WITHIN_S, **options)
-
-
-@pytest.fixture
-def coordinator(server):
-    with connect(server) as opened:
-        yield opened
-
-
-@pytest.fixture
-def threads():
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        yield pool
-
-
-def in_asyncio(main):
-    return asyncio.run(main(asyncio.sleep))
-
-
-def in_trio(main):
-    return trio.run(main, trio.sleep)
-
-
-both_loops = pytest.mark.parametrize("run", [in_asyncio, in_trio])
-
-
-def queue_has(client, path, count):
-    wait_until(lambda: client.exists(path) and len(client.get_children(path)) == count, f"{count} contenders")
 
 
 def test_a_lock_is_a_znode_with_the_name_and_the_token_for_the_length_of_the_block(coordinator, client, path):
