@@ -237,9 +237,11 @@ def _ops(
     for path in (ROOT, *loaded_paths(tree, ephemerals)):
         if path != ROOT:
             znode = tree[path]
-            yield Create(path, znode.data), True
-            for _ in range(znode.stat.version if versions else 0):
-                yield SetData(path, znode.data), False
+            # Only the last write carries the data, because a version can be in the millions.
+            version = znode.stat.version if versions else 0
+            yield Create(path, b"" if version > 0 else znode.data), True
+            for reached in range(1, version + 1):
+                yield SetData(path, znode.data if reached == version else b""), False
         child = child_of(path, "0")  # its own children come later
         for _ in range(counters.get(path, 0)):
             yield Create(child), False
