@@ -41,6 +41,8 @@ class CommandSession(Session):
     """The session of a command, with the printer of its result."""
 
     printer: Printer
+    given_timeout_s: float | None = None
+    """The value of --timeout. A command that waits without a limit by default gives up after it."""
 
 
 class NoClusterGiven(WrongUsage):
@@ -82,7 +84,9 @@ async def command_session(
         client_id=settings.client_id,
         security=settings.login(printer.warn),
     ) as session:
-        yield CommandSession(**attrs.asdict(session, recurse=False), printer=printer)
+        yield CommandSession(
+            **attrs.asdict(session, recurse=False), printer=printer, given_timeout_s=common["timeout"]
+        )
 
 
 def login_from(command_config: pathlib.Path | None) -> ClientSecurity:

@@ -1,6 +1,7 @@
 """`quorate quorum status`, `watch` and `check-recovery`: the commands that judge a quorum's health."""
 
 import datetime
+import math
 import pathlib
 from typing import Annotated
 
@@ -166,25 +167,37 @@ async def watch(
     """Prints the quorum status periodically.
 
     With --output json, each line is the document of `quorum status`. Ends at Ctrl-C, --count or --until-healthy. The
-    exit code is that of the last status.
+    exit code is that of the last status. If --timeout is given, --until-healthy gives up after it.
     """
+    limit_s = session.given_timeout_s if until_healthy else None
+    deadline = math.inf if limit_s is None else trio.current_time() + limit_s
     printed = 0
-    failure: ExplainedError | None = None
-    while count is None or printed < count:
-        if printed:
-            await trio.sleep(interval)
+    while True:
+        # A status that has begun is finished, so that the error can say what is wrong.
+        failure = await _watch_once(session)
         printed += 1
-        try:
-            view = await quorum_view(session)
-        except (cluster_client.NoResponse, RequestRejected) as error:
-            failure = translate(error)
-            session.printer.line({"time": _now(), "error": failure.document()}, f"{_now()}  {failure.what}")
-            continue
-        failure = _watch_line(session, view)
-        if until_healthy and failure is None:
-            return
+        if printed == count or (until_healthy and failure is None):
+            break
+        if failure is not None and trio.current_time() >= deadline:
+            raise TimedOut(
+                f"The quorum did not become healthy within {limit_s:g} s.",
+                why=failure.why or failure.what,
+                remedy=failure.remedy or "run `quorate quorum status`, or raise --timeout",
+            )
+        await trio.sleep_until(min(trio.current_time() + interval, deadline))
     if failure is not None:
         raise failure
+
+
+async def _watch_once(session: CommandSession) -> ExplainedError | None:
+    """Asks the quorum, and prints one line. Returns None if it is healthy."""
+    try:
+        view = await quorum_view(session)
+    except (cluster_client.NoResponse, RequestRejected) as error:
+        failure = translate(error)
+        session.printer.line({"time": _now(), "error": failure.document()}, f"{_now()}  {failure.what}")
+        return failure
+    return _watch_line(session, view)
 
 
 def _watch_line(session: CommandSession, view: QuorumView) -> ExplainedError | None:
