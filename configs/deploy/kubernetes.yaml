@@ -115,12 +115,15 @@ spec:
           # Remove minDomains to try this on fewer than three machines.
           minDomains: 3
           whenUnsatisfiable: DoNotSchedule
+          # Otherwise a tainted machine counts as an empty one, and no other may get a second pod.
+          nodeTaintsPolicy: Honor
           labelSelector: &pods
             matchLabels:
               app.kubernetes.io/name: quorate
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
+          nodeTaintsPolicy: Honor
           labelSelector: *pods
       initContainers:
         - name: format

@@ -85,6 +85,7 @@ def test_the_client_service_and_the_disruption_budget_follow_readiness(of: Deplo
     labels = of.stateful_set["template"]["metadata"]["labels"]
     clients = of.manifests["Service", of.name]["spec"]
     spread = of.pod["topologySpreadConstraints"][0]
+    assert {rule["nodeTaintsPolicy"] for rule in of.pod["topologySpreadConstraints"]} == {"Honor"}
 
     assert (clients["selector"], clients.get("publishNotReadyAddresses")) == (labels, None)
     assert of.manifests["PodDisruptionBudget", of.name]["spec"] == {
