@@ -13,7 +13,7 @@ Two of them could give one lock to two clients. So `Rivals` lets at most one of 
     stand down    to serve no clients, because a successor exists or has not been ruled out yet
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Final
 
 import structlog
@@ -22,10 +22,11 @@ import trio
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.config.values import parse_member_id, parse_server
 from quorate.ensemble.peer_logins.settings import ENABLE, LEARNER_REQUIRES
+from quorate.ensemble.published import is_outdated
 from quorate.ensemble.records import NEWEST_FORMAT, OLDEST_FORMAT, why_incompatible
 from quorate.ensemble.settings import Server
 from quorate.metadata.ids import NodeId
-from quorate.metadata.network.addresses import is_wildcard
+from quorate.metadata.network.addresses import Address, is_wildcard
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.connection import CallFailed, ClientSecurity, ConnectFailed, Connection, connect
 from quorate.metadata.network.failures import FailureKind
@@ -181,18 +182,33 @@ def identity_conflicts(config: MemberConfig, cluster_id: str, answers: Answers) 
             )
 
 
-def membership_conflicts(config: MemberConfig, answers: Answers) -> Iterator[str]:
-    """Reports each peer whose server lines have other ids or roles than this member's."""
+def membership_conflicts(
+    config: MemberConfig, answers: Answers, among: Collection[NodeId] | None = None
+) -> Iterator[str]:
+    """Reports each peer whose server lines have other ids or roles than this member's.
+
+    With `among`, only a difference in the lines of those members counts.
+    """
     own_roles = _describe_roles(config.settings.servers)
     for peer, response in responses(answers).items():
         if response.member_id != peer:
             continue  # `identity_conflicts` reports it
-        their_roles = _describe_roles(servers_of(response))
-        if their_roles != own_roles:
+        differing = _differing_members(config, response)
+        if among is not None:
+            differing.intersection_update(among)
+        if differing:
+            their_roles = _describe_roles(servers_of(response))
             yield (
                 f"members {config.member_id} and {peer} have different server lines: member {config.member_id} "
                 f"lists {own_roles:.200}, and member {peer} lists {their_roles:.200}"
             )
+
+
+def _differing_members(config: MemberConfig, response: DescribeMemberResponse) -> set[NodeId]:
+    """Returns the members that only one of the two files lists, or that have another role in the peer's."""
+    own = {(member_id, server.is_observer) for member_id, server in config.settings.servers.items()}
+    theirs = {(member_id, server.is_observer) for member_id, server in servers_of(response).items()}
+    return {member_id for member_id, _is_observer in own ^ theirs}
 
 
 def login_failures(config: MemberConfig, answers: Answers) -> Iterator[str]:
@@ -235,6 +251,18 @@ def _unlisted_voters(config: MemberConfig, voters: VoterSet) -> Iterator[str]:
             f"member {member_id} votes, but member {config.member_id} does not list it as a participant: correct the "
             f"server lines, or run `quorate quorum remove-controller {member_id}`"
         )
+
+
+def _outdated_lines(config: MemberConfig, voters: VoterSet) -> Iterator[str]:
+    """Reports each other voter that has another address in the log than in this member's file."""
+    for peer in config.peers:
+        listed = config.settings.servers[peer]
+        endpoint = voters.endpoint(peer)
+        if endpoint is not None and is_outdated(listed, endpoint):
+            yield (
+                f"member {peer} votes at {Address(endpoint.host, endpoint.port)}, but member {config.member_id} lists "
+                f"it at {listed.address}: give server.{peer} one address in every file, and restart the members in turn"
+            )
 
 
 def _describe_roles(servers: Mapping[NodeId, Server]) -> str:
@@ -367,6 +395,8 @@ class Findings:
         """`cluster_id` is empty if the member has no log."""
         self.problems: tuple[str, ...] = ()
         """The sentences that `quorate quorum status` shows."""
+        self.warnings: tuple[str, ...] = ()
+        """It shows these too, but stays healthy: adding, removing or moving a member passes through these states."""
         self.rivals: Final = Rivals(config, cluster_id)
         self._config = config
         self._cluster_id = cluster_id
@@ -381,14 +411,19 @@ class Findings:
         problems = list(identity_conflicts(config, self._cluster_id, answers))
         if self.rivals.problem is not None:
             problems.append(f"member {config.member_id} serves no clients: {self.rivals.problem}")
-        problems += membership_conflicts(config, answers)
+        problems += membership_conflicts(config, answers, among=None if voters is None else voters.ids)
+        warnings = [
+            conflict for conflict in membership_conflicts(config, answers) if conflict not in problems
+        ]
         problems += login_failures(config, answers)
         problems += _format_conflicts(config, answers)
         if voters is not None:
             problems += _unlisted_voters(config, voters)
+            warnings += _outdated_lines(config, voters)
         self.problems = tuple(problems)
+        self.warnings = tuple(warnings)
 
-        findings = [*problems, *_address_differences(config, answers)]
+        findings = [*problems, *warnings, *_address_differences(config, answers)]
         for finding in findings:
             if finding not in self._logged:
                 _log.warning(finding, member=config.member_id)
@@ -446,4 +481,6 @@ class Findings:
             return False  # a silent peer may return as a member of a successor
         if answer.successor_id:
             return False  # this member may serve again as soon as the peer withdraws its report
+        if _differing_members(self._config, answer):
+            return False  # the peer is about to be restarted with other lines
         return answer.cluster_id == self._cluster_id and answer.newest_format >= NEWEST_FORMAT

@@ -32,6 +32,9 @@ class MemoryLink:
         self.unread_bytes = 0
         self._frames = FrameBuffer()
 
+    def reserve(self, size_bytes: int) -> bool:
+        return True
+
     def send(self, data: bytes) -> None:
         self._frames.feed(data)
 

@@ -33,8 +33,9 @@ from quorate.ensemble.forward import (
 from quorate.ensemble.intake import Intake, Queued
 from quorate.ensemble.live_sessions import LiveSessions
 from quorate.ensemble.overlay import Overlay
+from quorate.ensemble.published import lines_to_publish
 from quorate.ensemble.records import FORMAT, FORMAT_1_BYTES, LARGE_FORMAT, Entry, write_entry
-from quorate.ensemble.settings import MemberSettings, Server
+from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.ids import Epoch, NodeId, Offset
 from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
@@ -483,7 +484,7 @@ class Leader:
                 return
             self._is_founded = True
             changes.append(EnsembleFounded())
-        lines = _server_lines(self._settings, voters)
+        lines = lines_to_publish(self._settings, voters, self._published_lines())
         pending = self._pending_write(_NO_SESSION)
         if not self._has_published(lines) and (node := pending.find(CONFIG)) is not None:
             node.version = signed_32(node.version + 1)
@@ -493,9 +494,12 @@ class Leader:
             yield from self._propose(_NO_SESSION, changes, pending)
 
     def _has_published(self, lines: bytes) -> bool:
+        return self._is_settled(CONFIG) and self._published_lines() == lines
+
+    def _published_lines(self) -> bytes:
         published = self._state.tree.nodes[CONFIG].data or b""
-        published_lines, _, _ = published.partition(_VERSION_LINE)
-        return self._is_settled(CONFIG) and published_lines == lines
+        lines, _, _ = published.partition(_VERSION_LINE)
+        return lines
 
     # ---- records -------------------------------------------------------------------------------------
 
@@ -559,16 +563,3 @@ def _has_outlived(node: Node, wall_ms: int) -> bool:
     if node.lifetime == CONTAINER:
         return node.creates != 0
     return wall_ms - node.mtime > node.lifetime
-
-
-def _server_lines(settings: MemberSettings, voters: VoterSet) -> bytes:
-    """Lists the voters of the log, and the observers of zoo.cfg. As in ZooKeeper, a standalone server lists nobody."""
-    if not settings.servers and len(voters) <= 1:
-        return b""
-    servers = {member_id: server for member_id, server in settings.servers.items() if server.is_observer}
-    for member_id in voters.ids:
-        endpoint = voters.endpoint(member_id)
-        if endpoint is not None:
-            unlisted = Server(host=endpoint.host, port=endpoint.port, election_port=endpoint.port)
-            servers[member_id] = attrs.evolve(settings.servers.get(member_id, unlisted), is_observer=False)
-    return attrs.evolve(settings, servers=servers).server_lines().encode()

@@ -27,7 +27,8 @@ import trio
 
 from quorate.ensemble.agreement import Findings, Rivals, ask, ask_peers
 from quorate.ensemble.clients import ClientPorts, is_current
-from quorate.ensemble.config.member_config import NO_ENDPOINT, MemberConfig, standalone_config
+from quorate.ensemble.config.member_config import MemberConfig, standalone_config
+from quorate.ensemble.config.metrics_variable import METRICS_VARIABLE
 from quorate.ensemble.founding import (
     is_awaited,
     look_for_successor,
@@ -35,9 +36,11 @@ from quorate.ensemble.founding import (
     wait_while_replaced,
     with_reported_host,
 )
+from quorate.ensemble.lanes import ForwardLinks
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.member import REPLICA_LIMITS, Member
-from quorate.ensemble.peers import ForwardLinks, PeerSecurity, PeerService
+from quorate.ensemble.peers import PeerSecurity, PeerService
+from quorate.ensemble.settings import NO_ENDPOINT
 from quorate.ensemble.storage.conversion import prepare_directory
 from quorate.ensemble.storage.log_trace import LogMissing, leave_trace
 from quorate.ensemble.storage.new_ensemble import has_empty_log, remove_log
@@ -187,7 +190,7 @@ async def running_member(config: MemberConfig, *, files: Files | None = None) ->
                 cluster_id = _read_cluster_id(config, files)
                 await _refuse_duplicate(config, security)
                 address = await _serve_clients(stack, nursery, config, ports)
-                metrics_sources = await _bind(stack, config.metrics_address, "metricsProvider.httpPort")
+                metrics_sources = await _bind_for_metrics(stack, config)
                 await _serve_admin_commands(stack, nursery, config, ports)
                 if cluster_id:
                     await _yield_to_successor(stack, config, cluster_id, security, ports, metrics_sources)
@@ -361,6 +364,18 @@ async def _bind_for_peers(
     return await _bind(stack, address, setting, to_listen_everywhere="set quorumListenOnAllIPs=true")
 
 
+async def _bind_for_metrics(
+    stack: contextlib.AsyncExitStack, config: MemberConfig
+) -> list[trio.SocketListener]:
+    """Several nodes on one host may inherit the same variable, so a failure at its address only warns."""
+    sources = await _bind(stack, config.metrics_address, "metricsProvider.httpPort")
+    try:
+        return sources + await _bind(stack, config.further_metrics_address, METRICS_VARIABLE)
+    except CannotListen as error:
+        _log.warning(f"{METRICS_VARIABLE} is ignored", why=" ".join(str(error).split()))
+        return sources
+
+
 async def _refuse_duplicate(config: MemberConfig, security: PeerSecurity) -> None:
     """Raises CannotListen if another process runs with this member's id.
 
@@ -470,6 +485,8 @@ async def _start(
     await nursery.start(parts.links.run, parts.node.submit)
     await nursery.start(links.pool.run)
     await nursery.start(parts.node.run)
+    if not config.is_standalone:
+        supervise(nursery, "keeping the connections to the leader open", links.keep_open, member)
     ports.attach(member, parts.node, findings.rivals)
     report = directory.report
     snapshot_offset = max((snapshot.offset for snapshot in report.snapshots), default=0)

@@ -27,6 +27,7 @@ from quorate.ensemble.turns import Share
 from quorate.metadata.errors import InvariantViolated, RemoteProtocolError
 from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.state_machine import SnapshotSource, StateMachine
 from quorate.metadata.records import OpaqueRecord
@@ -91,12 +92,14 @@ class Member(StateMachine):
         """It has the newest format that each peer reads, by that peer's last answer."""
         self.end = LOG_START
         """The log is applied up to here."""
+        self.known_leader: LeaderAndEpoch | None = None
+        self.why_cut_off: str | None = None
+        """It is set while one of the connections to that leader is broken (`lanes`)."""
         self._send_to_peer = send
         self._warn = warn
         self._rng = rng
         self._append_time_ms = 0
         """The last applied batch was appended at this time."""
-        self._known_leader: LeaderAndEpoch | None = None
         self._leader_lost_ms = 0
         self._begun: RecordBatch | None = None
         """`prepare` is applying this batch, or has applied it. It is None between batches."""
@@ -134,18 +137,24 @@ class Member(StateMachine):
             warn=self._warn,
             rng=self._rng,
         )
-        self.connections.on_leader_change(self._known_leader)
+        self.connections.on_leader_change(self.known_leader)
 
     @property
     def is_serving(self) -> bool:
         """Tells whether it accepts a new connection."""
         if self._is_loading or not self.state.is_founded or not self._allows_clients:
             return False
+        if self.why_cut_off is not None:
+            return False
         return self.has_leader or self._host.now_ms() - self._leader_lost_ms < _ELECTION_MS
 
     @property
     def has_leader(self) -> bool:
-        return self._known_leader is not None
+        return self.known_leader is not None
+
+    @property
+    def voters(self) -> VoterSet:
+        return self._host.voters.last
 
     @property
     def uptime_ms(self) -> int:
@@ -272,6 +281,18 @@ class Member(StateMachine):
         on_result(result)
         self._settle()
 
+    def on_lanes_checked(self, why_broken: str | None, *, writes_hang: bool) -> None:
+        """Takes the state of the connections to the leader. While one is broken, no new client is accepted.
+
+        A client whose write hangs is disconnected. Its pings are answered, so it would never try another member.
+        """
+        self.why_cut_off = why_broken
+        if writes_hang:
+            for connection in self.connections.all():
+                if connection.requests.forwarded:
+                    self.connections.close(connection)
+            self._settle()
+
     def serve_forward(self, forward: Forward, respond: OnResult) -> None:
         """Takes another member's Forward."""
         self._take(forward, respond)
@@ -310,10 +331,11 @@ class Member(StateMachine):
             if not still_leads:
                 self.leader.intake.close()
                 self.leader = None
-        if self._known_leader is not None:
+        if self.known_leader is not None:
             self._leader_lost_ms = self._host.now_ms()
-        self._known_leader = None if leader.leader_id is None else leader
-        self.connections.on_leader_change(self._known_leader)
+        self.known_leader = None if leader.leader_id is None else leader
+        self.why_cut_off = None
+        self.connections.on_leader_change(self.known_leader)
 
     def on_active(self, epoch: Epoch, next_offset: Offset) -> None:
         self._leads_since_ms = self._host.now_ms()

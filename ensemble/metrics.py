@@ -65,4 +65,4 @@ def _why_not_serving(member: Member, rivals: Rivals) -> str | None:
         return rivals.why_not_serving
     if not member.state.is_founded:
         return "not every member has joined yet"
-    return "it has no leader or no current tree"
+    return member.why_cut_off or "it has no leader or no current tree"

@@ -1,4 +1,4 @@
-"""The quorum port, on which members reach each other, and the connections to the leader's (shell).
+"""The quorum port, on which members reach each other (shell).
 
 The port speaks Kafka's protocol, and serves four kinds of requests:
 
@@ -7,43 +7,36 @@ The port speaks Kafka's protocol, and serves four kinds of requests:
     DescribeMember       tells a peer who this member is (`agreement`)
     DescribeQuorum, …    let `quorate quorum` treat a member as it treats a controller
 
-`WaitingService` answers until the member has opened its log, and `PeerService` from then on. `ForwardLinks` is the
+`WaitingService` answers until the member has opened its log, and `PeerService` from then on. `lanes` is the
 sending side of Forward.
 """
 
-from collections.abc import Callable
-from typing import Final, NamedTuple
+from typing import Final
 
 import attrs
 
 from quorate.ensemble.agreement import Findings, Rivals, describe_member
-from quorate.ensemble.config.member_config import NO_ENDPOINT, MemberConfig
+from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.forward import (
     Forward,
-    NotTaken,
-    OnResult,
     Result,
     Taken,
     read_forward,
-    read_taken,
-    write_forward,
     write_taken,
 )
 from quorate.ensemble.limits import MAX_REQUEST_BYTES
 from quorate.ensemble.member import Member
 from quorate.ensemble.peer_logins.port import NO_USERS, QuorumPortSecurity
-from quorate.ensemble.settings import LISTENER
+from quorate.ensemble.settings import LISTENER, NO_ENDPOINT
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.ids import Endpoint, NodeId
 from quorate.metadata.network.accepting import RateLimitedWarnings, connection_budget
-from quorate.metadata.network.addresses import Address, SecurityProtocol, is_wildcard
+from quorate.metadata.network.addresses import SecurityProtocol, is_wildcard
 from quorate.metadata.network.authentication import Security, ServerPlaintext
 from quorate.metadata.network.call import Call, Service
-from quorate.metadata.network.connection import ClientSecurity, Connection, Failure, connect
 from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
-from quorate.metadata.network.link_pool import LinkPool
 from quorate.metadata.network.listener import Listener
 from quorate.metadata.network.security.client_login import ClientLogin
 from quorate.metadata.network.security.listener_security import ListenerSecurity
@@ -72,7 +65,6 @@ from quorate.metadata.protocol.ensemble import (
 )
 from quorate.metadata.protocol.raft import DescribeQuorumRequest, DescribeQuorumResponse
 from quorate.metadata.protocol.table import offered
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.disk.disk_speed import SLOW_FLUSH
 from quorate.metadata.raft.fetch_codec import RequestReader
 from quorate.metadata.raft.node import RaftNode
@@ -88,7 +80,6 @@ _MIB: Final = 1024 * 1024
 _MAX_FRAME_BYTES: Final = MAX_REQUEST_BYTES + _MIB
 """The largest frame is a Forward that has the largest request after some shorter ones."""
 _FORWARD_REJECTED: Final = "a member's Forward was rejected"
-_REJECTED_BY_LEADER: Final = "the leader has rejected a Forward, so requests of this member's clients wait"
 _DESCRIBING: Final = (DescribeMemberRequest, DescribeQuorumRequest, MetadataRequest)
 _OWN_REQUESTS: Final = (*_DESCRIBING, ForwardRequest, DescribeClusterRequest, DescribeConfigsRequest)
 
@@ -208,7 +199,9 @@ class PeerService:
         """Returns a controller's response, with the problems and warnings that only an ensemble can have."""
         response = self._quorum.describe_quorum(request)
         remarks = [*response.remarks.splitlines(), *self._findings.problems, *self._low_disk()]
-        warnings = [*response.warnings.splitlines(), *self._missing_votes()]
+        if self._member.why_cut_off is not None:
+            remarks.append(f"member {self._config.member_id} accepts no clients: {self._member.why_cut_off}")
+        warnings = [*response.warnings.splitlines(), *self._findings.warnings, *self._missing_votes()]
         return attrs.evolve(response, remarks="\n".join(remarks), warnings="\n".join(warnings))
 
     def _missing_votes(self) -> list[str]:
@@ -326,96 +319,3 @@ def _check_values(forward: Forward) -> None:
             or len(handshake.password) > _MAX_PASSWORD_BYTES
         ):
             raise RemoteProtocolError("a handshake has an impossible ticket, timeout or password")
-
-
-class _Destination(NamedTuple):
-    """The key of a connection to the leader. Each kind of Forward has a connection of its own.
-
-    Responses on one connection keep their order. The leader holds back its response to touches (the signs of life of
-    sessions) until a majority confirms it, and that to writes until it has room. Neither may delay the other.
-    """
-
-    endpoint: Endpoint
-    has_touches: bool
-    has_writes: bool
-
-
-_Pending = tuple[Forward, OnResult]
-"""A Forward that waits for its connection, and the function that gets its result."""
-
-
-class ForwardLinks:
-    """A member's connections to the leader. `send` is a `forward.Send`, and works while `pool` runs."""
-
-    def __init__(
-        self,
-        config: MemberConfig,
-        cluster_id: str,
-        security: ClientSecurity | None,
-        node: Callable[[], RaftNode],
-    ) -> None:
-        """`node` is a function because the node is made later: it needs the member, which needs these links."""
-        self._config = config
-        self._cluster_id = cluster_id
-        self._security = security
-        self._node = node
-        self._timeout_ms = config.quorum.request_timeout_ms
-        self._warnings = RateLimitedWarnings(LISTENER)
-        self.pool: Final = LinkPool(self._connect, self._send_on, _fail)
-
-    def send(self, leader: LeaderAndEpoch, forward: Forward, on_result: OnResult) -> None:
-        """Sends a Forward to the leader. `on_result` is called once, and at once if the leader has no address."""
-        endpoint = leader.endpoint
-        if endpoint is None and leader.leader_id is not None:
-            endpoint = self._node().voters.last.endpoint(leader.leader_id)
-        if endpoint is None:
-            on_result(NotTaken.REFUSED)
-            return
-        destination = _Destination(
-            endpoint, has_touches=bool(forward.touches), has_writes=bool(forward.writes)
-        )
-        self.pool.send(destination, (forward, on_result))
-
-    async def _connect(self, destination: _Destination) -> Connection:
-        address = Address(destination.endpoint.host, destination.endpoint.port)
-        client_id = f"member-{self._config.member_id}"
-        return await connect(
-            address, timeout_ms=self._timeout_ms, client_id=client_id, security=self._security
-        )
-
-    def _send_on(self, connection: Connection, pending: _Pending) -> None:
-        forward, on_result = pending
-        request = ForwardRequest(
-            cluster_id=self._cluster_id, epoch=forward.epoch, data=write_forward(forward)
-        )
-
-        def on_response(response: ForwardResponse | Failure) -> None:
-            if isinstance(response, Failure) or response.error_code is not ErrorCode.none:
-                connection.pass_over()  # another address of the same name may lead to the leader
-            if not isinstance(response, Failure) and response.error_code is ErrorCode.invalid_request:
-                self._warnings.warn(_REJECTED_BY_LEADER, why=f"{response.error_message!s:.300}")
-            on_result(_result_of(response))
-
-        # A fixed timeout would end every attempt to send a large request over a slow link.
-        timeout_ms = self._timeout_ms * (1 + len(request.data) // _MIB)
-        connection.send(request, on_response, timeout_ms=timeout_ms)
-
-
-def _fail(pending: _Pending, failure: Failure) -> None:
-    """Ends a Forward for which no connection could be made."""
-    _forward, on_result = pending
-    on_result(_result_of(failure))
-
-
-def _result_of(response: ForwardResponse | Failure) -> Result:
-    """Translates a response. The result is REFUSED only where it is certain that the leader has taken nothing."""
-    if isinstance(response, Failure):
-        return NotTaken.UNKNOWN if response.written else NotTaken.REFUSED
-    if response.error_code is ErrorCode.not_leader_or_follower:
-        return NotTaken.REFUSED
-    if response.error_code is not ErrorCode.none:
-        return NotTaken.UNKNOWN
-    try:
-        return read_taken(response.data)
-    except RemoteProtocolError:
-        return NotTaken.UNKNOWN

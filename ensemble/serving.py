@@ -270,6 +270,8 @@ class Serving:
             return 0  # It is answered in its turn.
         if not self._goes_to_leader(connection, request):
             return 0
+        if not connection.link.reserve(reads.response_bytes):
+            return 0
         write = queue.forward_past(reads, request, self._now_ms())
         self._forwarder.add_write(connection)
         return write.work + len(reads.frames) // _SHORT_READS_PER_REQUEST

@@ -9,7 +9,7 @@ from typing import Final
 import attrs
 
 from quorate.ensemble.limits import ServerLimits
-from quorate.metadata.ids import NodeId
+from quorate.metadata.ids import Endpoint, NodeId
 from quorate.metadata.network.security.kerberos.names import NameMapping
 from quorate.metadata.network.security.kerberos.sasl import SecurityContext
 from quorate.metadata.zookeeper.acls import SCHEMES
@@ -17,6 +17,8 @@ from quorate.metadata.zookeeper.sessions import MAX_TIMEOUT_TICKS, MIN_TIMEOUT_T
 
 LISTENER: Final = "QUORUM"
 """The name of the listener on which members reach each other."""
+NO_ENDPOINT: Final = Endpoint(LISTENER, "standalone.invalid", 2888)
+"""Stands in the log for a voter without a known address, such as a standalone server. Nothing connects to it."""
 
 
 @attrs.frozen(kw_only=True)
@@ -33,12 +35,17 @@ class Server:
     """`HOST:PORT` for clients, if the line has one. It is never guessed, because Curator connects to whatever is
     published (CURATOR-384)."""
 
+    @property
+    def address(self) -> str:
+        """The quorum port as `HOST:PORT`."""
+        host = f"[{self.host}]" if ":" in self.host else self.host
+        return f"{host}:{self.port}"
+
     def line(self, member_id: int) -> str:
         """Returns the line as the znode /zookeeper/config has it."""
-        host = f"[{self.host}]" if ":" in self.host else self.host
         role = "observer" if self.is_observer else "participant"
         clients = "" if self.client_address is None else f";{self.client_address}"
-        return f"server.{member_id}={host}:{self.port}:{self.election_port}:{role}{clients}"
+        return f"server.{member_id}={self.address}:{self.election_port}:{role}{clients}"
 
 
 @attrs.frozen(kw_only=True)

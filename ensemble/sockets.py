@@ -31,7 +31,7 @@ _WAITING_BYTES: Final = 32 * 1024
 
 
 class BufferBudget:
-    """The bytes in the buffers of all connections."""
+    """The bytes in the buffers of all connections, and those of the responses that they are owed."""
 
     def __init__(self, limits: ServerLimits, on_closed: Callable[["ClientSocket"], None]) -> None:
         """`on_closed` is called with each connection that is closed for the limit."""
@@ -47,7 +47,11 @@ class BufferBudget:
         Once a quarter of the budget is used, each client gets one response at a time, so that many clients that do read
         do not reach the limit.
         """
-        return self.limits.client_queue_bytes if 4 * self.total_bytes < self.limits.buffer_bytes else 0
+        return self.limits.client_queue_bytes if self.has_room_for(0) else 0
+
+    def has_room_for(self, size_bytes: int) -> bool:
+        """Tells whether so many more bytes stay within the quarter of the budget that is given out freely."""
+        return 4 * (self.total_bytes + size_bytes) < self.limits.buffer_bytes
 
     @property
     def has_spare_bytes(self) -> bool:
@@ -71,6 +75,9 @@ class _ClosedLink:
     is_congested = False
     may_read_ahead = False
     unread_bytes = 0
+
+    def reserve(self, size_bytes: int) -> bool:
+        return False
 
     def send(self, data: bytes) -> None: ...
 
@@ -138,6 +145,12 @@ class ClientSocket:
     def unread_bytes(self) -> int:
         return system.unread_bytes(self._tcp.socket.fileno())
 
+    def reserve(self, size_bytes: int) -> bool:
+        if not self._budget.has_room_for(size_bytes):
+            return False
+        self.count_buffers(size_bytes)
+        return True
+
     def send(self, data: bytes) -> None:
         """Writes at once what the socket accepts, and queues the rest."""
         if self._is_aborted:
@@ -172,11 +185,12 @@ class ClientSocket:
         self._progress.unpark_all()
         self._budget.update(self, 0)
 
-    def count_buffers(self) -> None:
-        """Tells the budget what this connection holds now."""
+    def count_buffers(self, reserved_bytes: int = 0) -> None:
+        """Tells the budget what this connection holds and is owed. `reserved_bytes` are about to be owed too."""
         requests = self.connection.requests
         request_bytes = requests.size_bytes + _REQUEST_OVERHEAD * requests.count
-        size = self._unsent_bytes + self.frames.size + request_bytes
+        promised_bytes = reserved_bytes + requests.owed_bytes + self.connection.outbox.size_bytes
+        size = self._unsent_bytes + self.frames.size + request_bytes + promised_bytes
         if (size > _UNCOUNTED_BYTES or self._counted_bytes) and not self._is_aborted:
             self._counted_bytes = size
             self._budget.update(self, size)

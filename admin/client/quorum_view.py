@@ -314,7 +314,7 @@ def replicas_of(
     # The leader's own entry has its clock and log end. The others are compared with these, not with our clock.
     now_ms = leader.last_caught_up_timestamp if leader else -1
     end = leader.log_end_offset if leader else partition.high_watermark
-    return tuple(
+    replicas = (
         Replica(
             id=one.replica_id,
             role=role,
@@ -330,6 +330,14 @@ def replicas_of(
         for role, group in (("voter", partition.current_voters), ("observer", partition.observers))
         for one in _by_id(group)
     )
+    return tuple(map(_without_dead_address, replicas))
+
+
+def _without_dead_address(replica: Replica) -> Replica:
+    """An observer that fetches while the voter with its id is unreachable runs at another address, which is unknown."""
+    if replica.role == "observer" and replica.error is not None and _fetches(replica):
+        return attrs.evolve(replica, address=None, error=None)
+    return replica
 
 
 def _by_id(states: Sequence[DescribeQuorumReplicaState]) -> list[DescribeQuorumReplicaState]:

@@ -22,8 +22,9 @@ from quorate.admin.errors import Refused
 from quorate.admin.recovery.new_quorum import SourceChanged
 from quorate.admin.text.wording import plural
 from quorate.ensemble.agreement import ask_peers, login_failures, responses
-from quorate.ensemble.config.member_config import NO_ENDPOINT, MemberConfig
+from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.peers import PeerSecurity
+from quorate.ensemble.settings import NO_ENDPOINT
 from quorate.ensemble.storage.conversion import found_ensemble, import_tree, snapshot_batches
 from quorate.ensemble.storage.new_ensemble import first_zxid, replace_log, source_of_recovery, take_over
 from quorate.ensemble.storage.source import Source

@@ -12,7 +12,7 @@ from quorate.admin.directories.salvage import (
 from quorate.admin.errors import Refused
 from quorate.admin.recovery.recover import Choice
 from quorate.admin.recovery.sources import Source, longest
-from quorate.ensemble.config.member_config import NO_ENDPOINT
+from quorate.ensemble.settings import NO_ENDPOINT
 from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions, failure_text
 from quorate.metadata.ids import NodeId
 from quorate.metadata.network.addresses import Address

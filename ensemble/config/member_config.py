@@ -10,7 +10,7 @@ import attrs
 from quorate.ensemble.inspection import four_letter_words
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.peer_logins.settings import PeerLogins
-from quorate.ensemble.settings import LISTENER, MemberSettings
+from quorate.ensemble.settings import LISTENER, NO_ENDPOINT, MemberSettings
 from quorate.metadata.ids import Endpoint, NodeId
 from quorate.metadata.network.addresses import Address, is_wildcard
 from quorate.metadata.network.security.tls_contexts import TlsContexts
@@ -20,8 +20,6 @@ from quorate.metadata.zookeeper.sessions import MAX_TIMEOUT_TICKS, MIN_TIMEOUT_T
 _MIB = 1024 * 1024
 STANDALONE_ID: Final = NodeId(1)
 """The id of a server that has neither server lines nor a file myid."""
-NO_ENDPOINT: Final = Endpoint(LISTENER, "standalone.invalid", 2888)
-"""Stands in the log for a voter without a known address, such as a standalone server. Nothing connects to it."""
 
 
 @attrs.frozen(kw_only=True)
@@ -53,6 +51,8 @@ class MemberConfig:
     unifies_client_port: bool = False
     """The plain client port also takes connections with `client_tls`."""
     metrics_address: Address | None = None
+    further_metrics_address: Address | None = None
+    """The same pages are served here too, if the port is free (`metrics_variable`)."""
     admin: AdminSettings | None = None
     certificates: Mapping[str, TlsContexts] = attrs.Factory(dict)
     """The certificates by the name of their listener. If `LISTENER` is among them, members use mutual TLS."""

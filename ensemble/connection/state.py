@@ -42,6 +42,10 @@ class Link(Protocol):
         """Returns the number of bytes that have arrived from the client, and were not passed to the member yet."""
         ...
 
+    def reserve(self, size_bytes: int) -> bool:
+        """Counts responses that are about to be owed against the memory of all clients. False: there is no room."""
+        ...
+
     def send(self, data: bytes) -> None:
         """Writes the data. What the socket does not accept now leaves later, but only while `Member.may_send`."""
         ...

@@ -73,10 +73,9 @@ def _leader(status: Status) -> Fields:
     if status.mode == "standalone":
         return {"error": "server is not initialized"}
     leader_id = status.quorum.leader_id
-    hosts = [
-        server.host for member_id, server in status.member.settings.servers.items() if member_id == leader_id
-    ]
-    return {"is_leader": status.mode == "leader", "leader_id": leader_id, "leader_ip": "".join(hosts)}
+    endpoint = None if leader_id is None else status.member.voters.endpoint(leader_id)
+    host = "" if endpoint is None else endpoint.host
+    return {"is_leader": status.mode == "leader", "leader_id": leader_id, "leader_ip": host}
 
 
 def _monitor(status: Status) -> Fields:

@@ -15,7 +15,6 @@ A client sends a word instead of the connect request. The server responds in pla
 Monitoring tools and client libraries parse these texts. So their names, order and punctuation are Apache's.
 """
 
-import re
 from collections.abc import Collection, Mapping
 from itertools import islice
 from typing import Final
@@ -124,14 +123,9 @@ def _lines(values: Mapping[str, object]) -> str:
 
 
 def _membership(member: Member) -> str:
-    """Returns the end of `conf`: the server lines of the member's own file, and the version of /zookeeper/config."""
-    servers = member.settings.server_lines()
-    if not servers:
-        return ""
+    """Returns the end of `conf`, which is the text of /zookeeper/config. A standalone server has none."""
     published = (member.state.tree.nodes[CONFIG].data or b"").decode(errors="replace")
-    match = re.search(r"^version=[0-9a-f]+\Z", published, re.MULTILINE)
-    version = "version=0" if match is None else match.group()
-    return f"membership: \n{servers}\n{version}"
+    return f"membership: \n{published}" if published else ""
 
 
 def _client_lines(status: Status, *, with_sessions: bool) -> str:

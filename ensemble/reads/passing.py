@@ -11,8 +11,9 @@ Otherwise each read between two writes would cost a commit. A passed read is rec
 then has every record before a write that was sent after it.
 
 Such a read cannot wait for a client that takes no responses, since the log must go on. So the responses that a
-connection is owed in this way have a bound. Beyond it, the write waits for its reads. Only if other clients then
-enlarge the znodes by megabytes is the connection closed.
+connection is owed in this way have a bound, and count at once against the buffers of all clients (`Link.reserve`).
+Without room, the write waits for its reads. Only if other clients then enlarge the znodes by megabytes is the
+connection closed.
 """
 
 from typing import Final

@@ -21,9 +21,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from quorate.ensemble.config.member_config import NO_ENDPOINT, MemberConfig
+from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.limits import MAX_REQUEST_BYTES
-from quorate.ensemble.settings import LISTENER
+from quorate.ensemble.settings import LISTENER, NO_ENDPOINT
 from quorate.ensemble.snapshot import MAX_PATH_AND_ACL_BYTES, SnapshotEncoder
 from quorate.ensemble.storage.apache_directory import VERSION_2, has_apache_data, log_fingerprint
 from quorate.ensemble.storage.log_trace import check_trace

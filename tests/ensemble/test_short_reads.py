@@ -9,14 +9,21 @@ from kazoo.security import ACL, OPEN_ACL_UNSAFE, Id
 
 from quorate.ensemble.reads import listings
 from quorate.ensemble.reads.listings import Listings
-from quorate.ensemble.reads.short import ShortReads
+from quorate.ensemble.reads.short import _FIXED_BYTES, _MAX_ACL_ENTRIES, _MAX_REQUEST_BYTES, ShortReads
 from quorate.metadata.zookeeper import lease_probe
 from quorate.metadata.zookeeper.jute import Writer
 from tests.ensemble.memory_rig import MemoryRig
 from tests.rigs.zookeeper_requests import Raw, create
 
 _NOBODY = [ACL(31, Id("ip", "192.0.2.1"))]
+_ACL_LENGTHS = (_MAX_ACL_ENTRIES, _MAX_ACL_ENTRIES + 1)
+_LONG_PATHS = [
+    "/".ljust(_MAX_REQUEST_BYTES - _FIXED_BYTES + excess, name) for excess in (0, 1) for name in "ad"
+]
+"""Each threshold of the short way has an allowed read and a denied one on both of its sides."""
 _PATHS = [
+    *(f"/{verdict}-{length}".encode() for verdict in ("allowed", "denied") for length in _ACL_LENGTHS),
+    *(path.encode() for path in _LONG_PATHS),
     *(b"/", b"/data", b"/null", b"/empty", b"/parent", b"/parent/a", "/parent/ü€".encode(), b"/ephemeral"),
     *(b"/hidden", b"/readable", b"/long-acl", b"/missing", b"missing", b"/parent/", b"", b"/a\0b", b"/\xff"),
     *(b"/" + b"x" * 2000, lease_probe.PATH.encode() + b"/"),
@@ -38,6 +45,9 @@ def _filled(**limits):
         create("/hidden", acl=_NOBODY),
         create("/readable", acl=[*_NOBODY, ACL(1, Id("world", "anyone"))]),
         create("/long-acl", acl=[*many, *OPEN_ACL_UNSAFE]),
+        *(create(f"/allowed-{length}", acl=[*many[1:length], *OPEN_ACL_UNSAFE]) for length in _ACL_LENGTHS),
+        *(create(f"/denied-{length}", acl=many[:length]) for length in _ACL_LENGTHS),
+        *(create(path, acl=_NOBODY if path.endswith("d") else OPEN_ACL_UNSAFE) for path in _LONG_PATHS),
     )
     assert {reply.error for reply in replies} == {0}
     return rig

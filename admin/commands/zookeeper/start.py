@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Annotated, Final
 
+import attrs
 import structlog
 import typer
 
@@ -18,6 +19,7 @@ from quorate.admin.text.wording import plural
 from quorate.ensemble.config.image_variables import unused_image_variables
 from quorate.ensemble.config.jvm_flags import unused_jvm_flags
 from quorate.ensemble.config.member_config import MemberConfig, standalone_config
+from quorate.ensemble.config.metrics_variable import METRICS_VARIABLE, further_metrics_address
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.main import Running, run_member
 from quorate.metadata.network.addresses import Address, parse_listeners
@@ -91,7 +93,17 @@ def start(
     configure_process_logs(log_format)
     for warning in warnings:
         _log.warning(str(warning))
+    config = _with_metrics_variable(config)
     serve(partial(run_member, config, partial(_print_ready, printer, config)), stop_at_eof=stop_at_eof)
+
+
+def _with_metrics_variable(config: MemberConfig) -> MemberConfig:
+    try:
+        address = further_metrics_address(os.environ, config.metrics_address)
+    except ValueError as error:
+        _log.warning(f"{METRICS_VARIABLE} is ignored", why=str(error))
+        return config
+    return attrs.evolve(config, further_metrics_address=address)
 
 
 def _from_flags(

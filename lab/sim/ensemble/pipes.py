@@ -118,6 +118,10 @@ class Pipe:
     def is_congested(self) -> bool:
         return self._is_congested or len(self._unsent) > self._queue_limit
 
+    def reserve(self, size_bytes: int) -> bool:
+        """Every third client finds the member's memory used up while any of its output waits."""
+        return self._client_id % 3 != 0 or not self._unsent
+
     def send(self, data: bytes) -> None:
         self._frames.feed(data)
         for frame in iter(self._frames.next_frame, None):

@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from quorate.ensemble.config.member_config import NO_ENDPOINT
+from quorate.ensemble.settings import NO_ENDPOINT
 from quorate.ensemble.storage.conversion import RECOVERING, import_tree, prepare_directory
 from quorate.ensemble.storage.new_ensemble import first_zxid, replace_log, take_over
 from quorate.ensemble.storage.source import SourceRefused

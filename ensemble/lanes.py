@@ -1,0 +1,259 @@
+"""A member's connections to the leader, which it keeps open and tests (shell).
+
+Each kind of Forward has a connection of its own, its *lane*. Responses on one connection keep their order. The leader
+holds back its response to touches until a majority confirms it, and that to writes until it has room. Neither may delay
+the other.
+
+A member can lose the means to open a connection while its open ones go on working: a ticket or a certificate expires,
+or a firewall changes. So it opens all lanes as soon as it knows a leader, and sends a probe on each idle one, which the
+leader would otherwise close. The probe is a DescribeMember, which every release answers. A lane that keeps failing is
+*broken*, and `Member.on_lanes_checked` draws the consequences.
+"""
+
+import enum
+import math
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+import attrs
+import trio
+
+from quorate.ensemble.config.member_config import MemberConfig
+from quorate.ensemble.forward import Forward, NotTaken, OnResult, Result, read_taken, write_forward
+from quorate.ensemble.member import Member
+from quorate.ensemble.settings import LISTENER
+from quorate.metadata.errors import ErrorCode, RemoteProtocolError
+from quorate.metadata.ids import Endpoint
+from quorate.metadata.network.accepting import RateLimitedWarnings
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.connection import ClientSecurity, Connection, Failure, connect
+from quorate.metadata.network.link_pool import LinkPool
+from quorate.metadata.protocol.ensemble import (
+    DescribeMemberRequest,
+    DescribeMemberResponse,
+    ForwardRequest,
+    ForwardResponse,
+)
+from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.metadata.raft.node import RaftNode
+
+_MIB: Final = 1024 * 1024
+_CHECK_EVERY_S: Final = 0.25
+_PROBE_WORKING_S: Final = 5.0
+_PROBE_FAILING_S: Final = 0.5
+"""A working lane, and a failing one, get a probe when they have been idle for so long."""
+_BROKEN_AFTER_TIMEOUTS: Final = 2
+"""A lane is broken when it has failed for so many request timeouts. A dead leader is replaced sooner."""
+_REJECTED_BY_LEADER: Final = "the leader has rejected a Forward, so requests of this member's clients wait"
+_BROKEN: Final = "the member accepts no clients"
+
+
+class _Kind(enum.Enum):
+    WRITES = "writes"
+    HANDSHAKES = "new sessions"
+    TOUCHES = "signs of life"
+
+
+class _Destination(NamedTuple):
+    """The key of a connection in the pool."""
+
+    endpoint: Endpoint
+    kind: _Kind
+
+
+@attrs.define
+class _Lane:
+    """What is known about one connection to one leader. The times are trio's."""
+
+    destination: _Destination
+    unanswered: int = 0
+    last_result_at: float = -math.inf
+    failing_since: float = math.inf
+    failure: str | None = None
+    """It says why the last request has failed."""
+
+    def on_result(self, failure: str | None) -> None:
+        self.unanswered -= 1
+        self.last_result_at = trio.current_time()
+        self.failure = failure
+        self.failing_since = math.inf if failure is None else min(self.failing_since, self.last_result_at)
+
+
+class _Forwarding(NamedTuple):
+    lane: _Lane
+    forward: Forward
+    on_result: OnResult
+
+
+class _Probe(NamedTuple):
+    lane: _Lane
+    leader: LeaderAndEpoch
+
+
+class ForwardLinks:
+    """The lanes of a member. `send` is a `forward.Send`. It and `keep_open` work while `pool` runs."""
+
+    def __init__(
+        self,
+        config: MemberConfig,
+        cluster_id: str,
+        security: ClientSecurity | None,
+        node: Callable[[], RaftNode],
+    ) -> None:
+        """`node` is a function because the node is made later: it needs the member, which needs these links."""
+        self._config = config
+        self._cluster_id = cluster_id
+        self._security = security
+        self._node = node
+        self._timeout_ms = config.quorum.request_timeout_ms
+        self._warnings = RateLimitedWarnings(LISTENER)
+        self._lanes: dict[_Kind, _Lane] = {}
+        self._lanes_lead_to: tuple[int, Endpoint] | None = None
+        """`_lanes` belong to the leader of this epoch, at this address."""
+        self.pool: Final = LinkPool(self._connect, self._send_on, _fail)
+
+    def send(self, leader: LeaderAndEpoch, forward: Forward, on_result: OnResult) -> None:
+        """Sends a Forward to the leader. `on_result` is called once, and at once if the leader has no address."""
+        if self._turn_to(leader):
+            self._submit(_Forwarding(self._lanes[_kind_of(forward)], forward, on_result))
+        else:
+            on_result(NotTaken.REFUSED)
+
+    def _turn_to(self, leader: LeaderAndEpoch) -> bool:
+        """Makes `_lanes` those of this leader. Returns False if it has no address."""
+        endpoint = leader.endpoint
+        if endpoint is None and leader.leader_id is not None:
+            endpoint = self._node().voters.last.endpoint(leader.leader_id)
+        if endpoint is None:
+            return False
+        if self._lanes_lead_to != (leader.epoch, endpoint):
+            self._lanes_lead_to = (leader.epoch, endpoint)
+            self._lanes = {kind: _Lane(_Destination(endpoint, kind)) for kind in _Kind}
+        return True
+
+    # ---- testing the lanes ---------------------------------------------------------------------------
+
+    async def keep_open(self, member: Member) -> None:
+        """Probes the lanes to the member's leader, and tells the member their state, until it is cancelled."""
+        while True:
+            leader = member.known_leader
+            if leader is None or leader.leader_id == self._config.member_id:
+                self._lanes_lead_to = None
+            elif self._turn_to(leader):
+                for lane in self._lanes.values():
+                    if self._needs_probe(lane):
+                        self._submit(_Probe(lane, leader))
+                self._report(member, leader)
+            await trio.sleep(_CHECK_EVERY_S)
+
+    def _needs_probe(self, lane: _Lane) -> bool:
+        if lane.unanswered:
+            return False
+        connection = self.pool.last_connection(lane.destination)
+        works = lane.failure is None and connection is not None and connection.is_open
+        idle_s = trio.current_time() - lane.last_result_at
+        return idle_s >= (_PROBE_WORKING_S if works else _PROBE_FAILING_S)
+
+    def _is_broken(self, lane: _Lane) -> bool:
+        """It measures from failure to failure, so one request that a pause has spoilt breaks nothing."""
+        return lane.last_result_at - lane.failing_since >= _BROKEN_AFTER_TIMEOUTS * self._timeout_ms / 1000
+
+    def _report(self, member: Member, leader: LeaderAndEpoch) -> None:
+        why_broken = None
+        for kind, lane in self._lanes.items():
+            if self._is_broken(lane):
+                why_broken = f"it cannot send {kind.value} to leader {leader.leader_id}: {lane.failure}"
+                self._warnings.warn(_BROKEN, why=why_broken)
+                break
+        # If touches fail too, the leader may be dead. The leases then decide how long each client waits for the next.
+        renews_leases = self._lanes[_Kind.TOUCHES].failure is None
+        writes_hang = renews_leases and self._is_broken(self._lanes[_Kind.WRITES])
+        member.on_lanes_checked(why_broken, writes_hang=writes_hang)
+
+    # ---- requests ------------------------------------------------------------------------------------
+
+    def _submit(self, pending: _Forwarding | _Probe) -> None:
+        pending.lane.unanswered += 1
+        self.pool.send(pending.lane.destination, pending)
+
+    async def _connect(self, destination: _Destination) -> Connection:
+        address = Address(destination.endpoint.host, destination.endpoint.port)
+        client_id = f"member-{self._config.member_id}"
+        return await connect(
+            address, timeout_ms=self._timeout_ms, client_id=client_id, security=self._security
+        )
+
+    def _send_on(self, connection: Connection, pending: _Forwarding | _Probe) -> None:
+        if isinstance(pending, _Probe):
+            self._send_probe(connection, pending)
+        else:
+            self._send_forward(connection, pending)
+
+    def _send_probe(self, connection: Connection, probe: _Probe) -> None:
+        def on_response(response: DescribeMemberResponse | Failure) -> None:
+            if isinstance(response, Failure):
+                self._on_failure(connection, probe.lane, response.text)
+            elif response.member_id != probe.leader.leader_id:
+                self._on_failure(connection, probe.lane, f"member {response.member_id} has its address")
+            else:
+                probe.lane.on_result(None)
+
+        request = DescribeMemberRequest(member_id=self._config.member_id)
+        connection.send(request, on_response, timeout_ms=self._timeout_ms)
+
+    def _send_forward(self, connection: Connection, pending: _Forwarding) -> None:
+        lane, forward, on_result = pending
+        request = ForwardRequest(
+            cluster_id=self._cluster_id, epoch=forward.epoch, data=write_forward(forward)
+        )
+
+        def on_response(response: ForwardResponse | Failure) -> None:
+            if isinstance(response, Failure):
+                self._on_failure(connection, lane, response.text)
+            elif response.error_code is ErrorCode.none:
+                lane.on_result(None)
+            elif response.error_code is ErrorCode.not_leader_or_follower:
+                lane.on_result(None)  # a busy leader responds in this way too
+                connection.pass_over()
+            else:
+                why = f"{response.error_message or response.error_code.name:.300}"
+                self._warnings.warn(_REJECTED_BY_LEADER, why=why)
+                self._on_failure(connection, lane, why)
+            on_result(_result_of(response))
+
+        # A fixed timeout would end every attempt to send a large request over a slow link.
+        timeout_ms = self._timeout_ms * (1 + len(request.data) // _MIB)
+        connection.send(request, on_response, timeout_ms=timeout_ms)
+
+    def _on_failure(self, connection: Connection, lane: _Lane, why: str) -> None:
+        lane.on_result(why)
+        connection.pass_over()  # another address of the same name may lead to the leader
+        if self._is_broken(lane):
+            connection.close()  # a firewall may have forgotten it, which TCP takes minutes to notice
+
+
+def _kind_of(forward: Forward) -> _Kind:
+    if forward.touches:
+        return _Kind.TOUCHES
+    return _Kind.WRITES if forward.writes else _Kind.HANDSHAKES
+
+
+def _fail(pending: _Forwarding | _Probe, failure: Failure) -> None:
+    """Ends a request for which no connection could be made."""
+    pending.lane.on_result(failure.text)
+    if isinstance(pending, _Forwarding):
+        pending.on_result(_result_of(failure))
+
+
+def _result_of(response: ForwardResponse | Failure) -> Result:
+    """Translates a response. The result is REFUSED only where it is certain that the leader has taken nothing."""
+    if isinstance(response, Failure):
+        return NotTaken.UNKNOWN if response.written else NotTaken.REFUSED
+    if response.error_code is ErrorCode.not_leader_or_follower:
+        return NotTaken.REFUSED
+    if response.error_code is not ErrorCode.none:
+        return NotTaken.UNKNOWN
+    try:
+        return read_taken(response.data)
+    except RemoteProtocolError:
+        return NotTaken.UNKNOWN
