@@ -1,0 +1,67 @@
+"""What the planner knows of a cluster, and the moves that it answers with (pure)."""
+
+from collections.abc import Mapping
+
+import attrs
+
+from quorate.admin.text.partition_files import Assignments, Place
+
+
+@attrs.frozen(kw_only=True)
+class Broker:
+    """A registered broker."""
+
+    rack: str | None = None
+    fenced: bool = False
+    cordoned: bool = False
+    """All of its log directories are cordoned, so the controller gives it no new replica."""
+
+
+@attrs.frozen(kw_only=True)
+class View:
+    """The brokers and the replicas of a cluster at one moment."""
+
+    brokers: Mapping[int, Broker]
+    """A broker that has replicas and is missing here is not registered."""
+    assignments: Assignments
+    """A partition that is being reassigned has its target here, so each has its real replication factor."""
+    isr: Assignments = attrs.field(factory=dict)
+    """May lack the partitions whose replicas are all in sync."""
+    leaders: Mapping[Place, int] = attrs.field(factory=dict)
+    """May lack the partitions that their first replica leads. A partition without a leader has -1."""
+    min_isr: Mapping[str, int] = attrs.field(factory=dict)
+    """`min.insync.replicas` by topic. May lack the topics where it is 1."""
+
+    @property
+    def receivers(self) -> frozenset[int]:
+        """The brokers that can take a new replica."""
+        return frozenset(id for id, broker in self.brokers.items() if not (broker.fenced or broker.cordoned))
+
+    @property
+    def racks(self) -> dict[int, str | None]:
+        return {id: broker.rack for id, broker in self.brokers.items()}
+
+    def in_sync(self, place: Place) -> tuple[int, ...]:
+        return self.isr.get(place, self.assignments[place])
+
+    def leader(self, place: Place) -> int:
+        return self.leaders.get(place, self.assignments[place][0])
+
+
+@attrs.frozen(kw_only=True)
+class Move:
+    """The reassignment of one partition."""
+
+    topic: str
+    partition: int
+    before: tuple[int, ...]
+    after: tuple[int, ...]
+
+    @property
+    def place(self) -> Place:
+        return (self.topic, self.partition)
+
+    @property
+    def receivers(self) -> tuple[int, ...]:
+        """The brokers that have to copy the partition."""
+        return tuple(broker for broker in self.after if broker not in self.before)
