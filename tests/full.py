@@ -6,7 +6,7 @@
     model        half as many fresh histories, on the controller and on its plain model
     fuzzer       every parser under atheris (the extra `fuzz`)
     ensemble     a ZooKeeper ensemble of real processes under faults, and then with overload too
-    contest      five processes contend for a lock of the library under faults, on our ensemble and on Apache's
+    contest      six programs contend for a lock of the library, suffer faults and end, on our and Apache's servers
     mixed        a quorum of Kafka's and Quorate's controllers under faults, with one and with two of ours
     sweep        each line of one voter's file is wrong in turn, beside Kafka's voters and beside our own
     offline      drawn clusters of Apache Kafka leave ZooKeeper (JDK 17, Maven)
@@ -67,7 +67,7 @@ def matrix(
     fuzzer = Run((sys.executable, "-m", "tests.fuzz", "--seconds", f"{fuzz_seconds:g}"))
     simulator = (sys.executable, "-m", "tests.sim", "--seed", str(first_seed))
     faults = ("tests.e2e.ensemble_faults", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
-    contest = ("tests.e2e.contest", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
+    contest = ("tests.e2e.contest", "--heavy", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     mixed = ("tests.e2e.mixed", "--minutes", f"{fault_minutes:g}", "--seed", str(first_seed))
     sweep = (sys.executable, "-m", "tests.e2e.sweep")
     offline = ("tests.e2e.offline", "--seed", str(first_seed - first_seed % DECK), "--count", str(clusters))

@@ -1,7 +1,7 @@
 """`python -m tests.e2e.contest --minutes M`: five processes contend for a lock of `Coordinator`, under faults.
 
-The seed fixes the faults, but not the timing. On a violation, or if no holder's session has expired, the exit code
-is 1, and the directory is kept.
+The seed fixes the faults and the ends of the programs, but not the timing. On a violation, or if the run proves
+nothing, the exit code is 1, and the directory is kept.
 """
 
 import argparse
@@ -17,8 +17,19 @@ import time
 from collections import Counter
 from collections.abc import Iterable
 
-from tests.e2e.contest.history import History, recovery_s, smallest_margin_s, takeovers, violations
-from tests.e2e.contest.run import BUGS, Plan, contest
+from tests.e2e.contest.contender import RUNTIMES, runtime_of
+from tests.e2e.contest.history import (
+    EXIT_CODES,
+    History,
+    ends_at_work,
+    orderly_ends,
+    recovery_s,
+    smallest_margin_s,
+    takeovers,
+    violations,
+)
+from tests.e2e.contest.program import BUGS
+from tests.e2e.contest.run import HEAVY_ROUNDS, Plan, contest
 from tests.e2e.contest.stage import SERVERS
 
 
@@ -30,6 +41,11 @@ def _arguments() -> argparse.Namespace:
     )
     parser.add_argument("--minutes", type=float, default=10.0, help="how long faults are drawn")
     parser.add_argument("--server", choices=list(SERVERS), default="quorate")
+    parser.add_argument(
+        "--heavy",
+        action="store_true",
+        help="add a contender with 1,000 locks, eight busy threads and a host name",
+    )
     parser.add_argument("--plant", choices=BUGS, help="a bug in the contenders, which the judge must find")
     parser.add_argument("--seed", type=int, default=random.randrange(2**31), help="a fresh one unless given")
     return parser.parse_args()
@@ -53,6 +69,22 @@ def _print_summary(history: History) -> None:
     print(f"least time from its last successful check to the successor: {smallest_margin_s(history):.2f} s")
     longest_s = max((recovery_s(history, fault) for fault in history.faults), default=0)
     print(f"longest time from the end of a fault to a new holder: {longest_s:.1f} s")
+    orderly = orderly_ends(history)
+    pairs = {(runtime_of(history.kinds[end.pid]), end.how) for end in orderly}
+    print(f"ends of programs: {len(history.ends)}; orderly ones: {_counts(end.how for end in orderly)}")
+    print(f"pairs of a runtime and an orderly end: {len(pairs)} of {len(RUNTIMES) * len(EXIT_CODES)}")
+    print(f"orderly ends that met a holder at work: {len(ends_at_work(history))}")
+    if history.shards:
+        holders = [history.kinds[tenure.pid] for shard in history.shards.values() for tenure in shard]
+        print(f"tenures of the heavy contender's contested locks: {_counts(holders)}")
+
+
+def _why_inconclusive(history: History) -> str | None:
+    if not takeovers(history):
+        return "no holder's session has expired"
+    if not ends_at_work(history):
+        return "no orderly end has met a holder at work"
+    return None
 
 
 def main() -> int:
@@ -67,7 +99,12 @@ def main() -> int:
     directory = pathlib.Path(tempfile.mkdtemp(prefix="quorate-contest-"))
     say(f"seed {arguments.seed}, in {directory}")
     plan = Plan(
-        seed=arguments.seed, seconds=arguments.minutes * 60, server=arguments.server, bug=arguments.plant
+        seed=arguments.seed,
+        seconds=arguments.minutes * 60,
+        server=arguments.server,
+        bug=arguments.plant,
+        has_heavy=arguments.heavy,
+        first_rounds=HEAVY_ROUNDS if arguments.heavy else (),
     )
     history = contest(directory, plan, say)
     took_s = time.monotonic() - began
@@ -79,9 +116,10 @@ def main() -> int:
     found = violations(history)
     for name, texts in found.items():
         print("\n  ".join([f"{'VIOLATED' if texts else 'holds'}: {name}", *texts]))
-    if not takeovers(history):
-        print("The run proves nothing, because no holder's session has expired. Give it more minutes.")
-    if any(found.values()) or not takeovers(history):
+    why = _why_inconclusive(history)
+    if why is not None:
+        print(f"The run proves nothing, because {why}. Give it more minutes, or a quieter machine.")
+    if any(found.values()) or why is not None:
         say(f"the journal, the logs and the disks are kept in {directory}")
         return 1
     shutil.rmtree(directory)

@@ -1,21 +1,22 @@
-"""The program of one contender. It uses only the public names of `quorate`, unless it is told to plant a bug.
+"""What one contender does with its lock. `program.py` gets the lock, and ends.
 
 It reads orders from its standard input, and appends what happens to a journal that all contenders share.
 """
 
-import argparse
 import asyncio
 import contextlib
+import io
 import json
 import os
+import queue
 import random
 import sys
 import threading
 import time
-import traceback
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
+import anyio
 import trio
 
 import quorate
@@ -23,13 +24,25 @@ import quorate
 LOCK: Final = "/contest/lock"
 OTHER_LOCKS: Final = tuple(f"/contest/other-{number}" for number in range(4))
 KINDS: Final = ("blocking-lock", "blocking-election", "asyncio-lock", "asyncio-election", "trio-election")
+HEAVY: Final = "blocking-heavy"
+"""The optional sixth contender, which also holds the locks of `shards.py`."""
+RUNTIMES: Final = ("blocking", "asyncio", "trio")
 
 _STEP_S: Final = 0.01
 _LONGEST_WORK_S: Final = 0.4
 _RECHECK_S: Final = 0.1
 _BURST_EVERY_S: Final = 0.05
+_CLEANUP_S: Final = 0.3
+_NOTED_STALL_S: Final = 0.5
 
-Sleep = Callable[[float], Awaitable[None]]
+
+def runtime_of(kind: str) -> str:
+    return kind.partition("-")[0]
+
+
+def session_of(kind: str, usual_s: float) -> float:
+    """Busy threads delay each response, so the heavy contender has a session of nearly the default length."""
+    return 4 * usual_s if kind == HEAVY else usual_s
 
 
 def now() -> float:
@@ -44,9 +57,11 @@ class Contender:
     |---|---|
     | `check` | a holder stays, and calls `check()` at every step |
     | `wait` | a holder stays and never checks, so only the event or the cancellation can stop it |
+    | `toil SECONDS` | a holder stays, and checks before each step of that length, which a loss does not interrupt |
     | `go` | a holder releases the lock after a moment |
     | `burst`, `calm` | it begins, or ceases, to take other locks on the same `Coordinator` |
-    | `finish`, `close` | it contends no more but keeps its session; it closes the `Coordinator` |
+    | `compute`, `count` | the heavy one keeps threads busy until `calm`; it reports when it has all its locks |
+    | `finish`, `end` | it contends no more but keeps its session; its program ends |
     """
 
     def __init__(self, journal: str, seed: str) -> None:
@@ -55,65 +70,119 @@ class Contender:
         self._order = "go"
         self._is_bursting = threading.Event()
         self._former: quorate.Tenure | None = None
-        self.may_close = threading.Event()
+        self._watched: queue.SimpleQueue[tuple[quorate.Tenure, threading.Event]] = queue.SimpleQueue()
+        self._toil_s = 0.0
+        self.shall_end = threading.Event()
+        self.shall_compute = threading.Event()
+        self.shall_count = threading.Semaphore(0)
 
     @property
     def is_finished(self) -> bool:
         return self._order == "finish"
 
-    def note(self, what: str, token: int = 0, at: float | None = None) -> None:
+    def note(self, what: str, token: int = 0, at: float | None = None, **details: object) -> None:
         event = {"what": what, "pid": os.getpid(), "token": token, "at": now() if at is None else at}
-        os.write(self._journal, f"{json.dumps(event)}\n".encode())
+        os.write(self._journal, f"{json.dumps(event | details)}\n".encode())
 
     def start_threads(self, coordinator: quorate.Coordinator) -> None:
-        _in_background(self._check_former_tenure)
-        _in_background(lambda: self._burst_on_order(coordinator))
+        in_background(self._check_former_tenure)
+        in_background(self._wait_for_losses)
+        in_background(lambda: self._burst_on_order(coordinator))
         self.note("connected")
 
     def follow_orders(self) -> None:
-        for line in sys.stdin:
-            match line.strip():
-                case "burst":
+        """Reads without a buffer, whose lock a daemon thread would keep at the interpreter's exit."""
+        for line in io.FileIO(sys.stdin.fileno(), closefd=False):
+            match line.decode().split():
+                case ["burst"]:
                     self._is_bursting.set()
-                case "calm":
+                case ["compute"]:
+                    self.shall_compute.set()
+                case ["calm"]:
                     self._is_bursting.clear()
-                case "close":
-                    self.may_close.set()
-                    return
-                case order:
+                    self.shall_compute.clear()
+                case ["count"]:
+                    self.shall_count.release()
+                case ["end"]:
+                    self.shall_end.set()
+                case ["toil", seconds]:
+                    self._toil_s = float(seconds)
+                case [order]:
                     self._order = order
         os._exit(1)  # the run has died
 
     def work(self, tenure: quorate.Tenure) -> None:
         with self._holding(tenure) as is_told:
+            if self._toil_s:
+                self._toil(tenure)
             for _ in self._steps(tenure):
-                if is_told.wait(_STEP_S):
+                time.sleep(_STEP_S)
+                if is_told.is_set():
                     return
 
-    async def work_async(self, tenure: quorate.Tenure, sleep: Sleep) -> None:
+    async def work_async(self, tenure: quorate.Tenure) -> None:
         with self._holding(tenure):
             try:
+                if self._toil_s:
+                    await self._toil_async(tenure)
                 for _ in self._steps(tenure):
-                    await sleep(_STEP_S)
+                    await anyio.sleep(_STEP_S)
                     self.note("stepped", tenure.token)
             except (asyncio.CancelledError, trio.Cancelled):
                 self.note("cancelled", tenure.token)
                 raise
+
+    def _toil(self, tenure: quorate.Tenure) -> None:
+        def step(seconds: float) -> None:
+            with self._step(tenure):
+                time.sleep(seconds)
+
+        self.note("stays", tenure.token)
+        try:
+            while True:
+                self.check(tenure)
+                step(self._toil_s)
+        finally:
+            step(_CLEANUP_S)
+
+    async def _toil_async(self, tenure: quorate.Tenure) -> None:
+        async def step(seconds: float) -> None:
+            with self._step(tenure):
+                await anyio.sleep(seconds)
+
+        self.note("stays", tenure.token)
+        try:
+            while True:
+                self.check(tenure)
+                await tenure.shield(step(self._toil_s))
+        finally:
+            await tenure.shield(step(_CLEANUP_S))
+
+    @contextlib.contextmanager
+    def _step(self, tenure: quorate.Tenure) -> Iterator[None]:
+        began = now()
+        try:
+            yield
+        finally:
+            self.note("worked", tenure.token, since=began)
+
+    def _wait_for_losses(self) -> None:
+        """One thread serves all tenures, because none can be started while the interpreter exits."""
+        while True:
+            tenure, is_told = self._watched.get()
+            tenure.lost.wait()
+            self.note("told", tenure.token)
+            is_told.set()
 
     @contextlib.contextmanager
     def _holding(self, tenure: quorate.Tenure) -> Iterator[threading.Event]:
         """Yields a plain copy of `tenure.lost`. Polling the original would read the clock, and hide a late event."""
         self.note("acquired", tenure.token)
         is_told = threading.Event()
-
-        def wait_for_end() -> None:
-            tenure.lost.wait()
-            self.note("told", tenure.token)
-            is_told.set()
-
-        _in_background(wait_for_end)
+        self._watched.put((tenure, is_told))
         try:
-            yield is_told
+            with contextlib.nullcontext() if self._toil_s else self._step(tenure):
+                yield is_told
         finally:
             self._former = tenure
 
@@ -121,17 +190,17 @@ class Contender:
         """Yields between two steps of the work."""
         ends_at = now() + self._rng.uniform(0, _LONGEST_WORK_S)
         while now() < ends_at:
-            self._check(tenure)
+            self.check(tenure)
             yield
         order = self._order
         if order in ("check", "wait"):
             self.note("stays", tenure.token)
             while self._order == order:
                 if order == "check":
-                    self._check(tenure)
+                    self.check(tenure)
                 yield
 
-    def _check(self, tenure: quorate.Tenure) -> None:
+    def check(self, tenure: quorate.Tenure) -> None:
         began = now()
         try:
             tenure.check()
@@ -141,12 +210,16 @@ class Contender:
         self.note("passed", tenure.token, began)
 
     def _check_former_tenure(self) -> None:
-        """Goes on checking after the block, as a forgotten thread would."""
+        """Goes on checking after the block, as a forgotten thread would. It also notes when the process stalls."""
+        woke = now()
         while True:
             time.sleep(_RECHECK_S)
+            before, woke = woke, now()
+            if woke - before > _NOTED_STALL_S:
+                self.note("stalled", since=before)
             if self._former is not None:
                 with contextlib.suppress(quorate.LockLost):
-                    self._check(self._former)
+                    self.check(self._former)
 
     def _burst_on_order(self, coordinator: quorate.Coordinator) -> None:
         while self._is_bursting.wait():
@@ -156,7 +229,10 @@ class Contender:
         """Starts attempts whether or not earlier ones were answered, and cancels them at any stage."""
 
         async def attempt() -> None:
-            with trio.move_on_after(self._rng.expovariate(5)), contextlib.suppress(quorate.LockLost):
+            with (
+                trio.move_on_after(self._rng.expovariate(5)),
+                contextlib.suppress(quorate.LockLost, quorate.Closed),
+            ):
                 async with coordinator.lock(self._rng.choice(OTHER_LOCKS)):
                     self.note("took another lock")
 
@@ -166,95 +242,5 @@ class Contender:
                 await trio.sleep(_BURST_EVERY_S)
 
 
-def _in_background(function: Callable[[], None]) -> None:
+def in_background(function: Callable[[], None]) -> None:
     threading.Thread(target=function, daemon=True).start()
-
-
-def _exit_with_traceback(failure: threading.ExceptHookArgs) -> None:
-    """An error in any thread, also in the library's, ends the process, so that the run notices it."""
-    traceback.print_exception(failure.exc_value)
-    os._exit(1)
-
-
-def _blocking_lock(contender: Contender, coordinator: quorate.Coordinator) -> None:
-    while not contender.is_finished:
-        with contextlib.suppress(quorate.LockLost), coordinator.lock(LOCK) as tenure:
-            contender.work(tenure)
-
-
-def _blocking_election(contender: Contender, coordinator: quorate.Coordinator) -> None:
-    for tenure in coordinator.election(LOCK):
-        with tenure:
-            contender.work(tenure)
-        if contender.is_finished:
-            break
-
-
-async def _async_lock(contender: Contender, coordinator: quorate.Coordinator, sleep: Sleep) -> None:
-    while not contender.is_finished:
-        with contextlib.suppress(quorate.LockLost):
-            async with coordinator.lock(LOCK) as tenure:
-                await contender.work_async(tenure, sleep)
-
-
-async def _async_election(contender: Contender, coordinator: quorate.Coordinator, sleep: Sleep) -> None:
-    async for tenure in coordinator.election(LOCK):
-        async with tenure:
-            await contender.work_async(tenure, sleep)
-        if contender.is_finished:
-            break
-
-
-def _run_blocking(kind: str, contender: Contender, coordinator: quorate.Coordinator) -> None:
-    contend = _blocking_lock if kind.endswith("lock") else _blocking_election
-    with coordinator:
-        contender.start_threads(coordinator)
-        contend(contender, coordinator)
-        contender.note("finished")
-        contender.may_close.wait()
-
-
-async def _run_async(kind: str, contender: Contender, coordinator: quorate.Coordinator, sleep: Sleep) -> None:
-    contend = _async_lock if kind.endswith("lock") else _async_election
-    async with coordinator:
-        contender.start_threads(coordinator)
-        await contend(contender, coordinator, sleep)
-        contender.note("finished")
-        while not contender.may_close.is_set():
-            await sleep(_RECHECK_S)
-
-
-def _plant(bug: str) -> None:
-    from quorate.library.coordination import deadline, ticket
-
-    if bug == "late-deadline":
-        deadline.SHARE = 3
-    elif bug == "no-cancellation":
-        ticket.cancelled_at = lambda ending: contextlib.nullcontext()
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser()
-    parser.add_argument("kind", choices=KINDS)
-    parser.add_argument("hosts")
-    parser.add_argument("journal")
-    parser.add_argument("--session", type=float, required=True)
-    parser.add_argument("--seed", required=True)
-    parser.add_argument("--plant")
-    arguments = parser.parse_args()
-    threading.excepthook = _exit_with_traceback
-    if arguments.plant:
-        _plant(arguments.plant)
-    contender = Contender(arguments.journal, arguments.seed)
-    _in_background(contender.follow_orders)
-    coordinator = quorate.Coordinator(arguments.hosts, session_timeout=arguments.session, timeout=120)
-    if arguments.kind.startswith("blocking"):
-        _run_blocking(arguments.kind, contender, coordinator)
-    elif arguments.kind.startswith("asyncio"):
-        asyncio.run(_run_async(arguments.kind, contender, coordinator, asyncio.sleep))
-    else:
-        trio.run(_run_async, arguments.kind, contender, coordinator, trio.sleep)
-
-
-if __name__ == "__main__":
-    main()

@@ -2,6 +2,7 @@
 
 import itertools
 import math
+import signal
 from collections.abc import Callable, Iterator
 from typing import Final
 
@@ -9,6 +10,19 @@ import attrs
 
 TOLD_WITHIN_S: Final = 3.0
 """The event must be set before a successor has the lock. A busy machine may run the waiting thread this much later."""
+CLOSE_TIMEOUT_S: Final = 30.0
+"""The contenders' bound on closing. It is far above their longest step."""
+STALL_S: Final = 1.0
+"""A machine that stalls for this long is a fault, after which a session may expire."""
+EXIT_CODES: Final = {
+    "SIGTERM": 0,
+    "Ctrl-C": -signal.SIGINT,
+    "exception": 1,
+    "close": 0,
+    "cancelled scope": 0,
+    "plain exit": 0,
+}
+"""The ends of a program, which `program.py` describes."""
 
 
 @attrs.define(kw_only=True)
@@ -22,6 +36,8 @@ class Tenure:
     last_refused: float = -math.inf
     steps: list[float] = attrs.Factory(list)
     """When async work went on after an `await`."""
+    work: list[tuple[float, float]] = attrs.Factory(list)
+    """When each step of work began and ended."""
     stays: bool = False
     """The holder will not release the lock before it is ordered to."""
     told: float = math.inf
@@ -38,12 +54,35 @@ class Fault:
     """It had the lock just before the fault."""
 
 
+@attrs.define(kw_only=True)
+class End:
+    how: str
+    pid: int
+    began: float
+    exited: float
+    code: int | None
+    """None: the process did not exit, and was killed."""
+    traceback: str = ""
+    znodes: list[str] = attrs.Factory(list)
+    """Those of the process that were still in the queue after its exit."""
+    stall_s: float = math.inf
+    """The longest stall of the process or of a member. It is infinite under a fault, or if nobody measured it."""
+
+    @property
+    def is_orderly(self) -> bool:
+        return self.stall_s < STALL_S
+
+
 @attrs.define
 class History:
     tenures: list[Tenure] = attrs.Factory(list)
     faults: list[Fault] = attrs.Factory(list)
     kinds: dict[int, str] = attrs.Factory(dict)
     """The kind of each contender, by pid."""
+    ends: list[End] = attrs.Factory(list)
+    shards: dict[str, list[Tenure]] = attrs.Factory(dict)
+    """The tenures of those locks of the heavy contender for which it has a rival, by path."""
+    freezes: list[str] = attrs.Factory(list)
     other_locks: int = 0
     orphans: list[str] = attrs.Factory(list)
     """The znodes that stayed although nobody wanted their locks, while the sessions were still open."""
@@ -57,6 +96,9 @@ class History:
 
     def describe(self, tenure: Tenure) -> str:
         return f"{self.kinds[tenure.pid]} (pid {tenure.pid}, token {tenure.token})"
+
+    def describe_end(self, end: End) -> str:
+        return f"{self.kinds[end.pid]} (pid {end.pid}, ended by {end.how})"
 
 
 SILENCING: Final = ("cut from holder", "pause holder", "strand holder")
@@ -127,14 +169,15 @@ def _uncancelled_work(history: History) -> Iterator[str]:
 
 def _late_events(history: History) -> Iterator[str]:
     killed = {fault.holder.pid for fault in history.faults if fault.kind == "kill holder"}
+    gone = killed | {end.pid for end in history.ends}
     pauses = [fault for fault in history.faults if fault.kind == "pause holder"]
     for tenure, succeeded in history.successions():
         due = succeeded
         for pause in pauses:
             if pause.holder.pid == tenure.pid and pause.began <= due + TOLD_WITHIN_S:
                 due = max(due, pause.ended)
-        was_killed = tenure.told == math.inf and tenure.pid in killed and _is_last_of_process(history, tenure)
-        if tenure.told > due + TOLD_WITHIN_S and not was_killed:
+        was_gone = tenure.told == math.inf and tenure.pid in gone and _is_last_of_process(history, tenure)
+        if tenure.told > due + TOLD_WITHIN_S and not was_gone:
             yield f"{history.describe(tenure)} got its event {tenure.told - due:.3f} s too late"
 
 
@@ -142,15 +185,78 @@ def _is_last_of_process(history: History, tenure: Tenure) -> bool:
     return not any(other.pid == tenure.pid and other.acquired > tenure.acquired for other in history.tenures)
 
 
+def _work_after(history: History, end: End) -> Iterator[tuple[float, float]]:
+    """Yields when each step ended that the closing had to wait for, and when its successor had the lock."""
+    for tenure, succeeded in history.successions():
+        if tenure.pid == end.pid and succeeded > end.began:
+            for began, ended in tenure.work:
+                if ended > end.began and ended - began < CLOSE_TIMEOUT_S:
+                    yield ended, succeeded
+
+
+def orderly_ends(history: History) -> list[End]:
+    return [end for end in history.ends if end.is_orderly]
+
+
+def ends_at_work(history: History) -> list[End]:
+    """Returns the orderly ends that met a holder at work."""
+    return [end for end in orderly_ends(history) if any(_work_after(history, end))]
+
+
+def _overlapping_work(history: History) -> Iterator[str]:
+    for end in orderly_ends(history):
+        overlap_s = max((ended - succeeded for ended, succeeded in _work_after(history, end)), default=0)
+        if overlap_s > 0:
+            yield f"{history.describe_end(end)} worked for {overlap_s:.3f} s beside its successor"
+
+
+def _bad_exits(history: History) -> Iterator[str]:
+    for end in history.ends:
+        took_s = end.exited - end.began
+        if end.code is None:
+            yield f"{history.describe_end(end)} still ran after {took_s:.0f} s; its log has the stacks"
+        elif end.code != EXIT_CODES[end.how] or end.traceback:
+            yield f"{history.describe_end(end)} exited with {end.code}\n{end.traceback}".strip()
+        elif end.is_orderly and took_s >= CLOSE_TIMEOUT_S:
+            yield f"{history.describe_end(end)} took {took_s:.0f} s, so it waited for the whole bound"
+
+
+def _abandoned_znodes(history: History) -> Iterator[str]:
+    for end in orderly_ends(history):
+        if end.znodes:
+            yield f"{history.describe_end(end)} left {', '.join(end.znodes)} in the queue"
+
+
+Check = Callable[[History], Iterator[str]]
+
+
+def _on_each_path(check: Check) -> Check:
+    def check_all(history: History) -> Iterator[str]:
+        yield from check(history)
+        for path, tenures in history.shards.items():
+            for text in check(attrs.evolve(history, tenures=tenures)):
+                yield f"{path}: {text}"
+
+    return check_all
+
+
+OVERLAP: Final = "after an orderly end, no step overlaps the successor's"
+BAD_EXIT: Final = "a program that ends exits"
+ABANDONED: Final = "after an orderly end, no successor waits for an expiry"
+FROZEN: Final = "a contender with many locks gets all of them back"
 LATE_CHECK: Final = "no successful check begins after a successor has the lock"
 UNCANCELLED: Final = "async work is cancelled at a loss"
-CHECKS: Final[dict[str, Callable[[History], Iterator[str]]]] = {
-    LATE_CHECK: _late_checks,
-    "tokens only rise": _falling_tokens,
+CHECKS: Final[dict[str, Check]] = {
+    LATE_CHECK: _on_each_path(_late_checks),
+    "tokens only rise": _on_each_path(_falling_tokens),
     "a leader returns after every fault": _missing_leaders,
     UNCANCELLED: _uncancelled_work,
-    "the event is set at a loss": _late_events,
+    "the event is set at a loss": _on_each_path(_late_events),
     "no orphan znode is left": lambda history: iter(history.orphans),
+    OVERLAP: _overlapping_work,
+    BAD_EXIT: _bad_exits,
+    ABANDONED: _abandoned_znodes,
+    FROZEN: lambda history: iter(history.freezes),
 }
 
 

@@ -1,17 +1,23 @@
-"""The five contenders' processes, and the reader of their journal."""
+"""The contenders' processes, and the reader of their journal."""
 
 import contextlib
 import json
 import pathlib
+import signal
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from tests import ROOT
 from tests.e2e.contest import contender
-from tests.e2e.contest.history import History, Tenure
+from tests.e2e.contest.history import CLOSE_TIMEOUT_S, End, History, Tenure
 from tests.rigs.waiting import wait_until
 from tests.rigs.zookeeper_servers import WITHIN_S
+
+_SIGNALS: Final = {"SIGTERM": signal.SIGTERM, "Ctrl-C": signal.SIGINT}
+_EXITS_WITHIN_S: Final = 3 * CLOSE_TIMEOUT_S
+_HAS_SHARDS_WITHIN_S: Final = 300.0
 
 
 class Contenders:
@@ -26,13 +32,21 @@ class Contenders:
         self._read_bytes = 0
         self._tenures: dict[tuple[int, int], Tenure] = {}
         self._reached: set[tuple[int, str]] = set()
-        """Pids with `connected` or `finished`."""
+        """Pids with `connected`, `finished` or `has all shards`."""
+        self.built_for: Final[dict[str, str]] = {}
+        """How the program of each kind will end."""
+        self._stalls: list[tuple[int, float, float]] = []
+        self._judged_log_bytes: dict[str, int] = {}
+        self._ending: str | None = None
 
-    def start(self, kind: str) -> None:
-        words = [kind, self._hosts[kind], str(self._journal), *self._options]
+    def start(self, kind: str, how: str) -> None:
+        words = [kind, self._hosts[kind], str(self._journal), "--end", how, *self._options]
         with self._log(kind).open("ab") as log:
-            command = [sys.executable, "-P", contender.__file__, *words]
-            process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, bufsize=0)
+            command = [sys.executable, "-m", "tests.e2e.contest.program", *words]
+            process = subprocess.Popen(
+                command, cwd=ROOT, stdin=subprocess.PIPE, stdout=log, stderr=log, bufsize=0
+            )
+        self.built_for[kind] = how
         self.processes[kind] = process
         self.history.kinds[process.pid] = kind
 
@@ -41,8 +55,8 @@ class Contenders:
         process.kill()
         process.communicate()
 
-    def order(self, order: str, kinds: Sequence[str] = contender.KINDS) -> None:
-        for kind in kinds:
+    def order(self, order: str, kinds: Sequence[str] | None = None) -> None:
+        for kind in self.processes if kinds is None else kinds:
             orders = self.processes[kind].stdin
             assert orders is not None
             orders.write(f"{order}\n".encode())
@@ -56,7 +70,8 @@ class Contenders:
             nonlocal result
             self._read_journal()
             for kind, process in self.processes.items():
-                assert process.poll() is None, f"{kind} has ended:\n{self._log(kind).read_text()[-3000:]}"
+                if kind != self._ending:
+                    assert process.poll() is None, f"{kind} has ended:\n{self._log(kind).read_text()[-3000:]}"
             result = condition()
             return bool(result) or contender.now() >= ends_at
 
@@ -67,15 +82,54 @@ class Contenders:
         wanted = {(process.pid, what) for process in self.processes.values()}
         assert self.wait_for(lambda: wanted <= self._reached, WITHIN_S), f"not all contenders have {what}"
 
-    def close(self) -> None:
-        """Fails unless each contender ends well, and none has printed a traceback."""
-        self.order("close")
-        for kind, process in self.processes.items():
-            code = process.wait(WITHIN_S)
-            said = self._log(kind).read_text()
-            assert code == 0, f"{kind} has ended with {code}:\n{said[-3000:]}"
-            assert "Traceback" not in said, f"{kind}:\n{said[-3000:]}"
+    def gets_all_shards(self) -> bool:
+        """Waits until the heavy contender holds all its locks at once."""
+        wanted = (self.processes[contender.HEAVY].pid, "has all shards")
+        self._reached.discard(wanted)
+        self.order("count", [contender.HEAVY])
+        if self.wait_for(lambda: wanted in self._reached, _HAS_SHARDS_WITHIN_S):
+            return True
+        self._log_stacks(contender.HEAVY)
+        return False
+
+    def end(self, kind: str, meanwhile: Callable[[], None] = lambda: None) -> End:
+        """Ends the program in the way for which it was built, waits for its exit, and adds that to the history."""
+        process = self.processes[kind]
+        how = self.built_for[kind]
+
+        def has_exited() -> bool:
+            meanwhile()
+            return process.poll() is not None
+
+        self._ending = kind
+        began = contender.now()
+        if how in _SIGNALS:
+            process.send_signal(_SIGNALS[how])
+        else:
+            self.order("end", [kind])
+        if not self.wait_for(has_exited, _EXITS_WITHIN_S):
+            self._log_stacks(kind)
+        end = End(how=how, pid=process.pid, began=began, exited=contender.now(), code=process.poll())
+        self.kill(kind)
+        self._ending = None
         self._read_journal()
+        end.traceback = self._take_traceback(kind)
+        self.history.ends.append(end)
+        return end
+
+    def longest_stall_s(self, pid: int, since: float) -> float:
+        lengths = [ended - began for whose, began, ended in self._stalls if whose == pid and ended > since]
+        return max(lengths, default=0.0)
+
+    def _log_stacks(self, kind: str) -> None:
+        self.processes[kind].send_signal(signal.SIGUSR1)
+        self.wait_for(lambda: False, 1)
+
+    def _take_traceback(self, kind: str) -> str:
+        said = self._log(kind).read_bytes()
+        _, heading, rest = said[self._judged_log_bytes.get(kind, 0) :].partition(b"Traceback")
+        self._judged_log_bytes[kind] = len(said)
+        return (heading + rest)[:3000].decode(errors="replace")
 
     def _log(self, kind: str) -> pathlib.Path:
         return self._directory / f"{kind}.log"
@@ -90,15 +144,22 @@ class Contenders:
                 else:
                     return
 
-    def _record(self, what: str, pid: int, token: int, at: float) -> None:
+    def _record(
+        self, what: str, pid: int, token: int, at: float, since: float = 0.0, shard: str = ""
+    ) -> None:
         match what:
-            case "connected" | "finished":
+            case "connected" | "finished" | "has all shards":
                 self._reached.add((pid, what))
             case "took another lock":
                 self.history.other_locks += 1
             case "acquired":
                 self._tenures[pid, token] = Tenure(pid=pid, token=token, acquired=at)
-                self.history.tenures.append(self._tenures[pid, token])
+                tenures = self.history.shards.setdefault(shard, []) if shard else self.history.tenures
+                tenures.append(self._tenures[pid, token])
+            case "worked":
+                self._tenures[pid, token].work.append((since, at))
+            case "stalled":
+                self._stalls.append((pid, since, at))
             case "passed":
                 self._tenures[pid, token].passed.append(at)
             case "refused":
@@ -119,12 +180,9 @@ class Contenders:
 def contending(
     directory: pathlib.Path, hosts: Mapping[str, str], options: Sequence[str]
 ) -> Iterator[Contenders]:
-    """Yields when all five are connected."""
+    """Kills at the end whoever still runs."""
     contenders = Contenders(directory, hosts, options)
     try:
-        for kind in contender.KINDS:
-            contenders.start(kind)
-        contenders.wait_until_all("connected")
         yield contenders
     finally:
         for kind in list(contenders.processes):

@@ -1,4 +1,4 @@
-"""One contest: the stage, the contenders, and the faults that a seed draws."""
+"""One contest: the stage, the contenders, and the faults and ends that a seed draws."""
 
 import contextlib
 import math
@@ -12,8 +12,18 @@ import attrs
 from kazoo.exceptions import ConnectionLoss, NoNodeError, SessionExpiredError
 
 from quorate.admin.clusters.proxy import Rule
-from tests.e2e.contest.contender import KINDS, LOCK, OTHER_LOCKS, now
-from tests.e2e.contest.history import SILENCING, Fault, History, Tenure, takeovers
+from tests.e2e.contest.contender import HEAVY, KINDS, LOCK, OTHER_LOCKS, now, session_of
+from tests.e2e.contest.ends import Ending, Witness, drawn_endings, end_program, member_clients
+from tests.e2e.contest.history import (
+    EXIT_CODES,
+    SILENCING,
+    End,
+    Fault,
+    History,
+    Tenure,
+    takeovers,
+    violations,
+)
 from tests.e2e.contest.processes import Contenders, contending
 from tests.e2e.contest.stage import MEMBERS, Stage, staged
 from tests.testing.kazoo_client import client_of
@@ -27,13 +37,15 @@ FAULTS: Final = {
     "kill members": 2,
     "pause members": 3,
     "cut members": 3,
+    "flap holder": 2,
     "burst": 1,
 }
 """How often each kind is drawn."""
-BUGS: Final = ("late-deadline", "no-cancellation")
 RETURNS_WITHIN_S: Final = 60.0
 _CUTS: Final = (Rule(stalled=True), Rule(swallows=True))
 _TRIES: Final = 5
+_HEAVY_SHARE: Final = 0.15
+"""So many of the drawn faults begin while the heavy contender holds the lock."""
 
 
 @attrs.frozen(kw_only=True)
@@ -49,6 +61,13 @@ class Round:
     """The fault begins when one of these has the lock."""
 
 
+HEAVY_ROUNDS: Final = (
+    Round(kind="flap holder", sessions=0.5, holders=[HEAVY]),
+    Round(kind="cut from holder", holders=[HEAVY]),
+)
+"""A run with the heavy contender begins with these, so that it loses all its locks at least once."""
+
+
 @attrs.frozen(kw_only=True)
 class Plan:
     seed: int
@@ -57,6 +76,9 @@ class Plan:
     session_s: float = 4.0
     first_rounds: Sequence[Round] = ()
     """They come before the drawn rounds."""
+    first_endings: Sequence[Ending] = ()
+    """They follow the first rounds."""
+    has_heavy: bool = False
     bug: str | None = None
 
 
@@ -65,6 +87,8 @@ def contest(directory: pathlib.Path, plan: Plan, say: Callable[[str], None]) -> 
     options = ["--session", str(plan.session_s), "--seed", str(plan.seed)]
     if plan.bug is not None:
         options += ["--plant", plan.bug]
+    if plan.has_heavy:
+        options.append("--shards")
     with (
         staged(directory, plan.server, plan.session_s) as stage,
         contending(directory, stage.hosts, options) as contenders,
@@ -72,14 +96,18 @@ def contest(directory: pathlib.Path, plan: Plan, say: Callable[[str], None]) -> 
         nemesis = _Nemesis(stage, contenders, plan, say)
         try:
             nemesis.run()
+        except _Frozen as frozen:
+            contenders.history.freezes.append(str(frozen))
+            return contenders.history
         except _NobodyLeads:
-            if not contenders.history.faults:
+            if not any(violations(contenders.history).values()):
                 raise
             return contenders.history  # the judge reports it
         contenders.order("finish")
         contenders.wait_until_all("finished")
         nemesis.look_for_orphans([LOCK, *OTHER_LOCKS])
-        contenders.close()
+        for kind in list(contenders.processes):
+            contenders.end(kind)
         return contenders.history
 
 
@@ -87,8 +115,15 @@ class _NobodyLeads(AssertionError):
     """There is no fault, and yet nobody gets the lock."""
 
 
+class _Frozen(AssertionError):
+    """There is no fault, and yet the heavy contender does not get its locks."""
+
+
 class _Nemesis:
-    """In each round it orders a holder to stay, causes one fault, ends it, and waits for a new holder."""
+    """In each round it orders a holder to stay, causes one fault, ends it, and waits for a new holder.
+
+    After each drawn round it ends a program, and starts another in its place.
+    """
 
     def __init__(self, stage: Stage, contenders: Contenders, plan: Plan, say: Callable[[str], None]) -> None:
         self._stage = stage
@@ -97,13 +132,63 @@ class _Nemesis:
         self._plan = plan
         self._say = say
         self._rng = random.Random(plan.seed)
+        self._drawn_endings = drawn_endings(random.Random(plan.seed), plan.session_s)
+        self._endings = list(plan.first_endings)
+        """The next ones. A program must know its end when it starts."""
 
     def run(self) -> None:
+        for kind in KINDS:
+            self._start(kind)
+        if self._plan.has_heavy:
+            self._contenders.start(HEAVY, self._rng.choice(list(EXIT_CODES)))
+        self._contenders.wait_until_all("connected")
+        self._wait_for_shards("its start")
         ends_at = now() + self._plan.seconds
         for planned in self._plan.first_rounds:
             self._play_until_it_counts(planned)
+        for _ in self._plan.first_endings:
+            self._end_until_it_counts(self._endings.pop(0))
         while now() < ends_at:
             self._play(self._draw())
+            ending = self._endings.pop(0)
+            self._end(ending)
+            self._start(ending.kind)
+
+    def _start(self, kind: str) -> None:
+        while not any(ending.kind == kind for ending in self._endings):
+            self._endings.append(next(self._drawn_endings))
+        self._contenders.start(kind, next(ending.how for ending in self._endings if ending.kind == kind))
+
+    def _end_until_it_counts(self, ending: Ending) -> None:
+        """On a busy machine a stall may excuse the library."""
+        for tries in range(_TRIES):
+            if tries:
+                self._contenders.start(ending.kind, ending.how)
+            if self._end(ending).is_orderly:
+                break
+        self._start(ending.kind)
+
+    def _end(self, ending: Ending) -> End:
+        """The contender gets the lock first, which shows that it has recovered from the last fault."""
+        contenders = self._contenders
+        pid = contenders.processes[ending.kind].pid
+        toils = ending.step_s is not None
+        with member_clients(self._stage) as clients:
+            ordered = now()
+            if toils:
+                contenders.order(f"toil {ending.step_s}", [ending.kind])
+            self._wait_for_holder(lambda tenure: tenure.pid == pid and tenure.stays == toils, since=ordered)
+            end = end_program(ending, self._stage, contenders, Witness(clients))
+        self._say(
+            f"{ending.how} ends {ending.kind}, which {'toils' if toils else 'takes turns'}, "
+            f"in {end.exited - end.began:.1f} s; longest stall: {end.stall_s:.1f} s"
+        )
+        self._wait_for_holder(lambda tenure: bool(tenure.passed), since=end.exited)
+        return end
+
+    def _wait_for_shards(self, after: str) -> None:
+        if self._plan.has_heavy and not self._contenders.gets_all_shards():
+            raise _Frozen(f"{HEAVY} did not get all its locks after {after}; its log has the stacks")
 
     def look_for_orphans(self, paths: Sequence[str]) -> None:
         """The contenders' sessions are open, so no expiry hides a znode that one of them has forgotten."""
@@ -122,11 +207,13 @@ class _Nemesis:
         rng = self._rng
         (kind,) = rng.choices(list(FAULTS), list(FAULTS.values()))
         lasts_until_successor = kind in (*SILENCING, "kill holder") and rng.random() < 0.75
+        hits_heavy = self._plan.has_heavy and rng.random() < _HEAVY_SHARE
         return Round(
             kind=kind,
             order=rng.choice(("check", "check", "wait")),
             is_busy=rng.random() < 0.4,
             sessions=None if lasts_until_successor else rng.uniform(0.1, 2),
+            holders=[HEAVY] if hits_heavy else KINDS,
         )
 
     def _play_until_it_counts(self, planned: Round) -> None:
@@ -143,6 +230,9 @@ class _Nemesis:
         name = self._history.kinds[holder.pid]
         bursting = KINDS if planned.kind == "burst" else [name] * planned.is_busy
         contenders.order("burst", bursting)
+        if self._plan.has_heavy and (name == HEAVY or not planned.kind.endswith("holder")):
+            contenders.order("compute", [HEAVY])
+        session_s = session_of(name, self._plan.session_s)
         if bursting:
             self._let_pass(0.3)  # the fault shall meet requests in flight
         with self._fault(planned.kind, name) as whom:
@@ -151,15 +241,18 @@ class _Nemesis:
                 f"{planned.kind}{whom}; {name} holds, {planned.order}s{', is busy' if bursting else ''}"
             )
             if planned.sessions is None:
-                contenders.wait_for(lambda: self._history.tenures[-1] is not holder, 6 * self._plan.session_s)
+                contenders.wait_for(lambda: self._history.tenures[-1] is not holder, 6 * session_s)
                 self._let_pass(0.3)  # a wrong holder gets time to show itself
+            elif planned.kind == "flap holder":
+                self._flap(name, planned.sessions * session_s)
             else:
-                self._let_pass(planned.sessions * self._plan.session_s)
+                self._let_pass(planned.sessions * session_s)
             ended = now()
         self._history.faults.append(Fault(kind=planned.kind, began=began, ended=ended, holder=holder))
         contenders.order("calm")
         contenders.order("go")
-        self._wait_for_holder(lambda tenure: tenure.acquired > ended and bool(tenure.passed))
+        self._wait_for_shards(planned.kind)
+        self._wait_for_holder(lambda tenure: bool(tenure.passed), since=ended)
         for member in self._stage.members.values():
             member.wait_until_serving()
         contenders.wait_until_all("connected")
@@ -167,13 +260,27 @@ class _Nemesis:
             self.look_for_orphans(OTHER_LOCKS)
         self._let_pass(0.2)
 
+    def _flap(self, holder: str, seconds: float) -> None:
+        """Resets the holder's connection again and again, often just after it has reconnected."""
+        rng = random.Random(seconds)  # the number of resets must not change later draws
+        ends_at = now() + seconds
+        while now() < ends_at:
+            self._stage.links.reset(holder)
+            self._let_pass(rng.uniform(0.05, 1))
+
     def _staying_holder(self, planned: Round) -> Tenure:
         self._contenders.order(planned.order, planned.holders)
         return self._wait_for_holder(lambda tenure: tenure.stays and tenure.told == math.inf)
 
-    def _wait_for_holder(self, is_wanted: Callable[[Tenure], bool]) -> Tenure:
+    def _wait_for_holder(self, is_wanted: Callable[[Tenure], bool], since: float | None = None) -> Tenure:
+        """Looks at all tenures since that time, or else only at the newest."""
+
         def wanted_holder() -> Tenure | None:
-            return next(filter(is_wanted, self._history.tenures[-1:]), None)
+            tenures = self._history.tenures
+            recent = (
+                tenures[-1:] if since is None else [tenure for tenure in tenures if tenure.acquired > since]
+            )
+            return next(filter(is_wanted, recent), None)
 
         holder = self._contenders.wait_for(wanted_holder, RETURNS_WITHIN_S)
         if holder is None:
@@ -202,7 +309,7 @@ class _Nemesis:
                     undo.callback(self._contenders.processes[holder].send_signal, signal.SIGCONT)
                 case "kill holder":
                     self._contenders.kill(holder)
-                    undo.callback(self._contenders.start, holder)
+                    undo.callback(self._contenders.start, holder, self._contenders.built_for[holder])
                 case "strand holder":  # it reaches only a member that the others do not hear
                     links.cut([holder, *victims], others, rule)
                 case "cut members":

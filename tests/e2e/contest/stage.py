@@ -13,7 +13,7 @@ from quorate.admin.clusters.proxy import Network, Party, Rule
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.metadata.network.background import background_tasks
 from quorate.testing.isolation import in_thread
-from tests.e2e.contest.contender import KINDS
+from tests.e2e.contest.contender import HEAVY, KINDS
 from tests.rigs import zookeeper_servers
 
 MEMBERS: Final = ("1", "2", "3")
@@ -48,6 +48,10 @@ class Links:
         for network in self._networks:
             trio.from_thread.run_sync(network.set, *ends, rule, trio_token=self._token)
 
+    def reset(self, party: str) -> None:
+        for network in self._networks:
+            trio.from_thread.run_sync(network.reset, [Party(party)], trio_token=self._token)
+
     def heal(self) -> None:
         for network in self._networks:
             trio.from_thread.run_sync(network.heal, trio_token=self._token)
@@ -67,9 +71,10 @@ class Stage:
         client_ports = {name: member.port for name, member in self.members.items()}
         self.hosts: Final = {
             kind: ",".join(f"{LOOPBACK}:{port}" for port in links.proxies(kind, client_ports).values())
-            for kind in KINDS
+            for kind in (*KINDS, HEAVY)
         }
         """The connect string of each contender."""
+        self.hosts[HEAVY] = self.hosts[HEAVY].replace(LOOPBACK, "localhost")
 
 
 @contextlib.contextmanager

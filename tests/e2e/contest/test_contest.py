@@ -2,7 +2,19 @@
 
 import pytest
 
-from tests.e2e.contest.history import CHECKS, LATE_CHECK, UNCANCELLED, takeovers, violations
+from tests.e2e.contest.contender import KINDS
+from tests.e2e.contest.ends import Ending
+from tests.e2e.contest.history import (
+    ABANDONED,
+    CHECKS,
+    EXIT_CODES,
+    LATE_CHECK,
+    OVERLAP,
+    UNCANCELLED,
+    ends_at_work,
+    takeovers,
+    violations,
+)
 from tests.e2e.contest.run import Plan, Round, contest
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
@@ -16,8 +28,12 @@ def test_a_short_contest_breaks_no_promise(tmp_path):
         Round(kind="cut to holder", order="wait", sessions=0.6, holders=["trio-election"]),
         Round(kind="kill members", sessions=0.1, holders=["asyncio-lock"]),
     )
+    endings = (
+        Ending(kind="blocking-election", how="close"),
+        Ending(kind="trio-election", how="cancelled scope"),
+    )
 
-    history = contest(tmp_path, Plan(seed=1, seconds=0, first_rounds=rounds), print)
+    history = contest(tmp_path, Plan(seed=1, seconds=0, first_rounds=rounds, first_endings=endings), print)
 
     assert violations(history) == {name: [] for name in CHECKS}
     assert {fault.kind for fault in takeovers(history)} == {
@@ -40,5 +56,28 @@ def test_the_judge_finds_a_planted_bug(tmp_path, server, bug, order, broken):
     rounds = [Round(kind="cut from holder", order=order, holders=["asyncio-lock"])]
 
     history = contest(tmp_path, Plan(seed=1, seconds=0, server=server, first_rounds=rounds, bug=bug), print)
+
+    assert violations(history)[broken]
+
+
+@pytest.mark.full
+def test_each_kind_of_holder_finishes_its_step_at_each_end(tmp_path):
+    endings = [Ending(kind=kind, how=how, after_s=0.2) for how in EXIT_CODES for kind in KINDS]
+
+    history = contest(tmp_path, Plan(seed=1, seconds=0, first_endings=endings), print)
+
+    assert violations(history) == {name: [] for name in CHECKS}
+    assert len(ends_at_work(history)) == len(endings)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("bug", "how", "broken"),
+    [("release-at-close", "close", OVERLAP), ("no-exit-hook", "plain exit", ABANDONED)],
+)
+def test_the_judge_finds_a_planted_bug_in_closing(tmp_path, bug, how, broken):
+    endings = [Ending(kind="blocking-election", how=how, step_s=5)]
+
+    history = contest(tmp_path, Plan(seed=1, seconds=0, first_endings=endings, bug=bug), print)
 
     assert violations(history)[broken]

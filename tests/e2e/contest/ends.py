@@ -1,0 +1,108 @@
+"""Ends one contender's program, and records what the judge needs to know of it."""
+
+import contextlib
+import itertools
+import math
+import random
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import attrs
+from kazoo.client import KazooClient
+from kazoo.exceptions import KazooException, NoNodeError
+from kazoo.handlers.threading import KazooTimeoutError
+
+from quorate.admin.clusters.proxy import Rule
+from tests.e2e.contest.contender import KINDS, LOCK, RUNTIMES, now, runtime_of
+from tests.e2e.contest.history import EXIT_CODES, STALL_S, End
+from tests.e2e.contest.processes import Contenders
+from tests.e2e.contest.stage import MEMBERS, Stage
+from tests.testing.kazoo_client import client_of
+
+_PROBE_EVERY_S: Final = 0.2
+
+
+@attrs.frozen(kw_only=True)
+class Ending:
+    kind: str
+    how: str
+    step_s: float | None = 1.5
+    """The contender keeps the lock, and works in steps of this length. None: it takes turns with the others."""
+    after_s: float = 0.0
+    """The time from an acquisition to the end."""
+    is_cut_off: bool = False
+
+
+def drawn_endings(rng: random.Random, session_s: float) -> Iterator[Ending]:
+    """Deals each end in each runtime before it repeats one. The first deal has no faults.
+
+    Some steps outlast the session, which closing must therefore keep alive.
+    """
+    pairs = list(itertools.product(RUNTIMES, EXIT_CODES))
+    for deal in itertools.count():
+        for runtime, how in rng.sample(pairs, len(pairs)):
+            (step_s,) = rng.choices((None, rng.uniform(0.5, 2), 2 * session_s), (3, 6, 1))
+            yield Ending(
+                kind=rng.choice([kind for kind in KINDS if runtime_of(kind) == runtime]),
+                how=how,
+                step_s=step_s,
+                after_s=rng.uniform(0, 1.2),
+                is_cut_off=deal > 0 and rng.random() < 0.25,
+            )
+
+
+class Witness:
+    """It writes through each member with plain kazoo. So the library has no say in whether the machine has stalled."""
+
+    def __init__(self, clients: Sequence[KazooClient]) -> None:
+        self._clients = clients
+        self._probed = now()
+        self.stall_s = 0.0
+        """The longest time from one probe's responses to those of the next."""
+
+    def probe(self) -> None:
+        if now() < self._probed + _PROBE_EVERY_S:
+            return
+        with self._noting_failure():
+            for write in [client.set_async("/contest", b"") for client in self._clients]:
+                write.get(timeout=STALL_S)
+        self.stall_s = max(self.stall_s, now() - self._probed)
+        self._probed = now()
+
+    def znodes_of(self, pid: int) -> list[str]:
+        client = self._clients[0]
+        found = []
+        with self._noting_failure():
+            client.sync(LOCK)
+            for name in client.get_children(LOCK):
+                with contextlib.suppress(NoNodeError):
+                    owner, _ = client.get(f"{LOCK}/{name}")
+                    if owner.endswith(f":{pid}".encode()):
+                        found.append(name)
+        return found
+
+    @contextlib.contextmanager
+    def _noting_failure(self) -> Iterator[None]:
+        try:
+            yield
+        except (KazooException, KazooTimeoutError):
+            self.stall_s = math.inf
+
+
+@contextlib.contextmanager
+def member_clients(stage: Stage) -> Iterator[list[KazooClient]]:
+    with contextlib.ExitStack() as stack:
+        yield [stack.enter_context(client_of(member.address))[0] for member in stage.members.values()]
+
+
+def end_program(ending: Ending, stage: Stage, contenders: Contenders, witness: Witness) -> End:
+    contenders.wait_for(witness.probe, ending.after_s)
+    if ending.is_cut_off:
+        stage.links.cut([ending.kind], MEMBERS, Rule(stalled=True))
+    end = contenders.end(ending.kind, meanwhile=witness.probe)
+    end.znodes = witness.znodes_of(end.pid)
+    witness.probe()
+    stage.links.heal()
+    if not ending.is_cut_off:
+        end.stall_s = max(witness.stall_s, contenders.longest_stall_s(end.pid, since=end.began - STALL_S))
+    return end
