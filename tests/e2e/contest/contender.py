@@ -162,6 +162,7 @@ class Contender:
     def _step(self, tenure: quorate.Tenure) -> Iterator[None]:
         began = now()
         try:
+            self.note("works", tenure.token)
             yield
         finally:
             self.note("worked", tenure.token, since=began)

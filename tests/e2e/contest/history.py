@@ -38,6 +38,8 @@ class Tenure:
     """When async work went on after an `await`."""
     work: list[tuple[float, float]] = attrs.Factory(list)
     """When each step of work began and ended."""
+    is_working: bool = False
+    """A step has begun, and has not ended."""
     stays: bool = False
     """The holder will not release the lock before it is ordered to."""
     told: float = math.inf
@@ -210,6 +212,14 @@ def _overlapping_work(history: History) -> Iterator[str]:
             yield f"{history.describe_end(end)} worked for {overlap_s:.3f} s beside its successor"
 
 
+def _unfinished_work(history: History) -> Iterator[str]:
+    """The exit stops a daemon thread before it can report an overlap. Ctrl-C may strike the report itself."""
+    working = {tenure.pid for tenure in history.tenures if tenure.is_working}
+    for end in orderly_ends(history):
+        if end.pid in working and end.how != "Ctrl-C":
+            yield f"{history.describe_end(end)} exited in the middle of a step"
+
+
 def _bad_exits(history: History) -> Iterator[str]:
     for end in history.ends:
         took_s = end.exited - end.began
@@ -241,6 +251,7 @@ def _on_each_path(check: Check) -> Check:
 
 
 OVERLAP: Final = "after an orderly end, no step overlaps the successor's"
+UNFINISHED: Final = "an orderly end waits for the step that has begun"
 BAD_EXIT: Final = "a program that ends exits"
 ABANDONED: Final = "after an orderly end, no successor waits for an expiry"
 FROZEN: Final = "a contender with many locks gets all of them back"
@@ -254,6 +265,7 @@ CHECKS: Final[dict[str, Check]] = {
     "the event is set at a loss": _on_each_path(_late_events),
     "no orphan znode is left": lambda history: iter(history.orphans),
     OVERLAP: _overlapping_work,
+    UNFINISHED: _unfinished_work,
     BAD_EXIT: _bad_exits,
     ABANDONED: _abandoned_znodes,
     FROZEN: lambda history: iter(history.freezes),

@@ -156,7 +156,10 @@ class Contenders:
                 self._tenures[pid, token] = Tenure(pid=pid, token=token, acquired=at)
                 tenures = self.history.shards.setdefault(shard, []) if shard else self.history.tenures
                 tenures.append(self._tenures[pid, token])
+            case "works":
+                self._tenures[pid, token].is_working = True
             case "worked":
+                self._tenures[pid, token].is_working = False
                 self._tenures[pid, token].work.append((since, at))
             case "stalled":
                 self._stalls.append((pid, since, at))

@@ -11,6 +11,7 @@
 
 import argparse
 import asyncio
+import atexit
 import contextlib
 import faulthandler
 import os
@@ -201,12 +202,17 @@ def _print_unless_intended(_kind: object, error: BaseException, _traceback: obje
 
 
 def _plant(bug: str) -> None:
-    from quorate.library.coordination import deadline, ticket
+    from quorate.library import interpreter
+    from quorate.library.coordination import deadline, holding, ticket
 
     if bug == "late-deadline":
         deadline.SHARE = 3
     elif bug == "no-cancellation":
         ticket.cancelled_at = lambda ending: contextlib.nullcontext()
+    elif bug == "release-at-close":
+        holding.Holder.close = lambda holder, within_s: holder.session.prepare_closing()
+    elif bug == "no-exit-hook":
+        atexit.unregister(interpreter._close_all)
 
 
 def main() -> None:

@@ -18,6 +18,7 @@ from tests.e2e.contest.history import (
     OVERLAP,
     STALL_S,
     UNCANCELLED,
+    UNFINISHED,
     End,
     Fault,
     History,
@@ -114,6 +115,12 @@ def test_only_a_step_beyond_the_bound_may_overlap_the_successor(ended, step, bro
     ended.tenures[0].work.append(step)
 
     assert _broken(ended) == broken
+
+
+def test_the_judge_finds_an_exit_in_the_middle_of_a_step(ended):
+    ended.tenures[0].is_working = True
+
+    assert _broken(ended) == [UNFINISHED]
 
 
 def test_an_end_is_not_blamed_for_a_lock_that_was_lost_before_it(ended):
