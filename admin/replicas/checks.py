@@ -1,0 +1,93 @@
+"""What forbids a move, and what deserves a warning (pure)."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+from quorate.admin.errors import Refused
+from quorate.admin.replicas.view import Move, View
+from quorate.admin.text.partition_files import Assignments, Place
+from quorate.admin.text.wording import plural
+
+_MAX_NAMES: Final = 10
+
+
+def require_acceptable(view: View, moves: Sequence[Move]) -> None:
+    """Refuses what the controller would reject: an unregistered broker, or a new replica on a cordoned one."""
+    unregistered = {broker for move in moves for broker in move.after} - view.brokers.keys()
+    if unregistered:
+        raise Refused(
+            "A reassignment can only name registered brokers.",
+            where=partition_names([move.place for move in moves if unregistered.intersection(move.after)]),
+            why=f"these brokers are not registered: {broker_names(unregistered)}",
+            remedy="start them, or move their replicas too: add them to --id of `quorate brokers drain`",
+        )
+    cordoned = {broker for move in moves for broker in move.receivers if view.brokers[broker].cordoned}
+    if cordoned:
+        raise Refused(
+            "A cordoned broker cannot take new replicas.",
+            where=partition_names([move.place for move in moves if cordoned.intersection(move.receivers)]),
+            why=f"these brokers are cordoned: {broker_names(cordoned)}",
+            remedy="choose other brokers, or remove their `cordoned.log.dirs`",
+        )
+
+
+def require_in_sync(view: View, moves: Iterable[Move]) -> None:
+    """Refuses to lower a replication factor without a leader and `min.insync.replicas` replicas that are in sync."""
+    unsafe = [
+        move.place
+        for move in moves
+        if len(move.after) < len(move.before)
+        and move.place in view.assignments
+        and not stays_writable(view, move.place, move.after)
+    ]
+    if unsafe:
+        raise too_few_in_sync(unsafe)
+
+
+def stays_writable(view: View, place: Place, kept: Iterable[int]) -> bool:
+    topic, _ = place
+    in_sync = set(view.in_sync(place)).intersection(kept)
+    return view.leader(place) >= 0 and len(in_sync) >= view.min_isr.get(topic, 1)
+
+
+def too_few_in_sync(places: Sequence[Place]) -> Refused:
+    return Refused(
+        f"The replication factor of {plural(len(places), 'partition')} cannot be lowered now.",
+        where=partition_names(places),
+        why="there would be no leader, or fewer replicas in sync than min.insync.replicas",
+        remedy="start the brokers that are down, wait until their replicas are in sync, and try again",
+    )
+
+
+def rack_warnings(moves: Iterable[Move], racks: Mapping[int, str | None]) -> list[str]:
+    """Returns a warning if partitions end up in fewer racks. A broker whose rack is unknown does not count."""
+
+    def rack_count(replicas: Iterable[int]) -> int:
+        return len({racks.get(broker) for broker in replicas} - {None})
+
+    narrowed = [move.place for move in moves if rack_count(move.after) < rack_count(move.before)]
+    if not narrowed:
+        return []
+    return [f"the replicas of {partition_names(narrowed)} will be in fewer racks than now"]
+
+
+def refill_warnings(moves: Iterable[Move], assignments: Assignments) -> list[str]:
+    """Warns of each empty broker that gets replicas. One that was drained before looks like the best receiver."""
+    holders = {broker for replicas in assignments.values() for broker in replicas}
+    empty = {broker for move in moves for broker in move.receivers} - holders
+    return [
+        f"broker {broker} is empty, and will get replicas. If it was drained on purpose, add it to --id"
+        for broker in sorted(empty)
+    ]
+
+
+def partition_names(places: Sequence[Place]) -> str:
+    """Names the first partitions, and counts the others."""
+    names = ", ".join(f"{topic}-{partition}" for topic, partition in places[:_MAX_NAMES])
+    if len(places) > _MAX_NAMES:
+        return f"{names} and {len(places) - _MAX_NAMES:,} more"
+    return names
+
+
+def broker_names(brokers: Iterable[int]) -> str:
+    return ", ".join(map(str, sorted(brokers))) or "none"

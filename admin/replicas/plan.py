@@ -1,0 +1,287 @@
+"""The plans for a drain, a new replication factor, a rebalance and a move onto given brokers (pure).
+
+All have the same aims, of which each only breaks the ties of the one before:
+
+1. A partition's replicas are spread over the racks as evenly as possible.
+2. The brokers have even numbers of replicas, in total and of each topic. If the two conflict, the totals win in a plan
+   for the whole cluster. In a plan for some topics the topics win, or they would pile up on the emptiest broker.
+3. Few replicas are copied.
+
+The plans differ in which replicas may move. Replicas are counted, and not weighed. Each function returns its moves by
+topic and partition, or raises `Refused`. Its `to` limits the brokers that get replicas.
+"""
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
+from itertools import accumulate, chain, pairwise
+
+import attrs
+
+from quorate.admin.errors import Refused
+from quorate.admin.replicas import checks
+from quorate.admin.replicas.checks import broker_names, partition_names
+from quorate.admin.replicas.planner import choosing
+from quorate.admin.replicas.planner.balance import balance, force_totals, is_even
+from quorate.admin.replicas.planner.layout import Layout, Racks
+from quorate.admin.replicas.planner.leaders import balance_leaders, trade_leaders
+from quorate.admin.replicas.view import Move, View
+from quorate.admin.text.partition_files import Place
+from quorate.admin.text.wording import plural
+
+
+def plan_drain(view: View, drained: Collection[int], *, to: Collection[int] | None = None) -> list[Move]:
+    """Moves only the replicas of the drained brokers. Each keeps its position, so other preferred leaders stay."""
+    leaving = set(drained)
+    affected = sorted(
+        place for place, replicas in view.assignments.items() if not leaving.isdisjoint(replicas)
+    )
+    receivers = _receivers(view, to) - leaving
+    places = _places(view, {topic for topic, _ in affected})
+    layout = _layout(view, places, receivers)
+    _require_enough_brokers(view, affected, receivers, keepers=layout.totals.keys() - leaving)
+    layout.pinned = [*layout.before]
+    choosing.replace_drained(layout, leaving, Counter(replicas[0] for replicas in view.assignments.values()))
+    force_totals(layout)
+    moves = _moves(places, layout)
+    checks.require_acceptable(view, moves)
+    return moves
+
+
+def plan_factor(
+    view: View, topics: Collection[str], factor: int, *, to: Collection[int] | None = None
+) -> list[Move]:
+    """Only adds or removes replicas, and replaces those of unregistered brokers in the partitions that change.
+
+    A lower factor keeps the leader and `min.insync.replicas` replicas that are in sync, even if that costs a rack.
+    """
+    places = _places(view, topics)
+    receivers = _receivers(view, to)
+    _require_lowerable(view, [place for place in places if len(view.assignments[place]) > factor], factor)
+    changing = [place for place in places if len(view.assignments[place]) != factor]
+    _require_enough_brokers(view, changing, receivers, keepers=view.brokers, factor=factor)
+    layout = _layout(view, places, receivers)
+    layout.pinned = [*layout.before]
+    for partition, place in enumerate(places):
+        if len(layout.before[partition]) == factor:
+            continue
+        _keep_only(layout, partition, view.brokers)
+        if len(layout.replicas[partition]) <= factor:
+            choosing.grow(layout, partition, factor)
+            continue
+        in_sync = tuple(broker for broker in layout.replicas[partition] if broker in view.in_sync(place))
+        min_isr = view.min_isr.get(place[0], 1)
+        choosing.shrink(
+            layout, partition, factor, leader=view.leader(place), in_sync=in_sync, min_isr=min_isr
+        )
+    balance(layout, topics_first=True)
+    _restore_order(layout)
+    return _moves(places, layout)
+
+
+def plan_rebalance(
+    view: View, topics: Collection[str] | None = None, *, to: Collection[int] | None = None
+) -> list[Move]:
+    """Repairs racks, and evens out replicas and preferred leaders.
+
+    A registered broker that cannot get replicas keeps those that it has, and an unregistered one loses them.
+    A partition without a leader stays as it is, because there is nothing to copy from.
+    """
+    places = _places(view, topics)
+    layout = _layout(view, places, _receivers(view, to))
+    offline = {place for place, leader in view.leaders.items() if leader < 0}
+    online = (place for place in places if place not in offline)
+    _require_enough_brokers(view, online, layout.brokers, keepers=view.brokers)
+    if offline:
+        layout.allowed = [() if place in offline else layout.brokers for place in places]
+    is_subset = len(places) < len(view.assignments)
+    _spread(layout, _leaders_outside(view, topics), keepers=set(view.brokers), topics_first=is_subset)
+    while not is_subset and trade_leaders(layout):
+        balance_leaders(layout, Counter(), topics_first=False)
+    return _moves(places, layout)
+
+
+def plan_onto(
+    view: View, topics: Collection[str], brokers: Collection[int], *, rack_aware: bool = True
+) -> list[Move]:
+    """Spreads the topics over these brokers, whatever else they hold. A cordoned one only keeps what it has.
+
+    A topic stays as it is if the controller could have placed it so, unless that leaves a broker idle.
+    """
+    listed = set(brokers)
+    places = _places(view, topics)
+    _require_usable_list(view, places, listed)
+    receivers = {broker for broker in listed if not view.brokers[broker].cordoned}
+    _require_enough_brokers(view, places, receivers, keepers=listed)
+    named = View(
+        brokers=view.brokers
+        if rack_aware
+        else {id: attrs.evolve(one, rack=None) for id, one in view.brokers.items()},
+        assignments={place: view.assignments[place] for place in places},
+    )
+    layout = _layout(named, places, receivers)
+    running = receivers & view.receivers
+    if len(places) < len(running) or all(layout.totals[broker] for broker in running):
+        for topic in layout.topics:
+            if listed.issuperset(layout.replicas_of(topic)) and _is_well_placed(layout, topic, running):
+                layout.allowed[topic.start : topic.stop] = [()] * len(topic)
+    _spread(layout, Counter(), keepers=listed, topics_first=True)
+    return _moves(places, layout)
+
+
+def _spread(layout: Layout, other_leaders: Counter[int], *, keepers: set[int], topics_first: bool) -> None:
+    """Replaces the replicas that are not on `keepers`, repairs the racks, and evens out replicas and leaders."""
+    for partition, replicas in enumerate(layout.before):
+        if layout.allowed[partition] and not keepers.issuperset(replicas):
+            _keep_only(layout, partition, keepers)
+            choosing.grow(layout, partition, len(replicas))
+        choosing.repair_racks(layout, partition)
+    balance(layout, topics_first=topics_first)
+    _restore_order(layout)
+    balance_leaders(layout, other_leaders, topics_first=topics_first)
+
+
+def _is_well_placed(layout: Layout, topic: range, running: set[int]) -> bool:
+    """Tells whether the topic is as even as the controller makes a new one."""
+    if any(choosing.crowded_replicas(layout, partition) for partition in topic):
+        return False
+    leaders = Counter(layout.replicas[partition][0] for partition in topic)
+    if not is_even(leaders, [running]):
+        return False
+    racks = layout.racks.split(running)
+    if running == layout.brokers and len(set(map(len, racks))) == 1:
+        return is_even(layout.counts(topic), [running])
+    # On unequal racks, the controller rotates the followers within each rack, and apart from the leaders.
+    return is_even(layout.counts(topic) - leaders, racks)
+
+
+def _places(view: View, topics: Collection[str] | None) -> list[Place]:
+    wanted = None if topics is None else set(topics)
+    return sorted(place for place in view.assignments if wanted is None or place[0] in wanted)
+
+
+def _leaders_outside(view: View, topics: Collection[str] | None) -> Counter[int]:
+    if topics is None:
+        return Counter()
+    inside = set(topics)
+    return Counter(replicas[0] for (topic, _), replicas in view.assignments.items() if topic not in inside)
+
+
+def _layout(view: View, places: Sequence[Place], receivers: set[int]) -> Layout:
+    """Returns a layout of these partitions in which replicas may move between all receivers."""
+    sizes = Counter(topic for topic, _ in places).values()
+    topics = [range(start, stop) for start, stop in pairwise(accumulate(sizes, initial=0))]
+    before = [view.assignments[place] for place in places]
+    totals = Counter(chain.from_iterable(view.assignments.values()))
+    racks = view.racks
+    return Layout(
+        racks=Racks({broker: racks.get(broker) for broker in receivers.union(totals)}),
+        brokers=receivers,
+        topics=topics,
+        topic_of=[topic for topic in topics for _ in topic],
+        replicas=[*before],
+        before=before,
+        allowed=[receivers] * len(places),
+        pinned=[()] * len(places),
+        totals=totals,
+    )
+
+
+def _keep_only(layout: Layout, partition: int, keepers: Collection[int]) -> None:
+    layout.assign(partition, tuple(broker for broker in layout.replicas[partition] if broker in keepers))
+
+
+def _restore_order(layout: Layout) -> None:
+    """Puts the replicas that stay in their old order. With the same factor, new ones take the vacant positions."""
+    for partition in layout.changed(range(len(layout.replicas))):
+        before, after = layout.before[partition], layout.replicas[partition]
+        new = [broker for broker in after if broker not in before]
+        if len(before) == len(after):
+            ordered = [broker if broker in after else new.pop(0) for broker in before]
+        else:
+            ordered = [broker for broker in before if broker in after] + new
+        layout.replicas[partition] = tuple(ordered)
+
+
+def _moves(places: Sequence[Place], layout: Layout) -> list[Move]:
+    return [
+        Move(topic=topic, partition=partition, before=before, after=after)
+        for (topic, partition), before, after in zip(places, layout.before, layout.replicas, strict=True)
+        if before != after
+    ]
+
+
+def _receivers(view: View, to: Collection[int] | None) -> set[int]:
+    if to is None:
+        return set(view.receivers)
+    unable = set(to) - view.receivers
+    cordoned = {broker for broker in unable if broker in view.brokers and view.brokers[broker].cordoned}
+    if unable - cordoned:
+        raise Refused(
+            "Not all brokers of --to can take replicas.",
+            why=f"these are fenced or not registered: {broker_names(unable - cordoned)}",
+            remedy="start them, or name others",
+        )
+    if cordoned:
+        raise Refused(
+            "Not all brokers of --to can take replicas.",
+            why=f"these are cordoned: {broker_names(cordoned)}",
+            remedy="remove their `cordoned.log.dirs`, or name others",
+        )
+    return set(to)
+
+
+def _require_enough_brokers(
+    view: View,
+    places: Iterable[Place],
+    receivers: set[int],
+    *,
+    keepers: Collection[int],
+    factor: int | None = None,
+) -> None:
+    """`keepers` may keep the replicas that they have. Without a `factor`, each partition keeps its own."""
+
+    def is_short(replicas: Sequence[int]) -> bool:
+        missing = (factor or len(replicas)) - len(receivers)
+        return missing > 0 and missing > sum(one in keepers and one not in receivers for one in replicas)
+
+    short = [place for place in places if is_short(view.assignments[place])]
+    if short:
+        lower = "lower the replication factor with `quorate topics alter --replication-factor`"
+        raise Refused(
+            f"The replication factor of {plural(len(short), 'partition')} cannot be {factor or 'kept'}.",
+            where=partition_names(short),
+            why=f"too few other brokers can take a replica. Those that can are: {broker_names(receivers)}",
+            remedy=f"start or add a broker, or {'ask for fewer replicas' if factor else lower}",
+        )
+
+
+def _require_lowerable(view: View, places: Sequence[Place], factor: int) -> None:
+    for topic, _ in places:
+        min_isr = view.min_isr.get(topic, 1)
+        if factor < min_isr:
+            raise Refused(
+                f"The replication factor of topic {topic} cannot be lowered to {factor}.",
+                why=f"its min.insync.replicas is {min_isr}",
+                remedy=f"keep at least {plural(min_isr, 'replica')}, or lower min.insync.replicas first",
+            )
+    unsafe = []
+    for place in places:
+        registered = [broker for broker in view.assignments[place] if broker in view.brokers]
+        if view.leader(place) not in registered or not checks.stays_writable(view, place, registered):
+            unsafe.append(place)
+    if unsafe:
+        raise checks.too_few_in_sync(unsafe)
+
+
+def _require_usable_list(view: View, places: Iterable[Place], listed: set[int]) -> None:
+    if unknown := listed - view.brokers.keys():
+        raise Refused(
+            "No assignment was generated.", why=f"these brokers are not registered: {broker_names(unknown)}"
+        )
+    for topic, partition in places:
+        factor = len(view.assignments[topic, partition])
+        if factor > len(listed):
+            raise Refused(
+                "No assignment was generated.",
+                why=f"topic {topic} has {factor} replicas, but --broker-list has {plural(len(listed), 'broker')}",
+            )

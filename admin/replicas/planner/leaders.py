@@ -1,0 +1,88 @@
+"""Evens out the preferred leaders, which are the first replicas (pure).
+
+A leader is planned like the only replica of a partition that may be on the brokers of the real replicas.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+from itertools import product
+
+from quorate.admin.replicas.planner.balance import balance, is_even
+from quorate.admin.replicas.planner.layout import Layout, Racks
+
+
+def balance_leaders(layout: Layout, other_leaders: Counter[int], *, topics_first: bool) -> None:
+    """Reorders replicas. `other_leaders` counts the preferred leaders of the topics that are not in the layout."""
+    alone = {broker: (broker,) for broker in layout.racks.of}
+    first = [alone[replicas[0]] for replicas in layout.replicas]
+    leaders = Layout(
+        racks=Racks(dict.fromkeys(layout.racks.of)),
+        brokers=layout.brokers,
+        topics=layout.topics,
+        topic_of=layout.topic_of,
+        replicas=first,
+        # A partition that is reassigned anyway can get any leader for free.
+        before=[
+            leader if now == before else now
+            for leader, now, before in zip(first, layout.replicas, layout.before, strict=True)
+        ],
+        allowed=[
+            now if allowed else () for now, allowed in zip(layout.replicas, layout.allowed, strict=True)
+        ],
+        pinned=[()] * len(first),
+        totals=other_leaders + Counter(leader for (leader,) in first),
+    )
+    balance(leaders, topics_first=topics_first)
+    for partition, (leader,) in enumerate(leaders.replicas):
+        replicas = layout.replicas[partition]
+        if leader != replicas[0]:
+            layout.replicas[partition] = (leader, *(broker for broker in replicas if broker != leader))
+
+
+def trade_leaders(layout: Layout) -> bool:
+    """Trades leading replicas for followers of brokers that lead fewer, and tells whether there was a trade.
+
+    Reordering cannot help a broker that has too many of the partitions with a single replica, for example.
+    A trade copies two replicas. It keeps the totals, and makes no topic less even.
+    """
+    leaders = Counter(replicas[0] for replicas in layout.replicas)
+    if is_even(leaders, [layout.brokers]):
+        return False
+    led: defaultdict[int, list[int]] = defaultdict(list)
+    followed: defaultdict[int, list[int]] = defaultdict(list)
+    for partition, (leader, *followers) in enumerate(layout.replicas):
+        led[leader].append(partition)
+        for follower in followers:
+            followed[follower].append(partition)
+    mean = sum(leaders[broker] for broker in layout.brokers) / len(layout.brokers)
+    ranked = sorted(layout.brokers, key=leaders.__getitem__)
+    traded = False
+    for giver, taker in product(reversed(ranked), ranked):
+        given, returned = iter(led[giver]), iter(followed[taker])
+        while leaders[giver] > mean > leaders[taker] and leaders[giver] - leaders[taker] > 1:
+            if not _trade(layout, giver, given, taker, returned):
+                break
+            leaders[giver] -= 1
+            leaders[taker] += 1
+            traded = True
+    return traded
+
+
+def _trade(layout: Layout, giver: int, given: Iterable[int], taker: int, returned: Iterable[int]) -> bool:
+    there = next((one for one in given if _can_pass(layout, one, giver, taker, leads=True)), None)
+    if there is None:
+        return False
+    layout.shift(there, giver, taker)
+    back = next((one for one in returned if _can_pass(layout, one, taker, giver, leads=False)), None)
+    layout.shift(there if back is None else back, taker, giver)
+    return back is not None
+
+
+def _can_pass(layout: Layout, partition: int, giver: int, taker: int, *, leads: bool) -> bool:
+    replicas = layout.replicas[partition]
+    if giver not in (replicas[:1] if leads else replicas[1:]):
+        return False
+    if not layout.destinations(partition, replicas, giver, {taker}):
+        return False
+    counts = layout.counts(layout.topic_of[partition])
+    return counts[giver] > counts[taker]

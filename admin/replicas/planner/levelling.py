@@ -1,0 +1,152 @@
+"""Evens out counts by passing replicas from the fullest broker to the emptiest that it can reach (pure).
+
+Where racks forbid the direct move, a replica goes to a third broker, which passes on another one. Such a path changes
+only the counts at its ends. When no path leads to a broker with two fewer, the counts are as even as they can be.
+"""
+
+from array import array
+from bisect import bisect_left, insort
+from collections import defaultdict, deque
+from collections.abc import Iterable, Iterator, Mapping, MutableSequence, Sequence
+from functools import partial
+from typing import Final, TypeAlias
+
+from quorate.admin.replicas.planner.layout import Layout, replaced
+
+_Path: TypeAlias = tuple[tuple[int, int, int], ...]
+"""The partition, the giver and the taker of each step."""
+
+_FIRST_SAMPLE: Final = 128
+"""A search first tries this many replicas of each broker, and eight times as many whenever that was not enough."""
+_STRIDE: Final = 2_654_435_761
+"""A prime. Stepping by it visits every index of a list, and scatters a sample over the topics."""
+
+
+class Leveller:
+    """Moves replicas of the given partitions, which are in ascending order."""
+
+    def __init__(
+        self, layout: Layout, partitions: Iterable[int], counts: Mapping[int, int], *, only_new: bool = False
+    ) -> None:
+        """With `only_new`, only replicas that have moved already move again, which costs nothing."""
+        self._layout = layout
+        self._counts = dict.fromkeys(layout.brokers, 0) | {**counts}
+        self._turn = 0
+        self._held: defaultdict[int, MutableSequence[int]] = defaultdict(partial(array, "i"))
+        """The partitions that each broker can give away, in ascending order."""
+        for partition in partitions:
+            allowed = layout.allowed[partition]
+            pinned = layout.before[partition] if only_new else layout.pinned[partition]
+            for broker in layout.replicas[partition]:
+                if broker in allowed and broker not in pinned:
+                    self._held[broker].append(partition)
+
+    def level(self, zones: Iterable[set[int]], slack: int | None = None) -> bool:
+        """Evens out the brokers within each zone, and tells whether a replica has moved.
+
+        With a `slack`, a taker may end up with that many more replicas of a topic than the giver had.
+        So a slack of 0 makes no topic less even.
+        """
+        moved = False
+        for zone in zones:
+            for path in self._paths(zone, slack):
+                self._follow(path)
+                moved = True
+        return moved
+
+    def can_improve(self, zones: Iterable[set[int]]) -> bool:
+        return any(next(self._paths(zone, None), None) for zone in zones)
+
+    def _paths(self, zone: set[int], slack: int | None) -> Iterator[_Path]:
+        """Yields paths that make the zone more even. The caller follows each before it asks for the next."""
+        unsettled = set(zone)
+        last_reached: dict[int, set[int]] = {}
+        while unsettled:
+            giver = self._fullest(unsettled)
+            takers = self._takers(giver, last_reached[giver] & unsettled) if giver in last_reached else None
+            takers = takers or self._takers(giver, unsettled)
+            if not takers:
+                return
+            path, reached = self._search(giver, takers, unsettled, slack)
+            if path:
+                yield path
+            elif self._takers(giver, reached):
+                last_reached.update(dict.fromkeys(reached, reached))
+            else:
+                unsettled -= reached
+
+    def _fullest(self, brokers: set[int]) -> int:
+        counts = self._counts
+        most = max(map(counts.__getitem__, brokers))
+        return max(
+            [broker for broker in brokers if counts[broker] == most], key=self._layout.totals.__getitem__
+        )
+
+    def _takers(self, giver: int, brokers: set[int]) -> set[int]:
+        """The brokers that are well below the mean, and so will hardly have to give the replica away again."""
+        counts = self._counts
+        values = [*map(counts.__getitem__, brokers)]
+        limit = min(counts[giver] - 2, (min(values) + sum(values) // len(values)) // 2)
+        return {broker for broker in brokers if counts[broker] <= limit}
+
+    def _search(
+        self, giver: int, takers: set[int], zone: set[int], slack: int | None
+    ) -> tuple[_Path, set[int]]:
+        """Returns a path to one of the takers or, if there is none, the brokers that the giver can reach."""
+        sample = _FIRST_SAMPLE
+        while True:
+            unseen = zone - {giver}
+            if path := self._shortest_path(giver, takers, unseen, slack, sample):
+                return path, set()
+            reached = zone - unseen
+            if all(len(self._held[broker]) <= sample for broker in reached):
+                return (), reached
+            sample *= 8
+
+    def _shortest_path(
+        self, start: int, takers: set[int], unseen: set[int], slack: int | None, sample: int
+    ) -> _Path:
+        """Searches breadth first, and removes the brokers that it reaches from `unseen`."""
+        layout = self._layout
+        queue: deque[tuple[int, _Path]] = deque([(start, ())])
+        while queue:
+            giver, path = queue.popleft()
+            for partition in self._sample(self._held[giver], sample):
+                if unseen.isdisjoint(layout.allowed[partition]):
+                    continue
+                found = self._next_brokers(partition, giver, path, unseen, slack)
+                if ends := found & takers:
+                    by_total = sorted(ends, key=layout.totals.__getitem__)
+                    return (*path, (partition, giver, min(by_total, key=self._counts.__getitem__)))
+                unseen -= found
+                queue += [(broker, (*path, (partition, giver, broker))) for broker in found]
+        return ()
+
+    def _next_brokers(
+        self, partition: int, giver: int, path: _Path, among: set[int], slack: int | None
+    ) -> set[int]:
+        """The brokers that can take the giver's replica after the steps of `path`."""
+        layout = self._layout
+        replicas = layout.replicas[partition]
+        for moved, old, new in path:
+            if moved == partition:
+                replicas = replaced(replicas, old, new)
+        found = layout.destinations(partition, replicas, giver, among)
+        if slack is None or not found or len(layout.topic_of[partition]) == 1:
+            return found
+        counts = layout.counts(layout.topic_of[partition])
+        limit = counts[giver] + slack
+        return {broker for broker in found if counts.get(broker, 0) < limit}
+
+    def _sample(self, partitions: Sequence[int], size: int) -> Iterator[int]:
+        for _ in range(min(size, len(partitions))):
+            self._turn += _STRIDE
+            yield partitions[self._turn % len(partitions)]
+
+    def _follow(self, path: _Path) -> None:
+        for partition, giver, taker in path:
+            self._layout.shift(partition, giver, taker)
+            del self._held[giver][bisect_left(self._held[giver], partition)]
+            insort(self._held[taker], partition)
+            self._counts[giver] -= 1
+            self._counts[taker] += 1
