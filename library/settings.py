@@ -30,7 +30,9 @@ def raw_settings(config: object) -> "RawSettings":
     raise InvalidArgument(f"config must be a mapping or the path of a file, not {type(config).__name__}.")
 
 
-def _text(key: str, value: object) -> str:
+def _text(key: object, value: object) -> str:
+    if not isinstance(key, str):
+        raise InvalidArgument(f"config: each key must be a text, not {type(key).__name__}.")
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, str | int):

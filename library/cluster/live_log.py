@@ -128,13 +128,31 @@ class LiveLog:
             try:
                 self._leader = self._leader or await self._find_leader()
                 self.is_kafka, self.is_ensemble = self._leader.is_kafka, self._leader.is_member
-                return await self._read(self._leader)
+                return await self._read_same_cluster(self._leader)
             except LeaderMoved as moved:
                 self.leave_leader()
                 deadline = deadline or trio.current_time() + self._session.timeout_ms / 1000
                 if trio.current_time() >= deadline:
                     raise LeaderSilent(moved) from None
                 await trio.sleep(_RETRY_INTERVAL_S)
+
+    async def _read_same_cluster(self, leader: Leader) -> None:
+        """The log of another cluster never continues what was read."""
+        if self.identity is None:
+            if leader.cluster_id:
+                self._session.client.stay_with(leader.cluster_id)
+            await self._read(leader)
+            return
+        if leader.cluster_id != self.identity.cluster_id:
+            why = f"these addresses now belong to the cluster {leader.cluster_id}"
+            raise RequestRejected(ErrorCode.inconsistent_cluster_id, why)
+        try:
+            await self._read(leader)
+        except RequestRejected as error:
+            if error.code is not ErrorCode.inconsistent_cluster_id:
+                raise
+            reasons = {leader.address: "it belongs to another cluster"}
+            raise LeaderMoved("The leader has changed", reasons) from None
 
     async def _read(self, leader: Leader) -> None:
         # For an epoch before its oldest snapshot Kafka returns a snapshot, even if it still has that part of the log.

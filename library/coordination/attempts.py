@@ -32,11 +32,13 @@ class Attempt:
         name: str,
         timeout_s: float = math.inf,
         *,
+        container: bool = False,
         cancel: Callable[[trio.CancelScope], None] = trio.CancelScope.cancel,
     ) -> None:
         """`cancel` reaches a scope of the holder's thread from the caller's."""
         self.path: Final = path
         self.name: Final = name
+        self.container: Final = container
         self.timeout_s: Final = timeout_s
         self._cancel: Final = cancel
         self.owner = current_caller()

@@ -10,19 +10,28 @@ from typing import Final
 import trio
 
 from quorate.library.coordination.proofs import CHECK_SHARE, PlaceGone, Proofs, gone
+from quorate.library.coordination.session import is_passing
 from quorate.metadata.zookeeper.lock_queue import Contender, Place
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
+
+_FULL_PAUSE_S: Final = 1.0
 
 
 class Claim:
     """One task at a time uses it."""
 
-    def __init__(self, proofs: Proofs, path: str, name: str) -> None:
+    def __init__(self, proofs: Proofs, path: str, name: str, *, container: bool = False) -> None:
         session = proofs.session
         self._session: Final = session
         self._proofs: Final = proofs
+        self._path: Final = path
         self._contender: Final = Contender(
-            session.alarms, path, name.encode(errors="replace"), ensure_root=session.zookeeper.ensure_chroot
+            session.alarms,
+            path,
+            name.encode(errors="replace"),
+            ensure_root=session.zookeeper.ensure_chroot,
+            create_container=session.zookeeper.create_container if container else None,
+            on_foreign=session.warn_of_foreign,
         )
         self.proof = -math.inf
         """The newest proof, on the session's clock."""
@@ -41,12 +50,26 @@ class Claim:
         with trio.move_on_at(deadline + self._session.patience_s):
             while True:
                 is_last = trio.current_time() >= deadline
-                place = await self._session.retrying(self._look)
+                place = await self._look_when_possible(waits_for_room=deadline == math.inf)
                 if place is not None or is_last:
                     return place
                 with trio.move_on_at(deadline):
                     await self._contender.alarm.rung.wait()
         return None
+
+    async def _look_when_possible(self, *, waits_for_room: bool) -> Place | None:
+        while True:
+            try:
+                return await self._session.retrying(self._look)
+            except ZooKeeperError as error:
+                if error.code is not ErrorCode.QUOTA_EXCEEDED or not waits_for_room:
+                    raise
+            self._session.warn(
+                "The wait for %s goes on, but the ensemble has no room for its znode or watch (QUOTA_EXCEEDED). "
+                "Free disk space or memory on the members, or raise the quota.",
+                self._path,
+            )
+            await trio.sleep(_FULL_PAUSE_S)
 
     async def _look(self) -> Place | None:
         began = self._session.clock()
@@ -88,7 +111,13 @@ class Claim:
                 try:
                     return await self._contender.watch_place()
                 except ZooKeeperError as error:
-                    if not error.outcome_unknown:
+                    if (
+                        error.code is ErrorCode.QUOTA_EXCEEDED
+                    ):  # the server has no room for a watch, so it asks
+                        await trio.sleep(_FULL_PAUSE_S)
+                        self._contender.alarm.ring()
+                        return True
+                    if not is_passing(error):
                         raise
                 await self._session.until_worth_retrying()
 

@@ -10,7 +10,6 @@ import os
 import socket
 import threading
 from collections.abc import Mapping
-from functools import partial
 from types import TracebackType
 from typing import Final, Literal, Self
 
@@ -51,6 +50,7 @@ class Coordinator:
         session_timeout: float | None = None,
         timeout: float | None = None,
         close_timeout: float = 10,
+        require_rising_tokens: bool = False,
         config: Config | None = None,
     ) -> None:
         """
@@ -58,6 +58,7 @@ class Coordinator:
         session_timeout: how many seconds a dead holder keeps its locks. The ensemble limits it. Default: 18.
         timeout: how many seconds to wait for the first connection. Default: 10.
         close_timeout: how many seconds closing waits for holders to leave their blocks.
+        require_rising_tokens: give up, and do not only warn, if the servers come back with lower tokens.
         config: TLS and logins, by Kafka's `zookeeper.` keys: a mapping, or the path of a file.
 
         Raises:
@@ -71,11 +72,14 @@ class Coordinator:
             check_seconds("timeout", timeout, least=0.1, most=_LONGEST_S)
             settings = attrs.evolve(settings, connect_timeout_ms=round(timeout * 1000))
         check_seconds("close_timeout", close_timeout, least=0, most=_LONGEST_S)
+        _check_flag("require_rising_tokens", require_rising_tokens)
+        settings = attrs.evolve(settings, requires_rising_zxids=require_rising_tokens)
+        self._waits_at_start = True
         self._wanted_timeout_s = session_timeout
         self._attempts = Attempts("Coordinator")
         self._thread = LoopThread(
             "Coordinator",
-            partial(open_holder, settings, close_timeout),
+            lambda: open_holder(settings, close_timeout, waits=self._waits_at_start),
             lingers_s=close_timeout + settings.session_timeout_ms / 1000 / 2,
             at_exit=self._at_exit,
         )
@@ -87,7 +91,7 @@ class Coordinator:
             zookeeper = self._thread.require_open().session.zookeeper
         except Closed:
             return "closed"
-        if zookeeper.has_failed_login:
+        if zookeeper.has_failed_login or zookeeper.why_set_back is not None:
             return "failed"
         return "connected" if zookeeper.state is SessionState.CONNECTED else "reconnecting"
 
@@ -96,18 +100,24 @@ class Coordinator:
         """The seconds that the ensemble has granted. Raises: Closed."""
         return self._thread.require_open().session.timeout_s
 
-    def start(self) -> Self:
+    def start(self, *, wait: bool = True) -> Self:
         """Connects, and blocks meanwhile. A Coordinator starts only once.
+
+        wait: if false, it only checks the settings, and connects in the background as after an outage.
 
         Raises:
             Unreachable, Rejected, InvalidArgument: there is no session.
         """
+        _check_flag("wait", wait)
+        self._waits_at_start = wait
         self._thread.open().result()
         self._finish_start()
         return self
 
-    async def astart(self) -> Self:
+    async def astart(self, *, wait: bool = True) -> Self:
         """Does what `start` does, under asyncio or trio."""
+        _check_flag("wait", wait)
+        self._waits_at_start = wait
         await self._thread.open().awaited()
         self._finish_start()
         return self
@@ -128,24 +138,28 @@ class Coordinator:
         if not self._would_wait_for_caller(blocks_thread=False):
             await self._thread.until_closed()
 
-    def lock(self, path: str, *, name: str | None = None, timeout: float | None = None) -> Lock:
+    def lock(
+        self, path: str, *, name: str | None = None, timeout: float | None = None, container: bool = False
+    ) -> Lock:
         """Returns a context manager that waits for the lock at `path`, and holds it.
 
         name: what others see of the holder. Default: `HOST:PID`.
         timeout: raise `LockTimeout` after this many seconds; 0 tries once. Default: wait for ever, also for an ensemble
-            that is down.
+            that is down or full.
+        container: create a missing path so that the ensemble deletes it when it is unused. kazoo's Lock fails then.
         """
         if timeout is not None:
             check_seconds("timeout", timeout, least=0, most=math.inf)
         timeout_s = math.inf if timeout is None else timeout
-        return Lock(self._candidate(path, name, timeout_s))
+        return Lock(self._candidate(path, name, timeout_s, container=container))
 
-    def election(self, path: str, *, name: str | None = None) -> Election:
+    def election(self, path: str, *, name: str | None = None, container: bool = False) -> Election:
         """Returns an iterable that stands for election at `path`, and gives one `Tenure` after another.
 
         name: what others see of the leader, such as its address. Default: `HOST:PID`.
+        container: as for `lock`.
         """
-        return Election(self._candidate(path, name, math.inf))
+        return Election(self._candidate(path, name, math.inf, container=container))
 
     def leaders(self, path: str) -> Leaders:
         """Returns an iterator over the leaders of the election, or the holders of the lock, at `path`."""
@@ -173,8 +187,11 @@ class Coordinator:
             self._release_callers_locks()
             await self.aclose()
 
-    def _candidate(self, path: str, name: str | None, timeout_s: float) -> Candidate:
-        return Candidate(self._thread, (self._attempts,), _checked_path(path), _checked_name(name), timeout_s)
+    def _candidate(self, path: str, name: str | None, timeout_s: float, *, container: bool) -> Candidate:
+        _check_flag("container", container)
+        return Candidate(
+            self._thread, (self._attempts,), _checked_path(path), _checked_name(name), timeout_s, container
+        )
 
     def _finish_start(self) -> None:
         """Raises: Closed: it was closed before, or meanwhile."""
@@ -228,16 +245,27 @@ def _settings(hosts: object, config: Config | None) -> ConnectSettings:
     if config is None:
         return ConnectSettings(hosts=hosts, connect_timeout_ms=_DEFAULT_TIMEOUT_MS)
     # Kafka's definitions of configs take long to import, and most programs pass no config.
-    from quorate.library.coordination.zookeeper_settings import reject_foreign_keys, zookeeper_settings
+    from quorate.library.coordination.zookeeper_settings import (
+        reject_foreign_keys,
+        require_login_for_acls,
+        zookeeper_settings,
+    )
     from quorate.metadata.server.config.settings import InvalidSettings
 
     try:
         raw = raw_settings(config)
         if isinstance(config, Mapping):
             reject_foreign_keys(raw)
-        return zookeeper_settings(hosts, raw, _DEFAULT_TIMEOUT_MS, warn=log_warnings)
+        settings = zookeeper_settings(hosts, raw, _DEFAULT_TIMEOUT_MS, warn=log_warnings)
+        require_login_for_acls(settings, raw)
     except InvalidSettings as error:
         raise public_error(error) from None
+    return settings
+
+
+def _check_flag(name: str, value: object) -> None:
+    if not isinstance(value, bool):
+        raise InvalidArgument(f"{name} must be True or False, not {value!r}.")
 
 
 def _checked_path(path: object) -> str:

@@ -12,7 +12,7 @@ from quorate.library.coordination.deadline import Deadline
 from quorate.library.coordination.keeper import Keeper, locks_text
 from quorate.library.coordination.outages import report_outages
 from quorate.library.coordination.proofs import PlaceGone, Proofs
-from quorate.library.coordination.session import SILENCE_SHARE, Session
+from quorate.library.coordination.session import SILENCE_SHARE, Session, TokensWentBack
 from quorate.library.errors import (
     Closed,
     LockTimeout,
@@ -22,7 +22,8 @@ from quorate.library.errors import (
 )
 from quorate.library.settings import log
 from quorate.metadata.network.background import background_tasks
-from quorate.metadata.zookeeper.client.session import CannotConnect, connected
+from quorate.metadata.zookeeper.client.queue_client import QueueClient
+from quorate.metadata.zookeeper.client.session import CannotConnect, started
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.lock_queue import Place
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
@@ -85,7 +86,7 @@ class Holder:
 
     async def _hold_and_leave(self, attempt: Attempt) -> None:
         """Acquires the lock, keeps it until it is not wanted, and leaves the queue whatever has happened."""
-        claim = Claim(self._proofs, attempt.path, attempt.name)
+        claim = Claim(self._proofs, attempt.path, attempt.name, container=attempt.container)
         try:
             failure = await self._hold(claim, attempt)
             async with trio.open_nursery() as nursery:
@@ -138,6 +139,8 @@ class Holder:
 async def _leave(claim: Claim, path: str, has_left: trio.Event) -> None:
     try:
         await claim.leave()
+    except TokensWentBack:
+        pass  # its znode is in an ensemble that is gone
     except ZooKeeperError as error:
         log.warning(
             "The lock %s stays taken until the session ends: its znode cannot be deleted: %s", path, error
@@ -150,22 +153,27 @@ def rejections(path: str) -> Iterator[None]:
     """Turns the ensemble's refusals into `Rejected`."""
     try:
         yield
+    except TokensWentBack as error:
+        raise Rejected(error.what, why=error.why, remedy=error.remedy) from None
     except ZooKeeperError as error:
         what = f"The ensemble refused a request for {path}."
         raise Rejected(what, why=str(error), remedy=_REMEDIES.get(error.code)) from None
 
 
 @contextlib.asynccontextmanager
-async def open_holder(settings: ConnectSettings, close_timeout_s: float) -> AsyncIterator[Holder]:
+async def open_holder(
+    settings: ConnectSettings, close_timeout_s: float, *, waits: bool = True
+) -> AsyncIterator[Holder]:
     """Raises: Unreachable, Rejected, InvalidArgument: there is no session."""
     async with contextlib.AsyncExitStack() as stack:
         try:
-            zookeeper = await stack.enter_async_context(connected(settings))
+            zookeeper = await stack.enter_async_context(started(QueueClient(settings, waits=waits)))
         except CannotConnect as error:
             raise public_error(error) from None
         session = Session(zookeeper, settings.connect_timeout_ms / 1000)
         try:
             async with background_tasks() as tasks:
+                tasks.start_soon(zookeeper.finish_start)
                 tasks.start_soon(report_outages, session, settings.hosts)
                 holder = Holder(session, tasks)
                 yield holder

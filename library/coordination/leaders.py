@@ -67,7 +67,7 @@ class Leaders:
 async def _present_leader(holder: Holder, path: str) -> Leader | None:
     session = holder.session
     with trio.move_on_after(session.patience_s), rejections(path):
-        return await session.retrying(partial(_look, session, path, session.alarms.new()))
+        return await session.retrying(partial(_look, session, path, None))
     raise Unreachable(f"The leader of {path} is unknown.", why="the ensemble did not respond")
 
 
@@ -82,20 +82,24 @@ async def _next_leader(holder: Holder, path: str, former: Leader | None) -> Lead
             await alarm.rung.wait()
 
 
-async def _look(session: Session, path: str, alarm: Alarm) -> Leader | None:
-    """Sets a watch that rings `alarm` when the result changes. Candidates that only join or leave wake nobody."""
+async def _look(session: Session, path: str, alarm: Alarm | None) -> Leader | None:
+    """Sets a watch that rings `alarm` when the result changes. Candidates that only join or leave wake nobody.
+
+    Without an alarm it sets none, since a watch on an unused path would stay for as long as the connection.
+    """
     zookeeper = session.zookeeper
+    watcher = None if alarm is None else session.alarms.watcher
     await zookeeper.sync()  # this server may lag
     while True:
-        queue = await queue_at(zookeeper, path, KAZOO)
+        queue = await queue_at(zookeeper, path, KAZOO, session.warn_of_foreign)
+        if alarm is not None:
+            alarm.paths.add(queue[0] if queue else path)
         with unless_missing():
             if queue:
-                alarm.paths.add(queue[0])
-                first = await zookeeper.get(queue[0], session.alarms.watcher)
+                first = await zookeeper.get(queue[0], watcher)
                 return Leader((first.data or b"").decode(errors="replace"), first.stat.czxid)
-            alarm.paths.add(path)
-            if await zookeeper.exists(path, session.alarms.watcher) is None:
+            if await zookeeper.exists(path, watcher) is None:
                 return None
-            names = await zookeeper.children(path, session.alarms.watcher)
+            names = await zookeeper.children(path, watcher)
             if not any(KAZOO.contenders.search(name) for name in names):
                 return None

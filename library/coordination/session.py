@@ -1,12 +1,14 @@
 """A client of an ensemble, and what all its locks share (shell)."""
 
+import math
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar
 
 import trio
 
+from quorate.library.settings import log
 from quorate.metadata import system
-from quorate.metadata.zookeeper.client.session import KazooZooKeeper
+from quorate.metadata.zookeeper.client.queue_client import QueueClient
 from quorate.metadata.zookeeper.lock_queue import Alarms
 from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState, ZooKeeperError
 
@@ -17,13 +19,29 @@ SILENCE_SHARE: Final = 1 / 8
 _RETRY_S: Final = 0.02
 _STEPS_AT_ONCE: Final = 16
 """A connection's requests are answered in order. So a burst of contenders must not queue ahead of a holder's check."""
+_WARN_EVERY_S: Final = 60
+_PASSING: Final = frozenset({ErrorCode.THROTTLED, ErrorCode.SESSION_MOVED})
+
+
+def is_passing(error: ZooKeeperError) -> bool:
+    """Tells whether the same request may succeed in a moment."""
+    return error.outcome_unknown or error.code in _PASSING
+
+
+class TokensWentBack(ZooKeeperError):
+    """The client has given up, because only servers with lower zxids are left."""
+
+    def __init__(self, why: str) -> None:
+        super().__init__(ErrorCode.RUNTIME_INCONSISTENCY)
+        self.what, self.why = "Fencing tokens would go back.", why
+        self.remedy = "check the servers; if they have begun afresh, reset the stored tokens, and restart"
 
 
 class Session:
     """It outlives ZooKeeper's sessions: the client opens a new one after each expiry."""
 
     def __init__(
-        self, zookeeper: KazooZooKeeper, patience_s: float, clock: Callable[[], float] = system.elapsed_s
+        self, zookeeper: QueueClient, patience_s: float, clock: Callable[[], float] = system.elapsed_s
     ) -> None:
         self.zookeeper: Final = zookeeper
         self.patience_s: Final = patience_s
@@ -31,6 +49,7 @@ class Session:
         self.clock: Final = clock
         self.alarms: Final = Alarms(zookeeper)
         self._steps: Final = trio.CapacityLimiter(_STEPS_AT_ONCE)
+        self._warned_at: Final[dict[str, float]] = {}
 
     @property
     def timeout_s(self) -> float:
@@ -50,7 +69,7 @@ class Session:
                     with self.zookeeper.leaving_silent_server(silence_s):
                         return await step()
             except ZooKeeperError as error:
-                if not error.outcome_unknown:
+                if not is_passing(error):
                     raise
                 if error.code is ErrorCode.OPERATION_TIMEOUT:
                     silence_s *= 2
@@ -60,17 +79,30 @@ class Session:
         """Pauses, and then waits for a connection.
 
         Raises:
-            ZooKeeperError: AUTH_FAILED: a server has refused the login, and the client has given up.
+            ZooKeeperError: the client has given up: AUTH_FAILED, or `TokensWentBack`.
         """
         await trio.sleep(_RETRY_S)
         while self.zookeeper.state is not SessionState.CONNECTED:
             if self.zookeeper.has_failed_login:
                 raise ZooKeeperError(ErrorCode.AUTH_FAILED)
+            if self.zookeeper.why_set_back is not None:
+                raise TokensWentBack(self.zookeeper.why_set_back)
             alarm = self.alarms.new()
-            with trio.move_on_after(self.timeout_s) as waiting:  # a failed login need not change the state
+            with trio.move_on_after(self.timeout_s):  # a failed login need not change the state
                 await alarm.rung.wait()
-            if waiting.cancelled_caught:
-                self.zookeeper.forget_zxid()  # an ensemble that has begun afresh would refuse this client for ever
+
+    def warn(self, message: str, *arguments: object) -> None:
+        """Logs each kind of message at most once a minute, however many locks have that trouble."""
+        if self.clock() >= self._warned_at.get(message, -math.inf) + _WARN_EVERY_S:
+            self._warned_at[message] = self.clock()
+            log.warning(message, *arguments)
+
+    def warn_of_foreign(self, znode: str) -> None:
+        self.warn(
+            "%s is named like a contender of Curator or of Go's client. Their locks and Quorate's do not exclude "
+            "each other, so use only one of these libraries for a lock.",
+            znode,
+        )
 
     async def prepare_closing(self) -> None:
         """Moves to a server that responds. Only there does closing the session release its locks at once."""

@@ -124,6 +124,7 @@ class Candidate:
     path: str
     name: str
     timeout_s: float = math.inf
+    container: bool = False
 
     def acquire(self) -> tuple[Ticket, Held]:
         tickets = self._tickets()
@@ -146,7 +147,9 @@ class Candidate:
         timeout_s = self.timeout_s
         give_up_at = system.elapsed_s() + timeout_s
         while True:
-            attempt = Attempt(self.path, self.name, timeout_s, cancel=self.thread.cancel_soon)
+            attempt = Attempt(
+                self.path, self.name, timeout_s, container=self.container, cancel=self.thread.cancel_soon
+            )
             for group in self.groups:
                 group.add(attempt)
             yield Ticket(self.thread, attempt)

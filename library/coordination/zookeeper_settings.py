@@ -17,9 +17,11 @@ from quorate.metadata.zookeeper.client.connect_settings import (
     KEYS,
     SECRET,
     SET_ACL,
+    authenticates,
     connect_settings,
 )
 from quorate.metadata.zookeeper.interface import ConnectSettings
+from quorate.metadata.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
 
 _PREFIXES = ("zookeeper.", "quorate.zookeeper.")
 _CONNECTION_TIMEOUT = "zookeeper.connection.timeout.ms"
@@ -67,6 +69,17 @@ def zookeeper_settings(
     if _CONNECTION_TIMEOUT in texts:
         return found
     return attrs.evolve(found, connect_timeout_ms=default_timeout_ms)
+
+
+def require_login_for_acls(settings: ConnectSettings, given: RawSettings) -> None:
+    """For a client that creates znodes.
+
+    Raises:
+        InvalidSettings: they are to belong to its login, and it has none.
+    """
+    if settings.acl == KafkaAcls(set_acl=True) and not authenticates(settings):
+        why = "it requires a login or a client certificate; add one, or remove this key"
+        raise InvalidSettings([Problem(origin=given.file, key=SET_ACL, value="true", why=why)])
 
 
 def reject_foreign_keys(given: RawSettings) -> None:

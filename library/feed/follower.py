@@ -9,6 +9,7 @@
 It waits until each update is taken, and fetches nothing meanwhile. So a slow reader costs one response of the leader.
 """
 
+import math
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Final, Literal, NoReturn
@@ -27,6 +28,10 @@ from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.records.batch import RecordBatch
 
 _POLL_INTERVAL_S: Final = 0.1
+_IDLE_AFTER_S: Final = 5
+_IDLE_SLOWDOWN: Final = 5
+"""Without changes it asks this many times less often, since each request costs the leader time."""
+BACKLOG_WAIT_S: Final = 1.0
 _PROGRESS_INTERVAL_S: Final = 60
 """NoOps fill an idle log too, and would push the position of its last change out of the leader's retention."""
 
@@ -42,7 +47,11 @@ class Follower:
         """The image of the last update."""
         self.place = "the log"
         """Names the piece that was read last, for an error."""
-        self._progress_due_at = 0.0
+        self.has_backlog_until = -math.inf
+        """Until then, a further update may follow without a new change. It passes if the leader is silent."""
+        self._changed_at = -math.inf
+        """When the reader last took an update that was more than progress."""
+        self._given_at = 0.0
         self._given_end = self._replay.end
 
     async def run(self, stored: Position | None) -> NoReturn:
@@ -100,6 +109,7 @@ class Follower:
 
     async def _follow(self) -> Reason:
         """Gives each change, until the next one is unavailable. Returns why it is."""
+        asked_at = -math.inf
         try:
             while True:
                 before = self._replay.end
@@ -108,7 +118,8 @@ class Follower:
                     await self._give_change(piece)
                 elif piece is None:
                     await self._give_progress()
-                    await trio.sleep(_POLL_INTERVAL_S)
+                    await self._pause(asked_at)
+                    asked_at = trio.current_time()
                 else:  # a leader has no reason to send a snapshot of less than what was read from its own log
                     return "compacted" if self._replay.end.offset >= before.offset else "restored"
         except OtherHistory as other:
@@ -116,13 +127,22 @@ class Follower:
         except ReplayError:  # the batch continues another history, which Kafka's leader cannot name
             return self._restart("restored")
 
+    async def _pause(self, asked_at: float) -> None:
+        """Waits for the next round, unless the reader has held this one up: then changes may have gathered."""
+        if self._given_at - asked_at > _POLL_INTERVAL_S:
+            return
+        self.has_backlog_until = -math.inf
+        is_idle = trio.current_time() - self._changed_at > _IDLE_AFTER_S
+        await trio.sleep(_POLL_INTERVAL_S * (_IDLE_SLOWDOWN if is_idle else 1))
+
     async def _give_change(self, batch: RecordBatch) -> None:
         update = self._update("change", self._replay.add(batch))
         if has_changes(update):
             await self._give(update)
 
     async def _give_progress(self) -> None:
-        if trio.current_time() >= self._progress_due_at and self._replay.end != self._given_end:
+        is_due = trio.current_time() >= self._given_at + _PROGRESS_INTERVAL_S
+        if is_due and self._replay.end != self._given_end:
             await self._give(self._update("progress", deltas=()))
 
     async def _next(self) -> RecordBatch | Literal["snapshot"] | None:
@@ -154,5 +174,9 @@ class Follower:
     async def _give(self, update: Update) -> None:
         self._shown = self._replay.image
         self._given_end = self._replay.end
+        self.has_backlog_until = math.inf
         await self._deliver(update)
-        self._progress_due_at = trio.current_time() + _PROGRESS_INTERVAL_S
+        self._given_at = trio.current_time()
+        self.has_backlog_until = self._given_at + BACKLOG_WAIT_S
+        if update.reason != "progress":
+            self._changed_at = self._given_at

@@ -41,6 +41,8 @@ class Source:
         self._access = access
         self._log = LiveLog(access, not_after=None if stored is None else stored.end.offset)
         self._identity = None if stored is None else stored.log
+        if stored is not None and stored.log.cluster_id:
+            access.client.stay_with(stored.log.cluster_id)
         self._warn_at = 0.0
         self._round_began_at: float | None = None
         """A round ends at the high watermark that its first response reports."""
@@ -113,6 +115,14 @@ class Source:
                         self.complete_at = fetched_at
                 elif leader is not None:
                     await self._follow_successor(leader)
+
+    async def watch_left_cluster(self) -> NoReturn:
+        """Returns to a cluster that was given up for another one only because its nodes were silent."""
+        while True:
+            await trio.sleep(_SUSPECT_AFTER_S)
+            with contextlib.suppress(*READ_FAILURES):
+                if await self._access.client.return_to_left_cluster():
+                    self._log.leave_leader()
 
     async def _follow_successor(self, former: Leader) -> None:
         """Ends the request in flight only for a later leader: a long download must survive unreachable voters."""

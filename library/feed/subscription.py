@@ -16,7 +16,7 @@ from quorate.library.cluster.live_log import LeaderSilent
 from quorate.library.cluster.log_leader import LeaderMoved, find_leader
 from quorate.library.errors import Error, Rejected, public_error
 from quorate.library.feed.failures import READ_FAILURES, fault_in, feed_error, trace_of, unreadable_log
-from quorate.library.feed.follower import Follower
+from quorate.library.feed.follower import BACKLOG_WAIT_S, Follower
 from quorate.library.feed.positions import Position
 from quorate.library.feed.source import Source
 from quorate.library.feed.values import Update
@@ -35,6 +35,7 @@ from quorate.metadata.system import elapsed_s
 
 _DEFAULT_TIMEOUT_MS: Final = 10_000
 _RETRY_INTERVAL_S: Final = 0.1
+_BACKLOG_STEP_S: Final = 0.005
 _OTHER_READER: Final = "Another thread or task reads this Feed too. Give each reader its own."
 
 
@@ -50,6 +51,7 @@ class Subscription:
 
     def __init__(self, source: Source) -> None:
         self._source = source
+        self._follower = Follower(source, self._offer)
         self._updates: dict[int, Update] = {}
         self._offered = 0
         """The number of the last update. The first one has 1."""
@@ -80,11 +82,11 @@ class Subscription:
     async def _follow(self, stored: Position | None) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._source.watch_leader)
-            follower = Follower(self._source, self._offer)
+            nursery.start_soon(self._source.watch_left_cluster)
             try:
-                await follower.run(stored)
+                await self._follower.run(stored)
             except (CannotReplay, CorruptBatch, MalformedRecord, ReplayError) as failure:
-                self._failure = partial(unreadable_log, fault_in(follower.place, failure))
+                self._failure = partial(unreadable_log, fault_in(self._follower.place, failure))
                 nursery.cancel_scope.cancel()
 
     async def _offer(self, update: Update) -> None:
@@ -97,6 +99,8 @@ class Subscription:
     async def take(self, number: int, timeout_s: float, *, call: int) -> Update | None:
         """Returns the update of this number, or None after the timeout. `call` rises with each call of the reader.
 
+        A short timeout is extended while the follower works off a backlog, so that a timeout of 0 can drain the feed.
+
         Raises:
             Rejected: the log cannot be replayed.
             RuntimeError: there is a later call.
@@ -107,11 +111,17 @@ class Subscription:
         self._wanted = number
         self._updates.pop(number - 1, None)
         self._changed.unpark_all()
-        with trio.move_on_after(timeout_s):
-            while self._offered < number and self._failure is None:
+        began_at = trio.current_time()
+        while self._offered < number and self._failure is None:
+            now = trio.current_time()
+            extended = min(self._follower.has_backlog_until, began_at + BACKLOG_WAIT_S, now + _BACKLOG_STEP_S)
+            deadline = max(began_at + timeout_s, extended)
+            if now >= deadline:
+                break
+            with trio.move_on_at(deadline):
                 await self._changed.park()
-                if call != self._latest_call:
-                    raise RuntimeError(_OTHER_READER)
+            if call != self._latest_call:
+                raise RuntimeError(_OTHER_READER)
         if self._offered < number and self._failure is not None:
             raise self._failure()
         return self._updates.get(number)

@@ -33,6 +33,7 @@ from quorate.metadata.network.connection import (
     connect,
 )
 from quorate.metadata.network.failures import LoginFailed
+from quorate.metadata.network.own_cluster import OwnCluster
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest
 from quorate.metadata.protocol.table import APIS, reports_not_controller
 
@@ -177,6 +178,10 @@ class ClusterClient:
         # Asked last, because the reported controller does not respond: a partitioned node reports a dead leader for
         # ever.
         self._asked_last: set[Address] = set()
+        self._own: OwnCluster | None = None
+        self._identified: dict[
+            Address, Connection
+        ] = {}  # those that are known not to lead to another cluster
 
     async def call_controller(self, request: Any, timeout_ms: int) -> Any:
         """Sends a request to the active controller, directly or through a broker that forwards.
@@ -195,7 +200,7 @@ class ClusterClient:
                 raise next(iter(unable.values()))
             if node is not None:
                 try:
-                    response = await self._try(node.address, request, attempts)
+                    response = await self._try_own(node.address, request, attempts)
                 except RequestRejected as rejection:
                     # A broker that forwards cannot forward requests that only controllers support.
                     unable[node.address] = rejection
@@ -225,7 +230,7 @@ class ClusterClient:
         while True:
             for address in self._candidates():
                 try:
-                    response = await self._try(address, request, attempts)
+                    response = await self._try_own(address, request, attempts)
                 except NeedsBroker as error:
                     rejection = rejection or error  # a later address may be a broker's
                     continue
@@ -290,6 +295,25 @@ class ClusterClient:
         self._preferred = self._checked = address
         return response, leaderless
 
+    def stay_with(self, cluster_id: str) -> None:
+        """From now on it passes over the nodes of other clusters, as `own_cluster` says. `call_at` does not."""
+        if self._own is None or self._own.id != cluster_id:
+            self._own = OwnCluster(cluster_id, self._bootstrap)
+            self._identified.clear()
+
+    async def return_to_left_cluster(self) -> bool:
+        """Goes back to the cluster that it has given up, if that has a controller again. Returns whether it did."""
+        if self._own is None or self._own.left is None:
+            return False
+        cluster_id, addresses = self._own.left
+        for address in addresses:
+            with suppress(CallFailed, RequestRejected):
+                view = await self._view_at(address, _Attempts(DescribeClusterRequest(), READ_MS, self._rng))
+                if view is not None and view.cluster_id == cluster_id and view.controller is not None:
+                    self.stay_with(cluster_id)
+                    return True
+        return False
+
     def fall_back_on(self, addresses: Iterable[Address]) -> None:
         """Asks these nodes too, after the others. A broker lists no controllers, and may be the only known node."""
         self._fallbacks = tuple(addresses)
@@ -314,6 +338,45 @@ class ClusterClient:
         return None
 
     async def _describe_at(self, address: Address, attempts: "_Attempts") -> ClusterView | None:
+        view = await self._view_at(address, attempts)
+        if view is None:
+            self._note_silence(address)
+            return None
+        if not self._admit(address, view, attempts):
+            return None
+        self._nodes = view.nodes
+        self._preferred = address
+        return view
+
+    def _note_silence(self, address: Address) -> None:
+        if self._own is not None and self._own.is_in_doubt:
+            self._own.on_silence(address)
+            self.ask_last(address)  # each address must get its turn, however short the calls are
+
+    def _admit(self, address: Address, view: ClusterView, attempts: "_Attempts") -> bool:
+        """Notes the node's cluster, and returns whether the client may use the node."""
+        own = self._own
+        if own is None:
+            return True
+        cluster_id = view.cluster_id or own.id
+        own.on_response(address, cluster_id, self._addresses(), trio.current_time())
+        if cluster_id == own.id:
+            self._identified[address] = self._connections[address]
+            return True
+        attempts.note(address, f"belongs to the cluster {cluster_id}, and not to {own.id}")
+        self._identified.pop(address, None)
+        self.ask_last(address)
+        return False
+
+    async def _try_own(self, address: Address, request: Any, attempts: "_Attempts") -> Any | None:
+        """As `_try`. After `stay_with`, it first asks on each new connection which cluster is there."""
+        connection = self._identified.get(address)
+        needs_check = self._own is not None and (connection is None or not connection.is_open)
+        if needs_check and await self._describe_at(address, attempts) is None:
+            return None
+        return await self._try(address, request, attempts)
+
+    async def _view_at(self, address: Address, attempts: "_Attempts") -> ClusterView | None:
         connection = await self._connection(address, attempts)
         if connection is None:
             return None
@@ -328,10 +391,7 @@ class ClusterClient:
                 address, f"returned {found.error_code.name.upper()} instead of a description of the cluster"
             )
             return None
-        view = _view_of(found)
-        self._nodes = view.nodes
-        self._preferred = address
-        return view
+        return _view_of(found)
 
     async def _try(self, address: Address, request: Any, attempts: "_Attempts") -> Any | None:
         """The response of that node, or None if it did not respond and may be retried."""
@@ -381,6 +441,9 @@ class ClusterClient:
                     attempts.note(address, error.failure.text, is_refusal=is_refusal)
                     # A discovered node may need other credentials than the bootstrap servers.
                     if attempts.is_final(address, error.failure) and address in self._bootstrap:
+                        if self._own is not None:  # it may be a stranger, which must not hide the other nodes
+                            self._own.on_silence(address)
+                            self.ask_last(address)
                         raise LoginFailed(address, error) from None
                     return None
                 self._connections[address] = made

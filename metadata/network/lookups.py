@@ -6,11 +6,13 @@ timeout of a connection. So a lookup outlives the attempt that began it, and the
 
 import ipaddress
 import socket
+import threading
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, Generic, TypeVar
 
 import trio
 
+from quorate.metadata import system
 from quorate.metadata.network.address_cache import AddressCache, Answer
 from quorate.metadata.network.addresses import Address
 
@@ -80,16 +82,61 @@ class _Lookups(Generic[Name, Found]):
         try:
             async with self._running:
                 found = await self._resolve(name)
-        except OSError as error:
-            if isinstance(error, socket.gaierror) and error.errno in _NO_SUCH_NAME:
-                self._cache.on_found(name, ())
-            else:
-                self._cache.on_failed(name, error.strerror or str(error))
         except Exception as error:  # noqa: BLE001  an invalid name or a lack of threads must not end the event loop
-            self._cache.on_failed(name, str(error))
+            _note_failure(self._cache, name, error)
         else:
             self._cache.on_found(name, found)
         self._ended.pop(name).set()
+
+
+class BlockingLookups:
+    """For threads that must not depend on an event loop. Each name in flight has a daemon thread."""
+
+    def __init__(self) -> None:
+        self._cache = AddressCache[Address, Address]()
+        self._changed = threading.Condition()
+
+    def addresses_of_all(self, names: Sequence[Address], patience_ms: int) -> dict[Address, Answer[Address]]:
+        """Looks them up at the same time, and blocks for at most `patience_ms`."""
+        with self._changed:
+            now_ms = round(system.elapsed_s() * 1000)
+            end_ms = now_ms + patience_ms
+            for name in names:
+                if self._cache.begin(name, now_ms):
+                    self._start(name)
+            for name in names:
+                while (wait_ms := self._cache.wait_ms(name, now_ms, end_ms - now_ms)) > 0:
+                    self._changed.wait(wait_ms / 1000)
+                    now_ms = round(system.elapsed_s() * 1000)
+            return {name: self._cache.answer(name) for name in names}
+
+    def _start(self, name: Address) -> None:
+        if is_ip_address(name.host):
+            self._cache.on_found(name, (name,))
+            return
+        try:
+            threading.Thread(target=self._look_up, args=(name,), name="DNS lookup", daemon=True).start()
+        except RuntimeError as error:  # Python is exiting, or has too many threads
+            _note_failure(self._cache, name, error)
+
+    def _look_up(self, name: Address) -> None:
+        try:
+            found = socket.getaddrinfo(name.host, name.port, type=socket.SOCK_STREAM)
+        except Exception as error:  # noqa: BLE001  otherwise the name would stay in flight for ever
+            with self._changed:
+                _note_failure(self._cache, name, error)
+                self._changed.notify_all()
+        else:
+            with self._changed:
+                self._cache.on_found(name, tuple(Address(_host_in(at), int(at[1])) for *_, at in found))
+                self._changed.notify_all()
+
+
+def _note_failure(cache: AddressCache[Name, Found], name: Name, error: Exception) -> None:
+    if isinstance(error, socket.gaierror) and error.errno in _NO_SUCH_NAME:
+        cache.on_found(name, ())
+    else:
+        cache.on_failed(name, getattr(error, "strerror", None) or str(error))
 
 
 _FORWARD: Final = trio.lowlevel.RunVar[_Lookups[Address, Address]]("lookups of names")

@@ -48,6 +48,8 @@ class ConnectSettings:
     """Whether the server's certificate must match its host name."""
     acl: AclRule | None = None
     """For new znodes; None: all permissions for all clients."""
+    requires_rising_zxids: bool = False
+    """Whether a client of locks gives up, and does not only warn, when its ensemble has begun afresh."""
 
 
 class ZooKeeper(Protocol):

@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 import trio
 
 from quorate.metadata.zookeeper.interface import ZooKeeper
-from quorate.metadata.zookeeper.paths import child_of
+from quorate.metadata.zookeeper.paths import ROOT, child_of, name_of, parent_of
 from quorate.metadata.zookeeper.sequence import NUMBER, oldest_first
 from quorate.metadata.zookeeper.tree_loading import ensure_path
 from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState, WatchEvent, ZooKeeperError
@@ -38,6 +38,8 @@ class Naming(NamedTuple):
 
 KAZOO: Final = Naming("__lock__", re.compile(f"__r?lock__{NUMBER}"))
 """The names of kazoo's Lock, Election, WriteLock and ReadLock."""
+_FOREIGN: Final = re.compile(r"(?:^|-)(?:lock-|latch-|lease-|__READ__|__WRIT__)-?\d{9,10}$")
+"""The names of Curator's locks, latches and semaphores, and of Go's lock."""
 
 
 class Place(NamedTuple):
@@ -92,12 +94,22 @@ class Alarms:
             alarm.ring()
 
 
-async def queue_at(zookeeper: ZooKeeper, path: str, naming: Naming) -> list[str]:
-    """Returns the paths of the contenders' znodes, the oldest first."""
+async def queue_at(
+    zookeeper: ZooKeeper, path: str, naming: Naming, on_foreign: Callable[[str], None] | None = None
+) -> list[str]:
+    """Returns the paths of the contenders' znodes, the oldest first.
+
+    `on_foreign` gets a znode of another library's lock, if there is one.
+    """
     names: list[str] = []
     with unless_missing():
         names = await zookeeper.children(path)
-    return [child_of(path, name) for name in await oldest_first(zookeeper, path, names, naming.contenders)]
+    queue = await oldest_first(zookeeper, path, names, naming.contenders)
+    if on_foreign is not None and len(queue) < len(names):
+        foreign = next(filter(_FOREIGN.search, names), None)
+        if foreign is not None:
+            on_foreign(child_of(path, foreign))
+    return [child_of(path, name) for name in queue]
 
 
 class Contender:
@@ -113,11 +125,19 @@ class Contender:
         nonce: str | None = None,
         *,
         ensure_root: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
+        create_container: Callable[[str], Awaitable[None]] | None = None,
+        on_foreign: Callable[[str], None] | None = None,
     ) -> None:
         """
         nonce: is unique. It finds the own znode if the response to its creation was lost.
         ensure_root: creates the client's chroot. It is called before a missing `path` is created.
+        create_container: creates a missing `path` and its missing ancestors. Without it they are persistent.
+        on_foreign: see `queue_at`.
         """
+        self._create_container: Final = create_container
+        self._unused_containers: Final[set[str]] = set()
+        """Those that it may have created since it last joined. A server keeps one that never had a child."""
+        self._on_foreign: Final = on_foreign
         self._ensure_root: Final = ensure_root
         self._alarms: Final = alarms
         self._zookeeper: Final = alarms.zookeeper
@@ -139,13 +159,13 @@ class Contender:
         while True:
             self.alarm = self._alarms.new()
             place = await self._place_in_this_session()
-            queue = await queue_at(self._zookeeper, self._path, self._naming)
+            queue = await queue_at(self._zookeeper, self._path, self._naming, self._on_foreign)
             own = [znode for znode in queue if znode.startswith(self._prefix)]
             if own != [place.znode]:  # its znode was deleted, or a create that it gave up has arrived late
                 self._forget_place()
             elif queue[0] == place.znode:
                 return place
-            elif await self._watch(queue[queue.index(place.znode) - 1]):
+            elif await self._watch_predecessor(queue[queue.index(place.znode) - 1]):
                 self.behind = queue[0]
                 return None
 
@@ -160,6 +180,20 @@ class Contender:
                 await self._zookeeper.delete(self.place.znode)
             self.place = None
         await self._delete_strays()
+        await self._delete_unused_containers()
+
+    async def _watch_predecessor(self, znode: str) -> bool:
+        """Watches the whole queue if that znode is unreadable, as after a change of the path's ACL."""
+        try:
+            return await self._watch(znode)
+        except ZooKeeperError as error:
+            if error.code is not ErrorCode.NO_AUTH:
+                raise
+        self.alarm.paths.add(self._path)
+        names: list[str] = []
+        with unless_missing():
+            names = await self._zookeeper.children(self._path, self._alarms.watcher)
+        return name_of(znode) in names
 
     async def _watch(self, znode: str) -> bool:
         """Returns False if it is missing. `exists` would then leave a watch that never fires."""
@@ -193,10 +227,38 @@ class Contender:
                 raise
             with unless_missing():  # a container is deleted when it is empty
                 await self._ensure_root()
-                await ensure_path(self._zookeeper, self._path)
+                await self._ensure_path(self._path)
             return None
+        self._unused_containers.clear()
         self._may_have_stray = False
         return None if znode is None else Place(znode.path, znode.stat.czxid, znode.stat.ephemeral_owner)
+
+    async def _ensure_path(self, path: str) -> None:
+        if self._create_container is None:
+            await ensure_path(self._zookeeper, path)
+            return
+        missing: list[str] = []
+        while path != ROOT and await self._zookeeper.exists(path) is None:
+            missing.append(path)
+            path = parent_of(path)
+        for container in reversed(missing):
+            self._unused_containers.add(container)
+            try:
+                await self._create_container(container)
+            except ZooKeeperError as error:
+                if not error.outcome_unknown:
+                    self._unused_containers.discard(container)
+                if error.code is not ErrorCode.NODE_EXISTS:
+                    raise
+
+    async def _delete_unused_containers(self) -> None:
+        for container in sorted(self._unused_containers, reverse=True):
+            try:
+                await self._zookeeper.delete(container)
+            except ZooKeeperError as error:  # usually another contender uses it by now
+                if error.outcome_unknown:
+                    raise
+            self._unused_containers.discard(container)
 
     async def _delete_strays(self) -> None:
         if not self._may_have_stray:

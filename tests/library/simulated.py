@@ -9,7 +9,7 @@ import trio.testing
 from quorate.library.coordination.attempts import Attempt
 from quorate.library.coordination.holding import Holder
 from quorate.library.coordination.session import Session
-from quorate.metadata.zookeeper.client.session import KazooZooKeeper
+from quorate.metadata.zookeeper.client.queue_client import QueueClient
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
 from tests.metadata.zookeeper.faulty import FaultyServer, FaultyZooKeeper
 
@@ -25,6 +25,7 @@ class SlowZooKeeper(FaultyZooKeeper):
 
     granted_timeout_ms = TIMEOUT_S * 1000
     has_failed_login = False
+    why_set_back = None
     connection_problems = ()
     silence_ended_s = -math.inf
     delay_s = 0.0
@@ -38,9 +39,6 @@ class SlowZooKeeper(FaultyZooKeeper):
 
     def keep_session(self):
         self.kept_at = trio.current_time()
-
-    def forget_zxid(self):
-        pass
 
     @contextlib.contextmanager
     def leaving_silent_server(self, patience_s):
@@ -59,7 +57,7 @@ class SlowZooKeeper(FaultyZooKeeper):
         await trio.sleep(self.delay_s)
 
 
-assert all(hasattr(KazooZooKeeper, name) for name in vars(SlowZooKeeper).keys() - {"delay_s", "_pause"})
+assert all(hasattr(QueueClient, name) for name in vars(SlowZooKeeper).keys() - {"delay_s", "_pause"})
 
 
 class Client:

@@ -32,7 +32,8 @@ from quorate.library.coordination.coordinator import default_name
 from quorate.library.coordination.proofs import PlaceGone, Proofs
 from quorate.library.coordination.session import Session
 from quorate.metadata.network.background import background_tasks
-from quorate.metadata.zookeeper.client.session import connected
+from quorate.metadata.zookeeper.client.queue_client import QueueClient
+from quorate.metadata.zookeeper.client.session import started
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.lock_queue import Place
 from quorate.metadata.zookeeper.paths import why_invalid
@@ -144,7 +145,7 @@ class _LockedRun:
 
     async def _run_in_session(self, group: GroupSignals) -> int:
         with self._waiting:
-            async with connected(self.settings) as zookeeper:
+            async with started(QueueClient(self.settings, is_for_one_lock=True)) as zookeeper:
                 session = Session(zookeeper, self.settings.connect_timeout_ms / 1000)
                 claim = Claim(Proofs(session), self.path, self.identifier)
                 try:

@@ -1,6 +1,9 @@
 """The client of a ZooKeeper ensemble: `interface.ZooKeeper` for trio, on kazoo.
 
 session.py            connects, and makes the calls; read it first
+queue_client.py       the client of locks and elections
+own_ensemble.py       tells the own ensemble from another one
+ensemble_guard.py     keeps kazoo with the own one
 connect_settings.py   the settings of a connection, from Kafka's configs
 tls_settings.py       those of TLS, in the form in which a node renews certificates
 server_addresses.py   looks up the servers

@@ -71,7 +71,7 @@ def connect_settings(
         verify_host=texts.get("zookeeper.ssl.endpoint.identification.algorithm", "HTTPS") != "",
         acl=KafkaAcls(set_acl=_flag(texts, SET_ACL, report)),
     )
-    if hosts and settings.acl == KafkaAcls(set_acl=True) and not _authenticates(settings):
+    if hosts and settings.acl == KafkaAcls(set_acl=True) and not authenticates(settings):
         report(
             SET_ACL,
             f"it requires authentication to ZooKeeper: add {DIGEST}, {_SASL_PREFIX}username and .password, "
@@ -108,7 +108,8 @@ def _warn_of_unused_password(texts: Mapping[str, str], warn: ReportProblem) -> N
             warn(_SASL_PREFIX + name, "it has no effect: Kerberos uses a keytab, or the tickets of kinit")
 
 
-def _authenticates(settings: ConnectSettings) -> bool:
+def authenticates(settings: ConnectSettings) -> bool:
+    """Tells whether the client has a login or a certificate."""
     by_certificate = settings.tls and settings.cert_file is not None
     return by_certificate or settings.digest is not None or settings.sasl is not None
 

@@ -23,7 +23,8 @@ from kazoo.security import ACL
 from quorate.metadata import system
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.handshakes import explain_handshake, is_tls_refusal
-from quorate.metadata.network.security.kerberos.sasl import KerberosError
+from quorate.metadata.network.security.kerberos.sasl import KdcUnreachable, KerberosError
+from quorate.metadata.zookeeper.client.ensemble_guard import EnsembleGuard
 from quorate.metadata.zookeeper.client.handover import Response
 from quorate.metadata.zookeeper.client.kazoo_sockets import BufferedSocket, WakeUp, connect, shake_hands
 from quorate.metadata.zookeeper.client.kerberos_login import KerberosLogins, client_key
@@ -43,6 +44,8 @@ if TYPE_CHECKING:
 
 _SHORTEST_ATTEMPT_S: Final = 0.5
 _MAX_DOUBLINGS: Final = 16
+_MAX_LOGIN_STEPS: Final = 16
+"""A server without SASL responds to each step with nothing, and kazoo would go on for ever."""
 _MISSED_PING_SHARE: Final = 0.35
 """An idle client pings within a third of its session timeout, unless its process is paused."""
 
@@ -165,6 +168,7 @@ class Client(KazooClient):  # type: ignore[misc]
     def __init__(self, handler: Handler, on_tls_refusal: Callable[[], None], **options: Any) -> None:
         super().__init__(handler=handler, logger=_LoggerWithoutPayloads(_logger), **options)
         self._own_handler = handler
+        self.guard: Final = EnsembleGuard(self)
         self.servers = ServerAddresses()
         self._on_tls_refusal = on_tls_refusal
         self.tls_problem: str | None = None
@@ -178,6 +182,9 @@ class Client(KazooClient):  # type: ignore[misc]
         self._last_xid = 0
         self._has_logged_in = False
         self._was_login_cut = False
+        self._login_steps = 0
+        self.waits_for_kdc = False
+        """Whether even the first login is repeated while the KDC is unreachable."""
         self.is_logging_in = False
         """A server has answered, and the login by SASL is under way."""
         self.kerberos_key: Final = client_key(options.get("sasl_options"))
@@ -188,12 +195,13 @@ class Client(KazooClient):  # type: ignore[misc]
         connection: Any = self._connection
         connection._expand_client_hosts = self._addresses_in_turn
         connection._connect_attempt = partial(self._run_connection, connection._connect_attempt)
-        connection._connect = partial(self._handshake, connection._connect)
+        connection._connect = partial(self._handshake, partial(self.guard.connect, connection._connect))
         connection._invoke = partial(self._invoke_in_time, connection._invoke)
         if self.kerberos_key is not None:
             connection._authenticate_with_sasl = KerberosLogins(self.kerberos_key, connection).log_in
         connection._authenticate_with_sasl = partial(self._log_in, connection._authenticate_with_sasl)
         connection._submit = partial(self._note_silence, connection._submit)
+        connection._submit = partial(self._limit_login, connection._submit)
 
     def start_thread(self, on_end: Callable[[], None]) -> None:
         """Takes the place of kazoo's `start`. The thread calls `on_end` last."""
@@ -238,20 +246,30 @@ class Client(KazooClient):  # type: ignore[misc]
             async_object.set_exception(ConnectionLoss())
         return outcome
 
+    def _session_callback(self, state: Any) -> None:
+        if not self.guard.is_examining:
+            self.guard.note_zxid()
+            super()._session_callback(state)
+
     def _addresses_in_turn(self) -> Any:
         addresses = self.servers.expand(self.hosts or ())
         self._own_handler.address_count = len(addresses)
         self._own_handler.rounds += 1
+        self.guard.begin_round(addresses, unresolved=len(self.servers.problems))
         self.tls_refusals = {at: why for at, why in self.tls_refusals.items() if at in addresses}
         return sorted(addresses, key=lambda address: address == self._latest)  # it has just failed
 
     def _run_connection(self, run: Callable[..., Any], *arguments: Any) -> Any:
         """An unexpected error costs the connection. kazoo would end its thread, and never connect again."""
         try:
-            return run(*arguments)
+            status = run(*arguments)
+            if self.guard.admitted is not None and not self._stopped.is_set():
+                status = run(*arguments)  # the next server would have to be examined too
         except Exception:  # noqa: BLE001  kazoo has logged it
             self._session_callback(KeeperState.CONNECTING)
             return None
+        else:
+            return status
         finally:
             self._last_xid = self._connection._xid
 
@@ -306,6 +324,7 @@ class Client(KazooClient):  # type: ignore[misc]
         """
         self.kerberos_problem = None
         self.is_logging_in = True
+        self._login_steps = 0
         try:
             log_in(*arguments)
         except SessionClosedRequireSaslError as error:  # the refusal of a server that requires a login
@@ -313,7 +332,8 @@ class Client(KazooClient):  # type: ignore[misc]
         except AuthFailedError as error:
             if isinstance(error.__cause__, KerberosError):
                 self.kerberos_problem = error.__cause__
-                if self._has_logged_in:
+                may_be_back = self.waits_for_kdc and isinstance(error.__cause__, KdcUnreachable)
+                if self._has_logged_in or may_be_back:
                     raise ConnectionDropped(str(self.kerberos_problem)) from None
             may_pass = self._has_logged_in or not self._was_login_cut
             if may_pass and isinstance(error.__cause__, ConnectionDropped):
@@ -323,6 +343,13 @@ class Client(KazooClient):  # type: ignore[misc]
         finally:
             self.is_logging_in = False
         self._has_logged_in = True
+
+    def _limit_login(self, submit: Callable[..., None], *arguments: Any) -> None:
+        if self.is_logging_in:
+            self._login_steps += 1
+            if self._login_steps > _MAX_LOGIN_STEPS:
+                raise AuthFailedError from ConnectionDropped("the server does not offer SASL")
+        submit(*arguments)
 
     def _note_silence(self, submit: Callable[..., None], *arguments: Any) -> None:
         now_s = system.elapsed_s()

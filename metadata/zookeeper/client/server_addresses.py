@@ -10,40 +10,35 @@ from typing import Final
 import trio
 
 from quorate.metadata.network.addresses import Address, parse_server
-from quorate.metadata.network.lookups import addresses_of_all, is_ip_address
+from quorate.metadata.network.lookups import BlockingLookups
+from quorate.metadata.zookeeper.paths import why_invalid
 
 _DEFAULT_PORT: Final = 2181
 _PATIENCE_MS: Final = 500
 """A name that takes longer is left to kazoo's next round through the servers."""
+_LOOKUPS: Final = trio.lowlevel.RunVar[BlockingLookups]("lookups of ZooKeeper's servers")
+"""The clients of a loop share them, so a new client knows the addresses while DNS is down."""
 
 
 class ServerAddresses:
-    """It is created in the event loop, and kazoo's thread calls `expand`."""
+    """It is created in the event loop, and kazoo's thread calls `expand`, which never waits for that loop."""
 
     def __init__(self) -> None:
-        self._token = trio.lowlevel.current_trio_token()
+        self._lookups = _LOOKUPS.get(BlockingLookups())
+        _LOOKUPS.set(self._lookups)
         self.problems: list[str] = []
         """A line for each name that had no address in the latest round."""
 
     def expand(self, servers: Sequence[tuple[str, int]]) -> list[tuple[str, str, int]]:
         """The name, IP address and port of each server. The order is random, to spread the clients."""
         addresses = [Address(host.strip(), port) for host, port in servers]
-        if all(is_ip_address(one.host) for one in addresses):
-            found = [(one.host, one.host, one.port) for one in addresses]
-        else:
-            found = self._look_up(addresses)
-        random.shuffle(found)
-        return found
-
-    def _look_up(self, addresses: Sequence[Address]) -> list[tuple[str, str, int]]:
-        try:
-            answers = trio.from_thread.run(addresses_of_all, addresses, _PATIENCE_MS, trio_token=self._token)
-        except (trio.RunFinishedError, trio.Cancelled):  # the process is ending
-            return []
+        answers = self._lookups.addresses_of_all(addresses, _PATIENCE_MS)
         self.problems = [
             f"{name.host}: {answer.problem}" for name, answer in answers.items() if not answer.found
         ]
-        return [(name.host, one.host, one.port) for name, answer in answers.items() for one in answer.found]
+        found = [(name.host, one.host, one.port) for name, answer in answers.items() for one in answer.found]
+        random.shuffle(found)
+        return found
 
 
 def why_invalid_hosts(hosts: str) -> str | None:
@@ -58,4 +53,5 @@ def why_invalid_hosts(hosts: str) -> str | None:
             return f"{text} has {server.host} in brackets, which is not an IPv6 address"
     if slash and (not chroot or chroot.endswith("/") or "//" in chroot):
         return "the chroot must be a path such as /kafka"
-    return None
+    why = why_invalid(f"/{chroot}")
+    return None if why is None else f"the chroot is invalid: {why}"

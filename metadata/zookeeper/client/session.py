@@ -8,7 +8,7 @@ once, and the caller decides. kazoo reconnects, and opens a new session after an
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import attrs
 import trio
@@ -74,6 +74,8 @@ _EVENTS: Final = {
     KazooEventType.CHILD: EventType.CHILDREN_CHANGED,
 }
 
+_Session = TypeVar("_Session", bound="KazooZooKeeper")
+
 
 class CannotConnect(ExplainedError):
     """No session was established. Its kind tells silence from a refusal, and from unusable settings."""
@@ -90,7 +92,13 @@ async def connected(
     Raises:
         CannotConnect: timeout, or authentication failed.
     """
-    session = KazooZooKeeper(settings, tls)
+    async with started(KazooZooKeeper(settings, tls)) as session:
+        yield session
+
+
+@contextlib.asynccontextmanager
+async def started(session: _Session) -> AsyncIterator[_Session]:
+    """As `connected`, for a client that the caller has made."""
     try:
         await session.start()
         yield session
@@ -126,6 +134,7 @@ class KazooZooKeeper:
         self._state_changed = trio.Event()
         self._auth_failed = False
         """Whether authentication failed. kazoo does not retry then."""
+        self._has_containers = False
         self._multi_reads = False
         """Whether the ensemble supports them, and has rejected none."""
         self._patience: dict[trio.CancelScope, float] = {}
@@ -147,22 +156,8 @@ class KazooZooKeeper:
 
     async def start(self) -> None:
         """Raises CannotConnect; call `close` even then."""
+        await self._begin_connecting()
         timeout_s = self._settings.connect_timeout_ms / 1000
-        if self._client.kerberos_key is not None:
-            await self._check_kerberos(self._client.kerberos_key)
-        elif self._settings.sasl is not None and not PURESASL_AVAILABLE:
-            await trio.lowlevel.checkpoint()
-            raise CannotConnect(
-                f"No ZooKeeper session at {self._settings.hosts}.",
-                why="SASL is configured, and the package pure-sasl is not installed",
-                remedy="install it: pip install pure-sasl",
-                kind=Kind.SETTINGS,
-            )
-        if self._settings.tls:
-            await self._check_stores()
-        ended = trio.Event()
-        self._client.start_thread(partial(self._run_in_loop, ended.set))
-        self._thread_ended = ended
         with trio.move_on_after(timeout_s):
             await self._authenticated()
             await self._detect_multi_reads()
@@ -183,7 +178,7 @@ class KazooZooKeeper:
     @property
     def connection_problems(self) -> list[str]:
         """What is known of why there is no connection."""
-        problems = list(self._client.servers.problems)
+        problems = [*self._client.servers.problems, *self._client.guard.problems]
         if self._client.tls_refusals:
             problems += sorted(set(self._client.tls_refusals.values()))
         elif self._client.tls_problem is not None:
@@ -191,6 +186,24 @@ class KazooZooKeeper:
         if self._client.kerberos_key is not None and self._client.is_logging_in:
             problems.append("a server has answered, but the login by Kerberos waits, usually for the KDC")
         return problems
+
+    async def _begin_connecting(self) -> None:
+        """Raises CannotConnect for unusable settings."""
+        if self._client.kerberos_key is not None:
+            await self._check_kerberos(self._client.kerberos_key)
+        elif self._settings.sasl is not None and not PURESASL_AVAILABLE:
+            await trio.lowlevel.checkpoint()
+            raise CannotConnect(
+                f"No ZooKeeper session at {self._settings.hosts}.",
+                why="SASL is configured, and the package pure-sasl is not installed",
+                remedy="install it: pip install pure-sasl",
+                kind=Kind.SETTINGS,
+            )
+        if self._settings.tls:
+            await self._check_stores()
+        ended = trio.Event()
+        self._client.start_thread(partial(self._run_in_loop, partial(self._on_thread_end, ended)))
+        self._thread_ended = ended
 
     async def _check_kerberos(self, key: ClientKey) -> None:
         try:
@@ -283,8 +296,13 @@ class KazooZooKeeper:
         """
         try:
             if await self._call(CONFIG, self._client.call_async, Exists(CONFIG, None)) is not None:
-                await self._call(CONFIG, self._client.call_async, MultiRead(GetData.type, [CONFIG]))
+                self._has_containers = True
+                [config] = await self._call(
+                    CONFIG, self._client.call_async, MultiRead(GetData.type, [CONFIG])
+                )
                 self._multi_reads = True
+                if not isinstance(config, int):
+                    self._client.guard.note_config(config[0])
         except ZooKeeperError as error:
             self._raise_if_login_required(error)
             await self._authenticated(confirm=True)
@@ -321,10 +339,6 @@ class KazooZooKeeper:
         """Drops the connection, if there is one. The session goes on at another server."""
         if self._state is SessionState.CONNECTED:
             self._client.drop_connection()
-
-    def forget_zxid(self) -> None:
-        """Lets the next connection be to a server that has not seen all that this client has."""
-        self._client.last_zxid = 0
 
     @property
     def silence_ended_s(self) -> float:
@@ -418,26 +432,24 @@ class KazooZooKeeper:
     ) -> str:
         [acl] = await self._acls([Create(path, data)])
         created: str = await self._call(
-            path, self._client.create_async, path, data, acl, ephemeral=ephemeral, sequence=sequential
+            path,
+            self._client.create_async,
+            path,
+            data,
+            kazoo_acl(acl),
+            ephemeral=ephemeral,
+            sequence=sequential,
         )
         return created
 
     async def join_queue(self, prefix: str, data: bytes | None) -> Znode | None:
+        acl = kazoo_acl(await self._acl_of_contender(prefix))
+        create = partial(self._client.create_async, prefix, data, acl, ephemeral=True, sequence=True)
         if not self._multi_reads:  # an old server, which may not know the create that returns a stat
-            path = await self.create(prefix, data, ephemeral=True, sequential=True)
+            path = await self._call(prefix, create)
             stat = await self.exists(path)
             return None if stat is None else Znode(path, data, stat)
-        [acl] = await self._acls([Create(prefix, data)])
-        path, numbers = await self._call(
-            prefix,
-            self._client.create_async,
-            prefix,
-            data,
-            acl,
-            ephemeral=True,
-            sequence=True,
-            include_data=True,
-        )
+        path, numbers = await self._call(prefix, create, include_data=True)
         return Znode(path, data, Stat(*numbers))
 
     async def set(self, path: str, data: bytes | None, version: int = ANY_VERSION) -> Stat:
@@ -452,7 +464,7 @@ class KazooZooKeeper:
             return []
         transaction = Transaction(self._client)
         for op, acl in zip(ops, await self._acls(ops), strict=True):
-            transaction.add(op, acl)
+            transaction.add(op, kazoo_acl(acl))
         results = await self._call("", transaction.commit_async)
         return [
             self._result(op, result) for op, result in zip(ops, raise_first_error(ops, results), strict=True)
@@ -473,24 +485,35 @@ class KazooZooKeeper:
         """Not atomic. Missing znodes are skipped."""
         for batch in batches(list(acls)):
             await self._pipelined(
-                lambda path: self._client.set_acls_async(path, _kazoo_acl(acls[path])), batch
+                lambda path: self._client.set_acls_async(path, kazoo_acl(acls[path])), batch
             )
 
-    async def _acls(self, ops: Sequence[Op]) -> list[list[ACL]]:
+    async def _acls(self, ops: Sequence[Op]) -> list[tuple[Acl, ...]]:
         """The ACL for each op. A Create without an explicit one gets it from the settings' rule, based on the ACL of
         its parent: the current one, or that of an earlier op."""
         rule = self._settings.acl
         ruled = [op.path for op in ops if isinstance(op, Create) and op.acl is OPEN and rule is not None]
         parents = sorted({parent_of(path) for path in ruled}.difference(ruled))
         found = await self.acls_many(parents)
-        known = {path: OPEN if one is None else one for path, one in zip(parents, found, strict=True)}
-        acls: list[list[ACL]] = []
+        known = {
+            path: self._acl_of_missing_parent(path) if one is None else one
+            for path, one in zip(parents, found, strict=True)
+        }
+        acls: list[tuple[Acl, ...]] = []
         for op in ops:
             acl = op.acl if isinstance(op, Create) else ()
             if acl is OPEN and rule is not None:
                 acl = known[op.path] = rule(op.path, known.get(parent_of(op.path), OPEN))
-            acls.append(_kazoo_acl(acl))
+            acls.append(acl)
         return acls
+
+    async def _acl_of_contender(self, prefix: str) -> tuple[Acl, ...]:
+        [acl] = await self._acls([Create(prefix)])
+        return acl
+
+    def _acl_of_missing_parent(self, path: str) -> tuple[Acl, ...]:
+        """The server reports that it is missing, with the index of the op."""
+        return OPEN
 
     # -- from kazoo's thread to the event loop
 
@@ -507,10 +530,13 @@ class KazooZooKeeper:
             pending = start(*args, **kwargs)
         pending.rawlink(partial(self._run_in_loop, ended.set))
         await ended.wait()
-        for waiting, patience_s in self._patience.items():  # the server is busy, and not silent
-            waiting.deadline = trio.current_time() + patience_s
+        self._note_response()
         with translated(path):
             return pending.get()
+
+    def _note_response(self) -> None:
+        for waiting, patience_s in self._patience.items():  # the server is busy, and not silent
+            waiting.deadline = trio.current_time() + patience_s
 
     async def _read(self, path: str, start: Callable[..., Any], *args: Any) -> Any:
         with reading():
@@ -567,6 +593,7 @@ class KazooZooKeeper:
         # responses arrive in order: after the last one all are complete
         pending[-1].rawlink(partial(self._run_in_loop, ended.set))
         await ended.wait()
+        self._note_response()
         found: list[Any] = []
         for path, one in zip(paths, pending, strict=True):
             try:
@@ -591,8 +618,14 @@ class KazooZooKeeper:
         if state is not self._state:
             self._state = state
             self._state_changed.set()
-            for listener in list(self._listeners):
-                run_callback(partial(listener, state))
+            self._tell_listeners(state)
+
+    def _tell_listeners(self, state: SessionState) -> None:
+        for listener in list(self._listeners):
+            run_callback(partial(listener, state))
+
+    def _on_thread_end(self, ended: trio.Event) -> None:
+        ended.set()
 
     def _result(self, op: Op, result: Any) -> Result:
         match op:
@@ -604,7 +637,7 @@ class KazooZooKeeper:
                 return None
 
 
-def _kazoo_acl(acl: tuple[Acl, ...]) -> list[ACL]:
+def kazoo_acl(acl: tuple[Acl, ...]) -> list[ACL]:
     return [ACL(a.permissions, Id(a.scheme, a.id)) for a in acl]
 
 

@@ -73,6 +73,7 @@ class ScriptedKafka(RecordedKafka):
         self.follows = None
         self.is_hung = False
         self.ignored = []
+        self._held_calls = []
         self.append(NoOpRecord(), epoch=epoch)  # in the place of the first LeaderChange
         self.append(FORMATTED)
 
@@ -106,6 +107,7 @@ class ScriptedKafka(RecordedKafka):
     def handle(self, call):
         if self.is_hung:
             self.ignored.append(call.request)
+            self._held_calls.append(call)
             return
         if not isinstance(call.request, DescribeClusterRequest):
             super().handle(call)
@@ -118,6 +120,11 @@ class ScriptedKafka(RecordedKafka):
         call.respond(
             DescribeClusterResponse(cluster_id=self.cluster_id, controller_id=leader_id, brokers=nodes)
         )
+
+    def resume(self):
+        self.is_hung = False
+        while self._held_calls:
+            self.handle(self._held_calls.pop(0))
 
     def stop(self):
         self._nursery.cancel_scope.cancel()

@@ -16,10 +16,10 @@ import quorate
 from quorate.admin.client.session import open_session
 from quorate.library.cluster import log_leader
 from quorate.library.cluster.live_log import LiveLog
-from quorate.library.feed import follower, replay, source
+from quorate.library.feed import follower, replay, source, subscription
 from quorate.library.feed.failures import feed_error
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.network import cluster_client
+from quorate.metadata.network import cluster_client, own_cluster
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.protocol.raft import DescribeQuorumRequest, FetchRequest
 from quorate.metadata.raft.log.snapshot_format import BadSnapshot
@@ -52,6 +52,7 @@ from tests.rigs.waiting import until
 @pytest.fixture(autouse=True)
 def short_pauses(monkeypatch):
     monkeypatch.setattr(follower, "_POLL_INTERVAL_S", 0.01)
+    monkeypatch.setattr(own_cluster, "REPLACED_WAIT_S", 0)
     monkeypatch.setattr(source, "_RETRY_INTERVAL_S", 0.01)
     monkeypatch.setattr(source, "_SUSPECT_AFTER_S", 0.1)
 
@@ -352,6 +353,79 @@ async def test_another_log_at_the_same_address_gives_a_new_view(kafka, differenc
     assert update.view.cluster_id == kafka.cluster_id
     resumed = await first_update(kafka, stored.position)
     assert (resumed.reason, resumed.view, resumed.from_scratch) == (reason, update.view, True)
+
+
+def estrange(node):
+    """Gives its address to the only controller of another cluster."""
+    node.cluster_id, node.voters, node.follows = "other", [node], None
+
+
+@pytest.mark.parametrize("is_resumed", [False, True])
+async def test_a_feed_stays_with_its_cluster_while_another_has_one_address(is_resumed, monkeypatch):
+    monkeypatch.setattr(own_cluster, "SILENT_WAIT_S", 0)
+    async with three_voters() as voters:
+        first, successor, third = voters
+        bootstrap = ",".join(voter.address for voter in voters)
+        async with quorate.Feed(bootstrap, timeout=WITHIN_S) as feed:
+            stored = await read(feed)
+            estrange(first)
+            elect(successor, third)
+            update = await read(feed)
+        if is_resumed:
+            async with quorate.Feed(bootstrap, timeout=WITHIN_S, position=stored.position) as feed:
+                assert (await read(feed)).reason == "resume"
+                update = await read(feed)
+
+    assert (update.reason, list(update.topics.created)) == ("change", ["later"])
+
+
+async def test_a_feed_returns_to_a_cluster_that_was_only_silent(monkeypatch):
+    monkeypatch.setattr(own_cluster, "SILENT_WAIT_S", 0)
+    own, other = ScriptedKafka(), ScriptedKafka()
+    estrange(other)
+    async with running(own, other), quorate.Feed(f"{own.address},{other.address}", timeout=WITHIN_S) as feed:
+        await read(feed)
+        monkeypatch.setattr(cluster_client, "READ_MS", 300)
+        monkeypatch.setattr(cluster_client, "CONNECT_MS", 300)
+        own.is_hung = True
+        away = await read(feed)
+        monkeypatch.setattr(own_cluster, "SILENT_WAIT_S", math.inf)
+        own.resume()
+        back = await read(feed)
+
+    assert (away.reason, away.view.cluster_id) == ("other_cluster", "other")
+    assert (back.reason, back.view.cluster_id) == ("other_cluster", own.cluster_id)
+
+
+async def test_polls_without_a_timeout_drain_a_backlog(kafka, monkeypatch):
+    for module in follower, subscription:
+        monkeypatch.setattr(module, "BACKLOG_WAIT_S", WITHIN_S)
+    count = 5 * BATCHES_IN_A_RESPONSE
+    async with feed_of(kafka) as feed:
+        await read(feed)
+        for number in range(count):
+            kafka.append(*topic(f"topic-{number}"))
+        await read(feed)
+        rest = await trio.to_thread.run_sync(lambda: list(iter(lambda: feed.poll(0), None)))
+
+    assert len(rest) == count - 1
+
+
+async def test_an_idle_feed_asks_less_often(autojump_clock):
+    asked_at = []
+
+    async def next_piece():
+        asked_at.append(trio.current_time())
+
+    async def deliver(_update):
+        pass
+
+    idle = follower.Follower(types.SimpleNamespace(next=next_piece), deliver)
+    await idle._give(types.SimpleNamespace(reason="change"))
+    with trio.move_on_after(10):
+        await idle._follow()
+
+    assert sum(at < 5 for at in asked_at) > 4 * sum(at >= 5 for at in asked_at) > 0
 
 
 async def test_a_batch_that_does_not_fit_the_view_gives_a_new_one(kafka):

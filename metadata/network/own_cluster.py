@@ -1,0 +1,55 @@
+"""Says when a long-running client gives up its cluster for another one that has taken its addresses (pure).
+
+Any response of its own cluster keeps it there, also from a node that knows no leader. A silent address may belong to a
+node that restarts. So it gets time, and the client returns if its cluster serves there later.
+"""
+
+from collections.abc import Collection
+from typing import Final
+
+from quorate.metadata.network.addresses import Address
+
+REPLACED_WAIT_S: Final = 3.0
+"""The wait if the other cluster has every bootstrap address."""
+SILENT_WAIT_S: Final = 30.0
+
+
+class OwnCluster:
+    """It is told the outcome of each request for a description of the cluster."""
+
+    def __init__(self, cluster_id: str, bootstrap: Collection[Address]) -> None:
+        self.id = cluster_id
+        self.left: tuple[str, list[Address]] | None = None
+        """The id of the cluster that was given up, and the bootstrap addresses that were silent then."""
+        self._bootstrap: Final = bootstrap
+        self._strangers: Final[set[Address]] = set()
+        self._tried: Final[set[Address]] = set()
+        self._doubted_since_s: float | None = None
+
+    @property
+    def is_in_doubt(self) -> bool:
+        """Whether another cluster has responded since the own one last did."""
+        return self._doubted_since_s is not None
+
+    def on_silence(self, address: Address) -> None:
+        if self.is_in_doubt:
+            self._tried.add(address)
+
+    def on_response(
+        self, address: Address, cluster_id: str, known: Collection[Address], now_s: float
+    ) -> None:
+        """Afterwards `id` is that of the response, unless the client must pass this node over."""
+        if cluster_id != self.id:
+            self._strangers.add(address)
+            self._tried.add(address)
+            if self._doubted_since_s is None:
+                self._doubted_since_s = now_s
+            silent = [one for one in self._bootstrap if one not in self._strangers]
+            wait_s = SILENT_WAIT_S if silent else REPLACED_WAIT_S
+            if now_s - self._doubted_since_s < wait_s or not self._tried.issuperset(known):
+                return
+            self.left = (self.id, silent)
+            self.id = cluster_id
+        self._doubted_since_s = None
+        self._strangers.clear()
+        self._tried.clear()

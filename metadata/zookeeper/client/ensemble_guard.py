@@ -1,0 +1,217 @@
+"""Keeps kazoo with its ensemble, by the rules of `own_ensemble.py`. It runs in kazoo's thread (shell).
+
+kazoo believes any server that calls its session expired, forgets its zxid, and opens a new session anywhere. Here such
+a server is first examined, in a short session of its own. Resuming a session costs nothing more.
+"""
+
+import contextlib
+import logging
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from kazoo.exceptions import AuthFailedError, ConnectionDropped, SessionExpiredError
+from kazoo.handlers.threading import KazooTimeoutError
+from kazoo.protocol.serialization import CloseInstance, GetData
+
+from quorate.metadata import system
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.zookeeper.client.own_ensemble import (
+    STRANGERS,
+    Finding,
+    Marks,
+    OnLowerZxid,
+    Server,
+    compare,
+    is_own_gone,
+    members_in,
+)
+from quorate.metadata.zookeeper.paths import CONFIG
+from quorate.metadata.zookeeper.znodes import ErrorCode
+
+_EXAMINE_EVERY_S: Final = 5.0
+"""A server that ends the handshake is first examined after this long, too: usually it only waits for an election."""
+
+_log: Final = logging.getLogger("quorate")
+
+_Connect = Callable[[], tuple[float, float]]
+"""kazoo's handshake with one server. It returns its timeouts for reads and for writes, in milliseconds."""
+
+
+class _Visit(NamedTuple):
+    finding: Finding
+    at_s: float
+
+
+class EnsembleGuard:
+    """It surrounds each handshake of one kazoo client."""
+
+    def __init__(self, client: Any) -> None:
+        self._client: Final = client
+        self.on_lower_zxid = OnLowerZxid.WAIT
+        self.failure: str | None = None
+        """Why it has stopped the client."""
+        self.is_examining = False
+        """Meanwhile, kazoo's changes of state are not those of the client's session."""
+        self.admitted: Server | None = None
+        """It has just ended the session, and may open the next one."""
+        self._zxid = 0
+        self._members = frozenset[bytes]()
+        self._connected_to: Server | None = None
+        self._servers: Sequence[Server] = ()
+        self._unresolved = 0
+        self._visits: dict[Server, _Visit] = {}
+        """Those of this outage."""
+        self._outage_began_s: float | None = None
+
+    @property
+    def problems(self) -> list[str]:
+        """What this outage has found at each address. Any thread may read it."""
+        visits = self._visits.copy().items()
+        return sorted({f"{Address(name, port)} {visit.finding.value}" for (name, _, port), visit in visits})
+
+    def note_config(self, config: bytes | None) -> None:
+        """Takes the data of /zookeeper/config, as the first session has read it."""
+        if self._connected_to is not None:
+            self._members = members_in(config, self._connected_to)
+
+    def begin_round(self, servers: Sequence[Server], unresolved: int) -> None:
+        self._servers, self._unresolved = servers, unresolved
+        self._visits = {server: visit for server, visit in self._visits.items() if server in servers}
+
+    def note_zxid(self) -> None:
+        """Call it before kazoo forgets its own."""
+        self._zxid = max(self._zxid, self._client.last_zxid)
+
+    def connect(self, shake: Callable[..., Any], host: str, hostip: str, port: int) -> tuple[float, float]:
+        """Takes the place of kazoo's `_connect`, which is `shake`, and raises the same errors."""
+        server = (host, hostip, port)
+        connect: _Connect = partial(shake, *server)
+        timeouts = connect() if self._connected_to is None else self._connect_again(server, connect)
+        self._connected_to = server
+        self._outage_began_s = None
+        self._visits = {}
+        return timeouts
+
+    def _connect_again(self, server: Server, connect: _Connect) -> tuple[float, float]:
+        if self._outage_began_s is None:
+            self._outage_began_s = system.elapsed_s()
+        self.note_zxid()
+        admitted, self.admitted = self.admitted, None
+        if not self._client.has_session and server != admitted:
+            self._admit(server, connect)
+        self._client.last_zxid = self._zxid
+        try:
+            return connect()
+        except SessionExpiredError:
+            self._admit(server, connect)
+        except (ConnectionDropped, KazooTimeoutError) as error:
+            if not self._may_be_refusal_of_zxid(error):
+                self._note_failure(server)
+                raise
+            if self._admit(server, connect) is Finding.OWN:
+                raise
+        self.admitted = server
+        raise SessionExpiredError
+
+    def _may_be_refusal_of_zxid(self, error: Exception) -> bool:
+        """A server that is behind its client ends the connection, just as one without a quorum does."""
+        if self.on_lower_zxid is OnLowerZxid.WAIT or self._client.connected:
+            return False
+        was_ended = isinstance(error, ConnectionDropped) and self._client._connection._socket is not None
+        return was_ended and self._waited_s() >= _EXAMINE_EVERY_S
+
+    def _waited_s(self) -> float:
+        return 0.0 if self._outage_began_s is None else system.elapsed_s() - self._outage_began_s
+
+    def _note_failure(self, server: Server) -> None:
+        finding = Finding.NO_SERVER if self._client._connection._socket is None else Finding.NOT_SERVING
+        self._visits[server] = _Visit(finding, system.elapsed_s())
+
+    def _admit(self, server: Server, connect: _Connect) -> Finding:
+        """Takes the server's ensemble for the client's own from now on, or raises ConnectionDropped."""
+        last = self._visits.get(server)
+        if last is not None and last.finding in STRANGERS:
+            is_recent = system.elapsed_s() - last.at_s < _EXAMINE_EVERY_S
+            if is_recent and not self._is_own_gone(last.finding):
+                raise ConnectionDropped(f"the server {last.finding.value}")
+        before = None if last is None else last.finding
+        seen = own = Marks(self._zxid, self._members)
+        try:
+            seen = self._examine(server, connect)
+            finding = compare(own, seen, before)
+        except AuthFailedError:
+            finding = Finding.OTHER_LOGINS
+        except Exception:
+            self._note_failure(server)
+            raise
+        self._visits[server] = _Visit(finding, system.elapsed_s())
+        if finding in STRANGERS:
+            self._meet_stranger(server, finding, seen, is_new=finding is not before)
+        self._members = seen.members
+        self._zxid = self._client.last_zxid = min(self._zxid, seen.zxid)
+        return finding
+
+    def _is_own_gone(self, stranger: Finding) -> bool:
+        findings = [self._visits[one].finding if one in self._visits else None for one in self._servers]
+        return is_own_gone(stranger, [*findings, *[Finding.NO_SERVER] * self._unresolved], self._waited_s())
+
+    def _meet_stranger(self, server: Server, finding: Finding, seen: Marks, *, is_new: bool) -> None:
+        """Raises ConnectionDropped unless the client moves there."""
+        name, _, port = server
+        what = f"ZooKeeper server {Address(name, port)} {finding.value}"
+        if not self._is_own_gone(finding):
+            if is_new:
+                _log.warning("The %s. The client looks for its ensemble at its other addresses.", what)
+            raise ConnectionDropped(what)
+        if finding is Finding.OTHER_MEMBERS:
+            _log.warning("The %s. The client takes it for a recovery, and opens a new session there.", what)
+        elif finding is Finding.LOWER_ZXID:
+            what += f" ({seen.zxid} after {self._zxid}), so it has lost data or belongs to another ensemble"
+            if self.on_lower_zxid is OnLowerZxid.FAIL:
+                self.failure = f"the {what}"
+                _log.error("The %s. Tokens would go back, so the client gives up.", what)
+                self._client._stopped.set()
+                raise ConnectionDropped(what)
+            _log.warning(
+                "The %s. A new session begins there: tokens go back, and a lock may have two holders.", what
+            )
+
+    def _examine(self, server: Server, connect: _Connect) -> Marks:
+        """Opening a session is a write, so a member that only lags has caught up when it responds."""
+        connection = self._client._connection
+        with self._other_session():
+            _, timeout_ms = connect()
+            timeout_s = timeout_ms / 1000
+            connection._submit(GetData(CONFIG, None), timeout_s, 1)
+            header, buffer, offset = connection._read_header(timeout_s)
+            with contextlib.suppress(ConnectionDropped, KazooTimeoutError):  # then it expires
+                connection._submit(CloseInstance, timeout_s, 2)
+                connection._read_header(timeout_s)
+        if header.err == ErrorCode.SESSION_CLOSED_REQUIRE_SASL:
+            raise AuthFailedError
+        if header.err not in (ErrorCode.OK, ErrorCode.NO_NODE, ErrorCode.NO_AUTH):
+            raise ConnectionDropped(f"a read has failed with the code {header.err}")
+        if header.err:
+            return Marks(header.zxid, frozenset())
+        config, _ = GetData.deserialize(buffer, offset)
+        return Marks(header.zxid, members_in(config, server))
+
+    @contextlib.contextmanager
+    def _other_session(self) -> Iterator[None]:
+        client = self._client
+        kept = client._session_id, client._session_passwd, client.last_zxid
+        self._close_socket()
+        client._reset_session()
+        client.last_zxid = 0
+        self.is_examining = True
+        try:
+            yield
+        finally:
+            self.is_examining = False
+            client._session_id, client._session_passwd, client.last_zxid = kept
+            self._close_socket()
+
+    def _close_socket(self) -> None:
+        if (connection := self._client._connection._socket) is not None:
+            connection.close()

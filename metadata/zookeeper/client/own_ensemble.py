@@ -1,0 +1,81 @@
+"""Tells a client's own ensemble from another one at its addresses, and says when to give the own one up (pure).
+
+ZooKeeper's protocol has no cluster id. A server is taken for a stranger if its zxid is below one that the client has
+seen, or if it shares no member with the client's ensemble. A recovery may replace all members too, but its zxids rise.
+
+| the other addresses have | a server with other members is joined | a server with a lower zxid is joined |
+|---|---|---|
+| only strangers | at once | at once |
+| no server | after `RECOVERY_WAIT_S` | after `RESTART_WAIT_S` |
+| a server that does not serve | after `RECOVERY_WAIT_S` | after `RESTART_WAIT_S`, if most have strangers |
+"""
+
+import enum
+import re
+from collections.abc import Collection
+from typing import Final, NamedTuple
+
+RECOVERY_WAIT_S: Final = 15.0
+RESTART_WAIT_S: Final = 60.0
+_MEMBER: Final = re.compile(rb"^server\.\d+=((?:\[.*?\]|[^:\n]*):\d+)", re.MULTILINE)
+
+Server = tuple[str, str, int]
+"""Its name, its IP address and its port."""
+
+
+class OnLowerZxid(enum.Enum):
+    """What a client does when only servers with lower zxids are left."""
+
+    WAIT = "it keeps trying to resume its session, as Apache's client does"
+    FOLLOW = "it opens a new session, and warns"
+    FAIL = "it gives up for good"
+
+
+class Finding(enum.Enum):
+    """What is at an address."""
+
+    OWN = "belongs to the ensemble"
+    NO_SERVER = "accepts no connection"
+    NOT_SERVING = "gives no session"
+    OTHER_MEMBERS = "shares no member with the ensemble of this client"
+    OTHER_LOGINS = "refuses the login of this client"
+    LOWER_ZXID = "has a zxid below one that this client has seen"
+
+
+STRANGERS: Final = frozenset({Finding.OTHER_MEMBERS, Finding.OTHER_LOGINS, Finding.LOWER_ZXID})
+
+
+class Marks(NamedTuple):
+    """What an ensemble is known by."""
+
+    zxid: int
+    members: frozenset[bytes]
+    """It is empty if they are unknown."""
+
+
+def members_in(config: bytes | None, server: Server) -> frozenset[bytes]:
+    """Reads /zookeeper/config. A standalone server lists nobody, so its name and port stand for it."""
+    name, _, port = server
+    return frozenset(_MEMBER.findall(config or b"") or [f"{name}:{port}".encode()])
+
+
+def compare(own: Marks, seen: Marks, before: Finding | None) -> Finding:
+    """`before` is the last finding at that address. A stranger whose zxid has caught up is still no recovery."""
+    if seen.zxid < own.zxid:
+        return Finding.LOWER_ZXID
+    if own.members and seen.members and own.members.isdisjoint(seen.members):
+        return Finding.LOWER_ZXID if before is Finding.LOWER_ZXID else Finding.OTHER_MEMBERS
+    return Finding.OWN
+
+
+def is_own_gone(stranger: Finding, findings: Collection[Finding | None], waited_s: float) -> bool:
+    """`findings` has one entry for each address, which is None if it has not been tried in this outage."""
+    strangers = sum(finding in STRANGERS for finding in findings)
+    if strangers == len(findings):
+        return True
+    if None in findings or Finding.OWN in findings:
+        return False
+    if stranger is not Finding.LOWER_ZXID:
+        return waited_s >= RECOVERY_WAIT_S
+    may_lack_quorum = Finding.NOT_SERVING in findings and 2 * strangers <= len(findings)
+    return waited_s >= RESTART_WAIT_S and not may_lack_quorum

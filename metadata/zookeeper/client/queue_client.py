@@ -1,0 +1,142 @@
+"""The client of locks and elections: their ACLs, containers, and an end for good (shell)."""
+
+import logging
+from typing import Final
+
+import attrs
+import trio
+from kazoo.protocol.serialization import Create2
+
+from quorate.metadata.zookeeper.acls import OPEN, Acl, Permission
+from quorate.metadata.zookeeper.client.own_ensemble import OnLowerZxid
+from quorate.metadata.zookeeper.client.session import CannotConnect, KazooZooKeeper, kazoo_acl
+from quorate.metadata.zookeeper.interface import ConnectSettings
+from quorate.metadata.zookeeper.kafka_znodes.kafka_acls import KafkaAcls
+from quorate.metadata.zookeeper.lock_queue import unless_missing
+from quorate.metadata.zookeeper.paths import parent_of
+from quorate.metadata.zookeeper.queue_acls import QueueAcls, lets_creators_delete
+from quorate.metadata.zookeeper.znodes import Create, ErrorCode, SessionState, ZooKeeperError
+
+_CONTAINER_FLAG: Final = 4
+_RETRY_S: Final = 0.5
+_OPEN_FOR_S: Final = 1.0
+"""For so long an open path is taken to stay open, which saves a busy lock one request in four."""
+
+_log: Final = logging.getLogger("quorate")
+
+
+class _CreateContainer(Create2):  # type: ignore[misc]  # kazoo is not typed
+    type = 19
+
+
+class QueueClient(KazooZooKeeper):
+    """Its new znodes follow `queue_acls`, and not the rule for Kafka's tree. Open it with `session.started`."""
+
+    def __init__(
+        self, settings: ConnectSettings, *, is_for_one_lock: bool = False, waits: bool = True
+    ) -> None:
+        """
+        is_for_one_lock: the end of the session releases it, so it needs no permission to delete.
+        waits: whether `start` waits for a session. If not, a task must run `finish_start`.
+        """
+        super().__init__(attrs.evolve(settings, acl=self._acl_of_path))
+        self._client.guard.on_lower_zxid = (
+            OnLowerZxid.FAIL if settings.requires_rising_zxids else OnLowerZxid.FOLLOW
+        )
+        self._is_for_one_lock: Final = is_for_one_lock
+        self._rules: Final = QueueAcls(
+            digest_user=None if settings.digest is None else settings.digest.partition(":")[0],
+            set_acl=settings.acl == KafkaAcls(set_acl=True),
+        )
+        self._open_paths: Final[set[str]] = set()
+        self._forget_open_paths_at = 0.0
+        self._has_warned_of_hidden_users = False
+        self._is_starting = self._client.waits_for_kdc = not waits
+
+    async def start(self) -> None:
+        """Raises CannotConnect. If it does not wait, then only for unusable settings."""
+        await (self._begin_connecting() if self._is_starting else super().start())
+
+    async def finish_start(self) -> None:
+        """Waits for the first session as through an outage, in which only a refused login is final."""
+        while self._is_starting:
+            try:
+                await self._authenticated()
+                await self._detect_multi_reads()
+            except CannotConnect:
+                if self._client.is_tls_refused_everywhere:
+                    await trio.sleep(_RETRY_S)
+                    continue
+                self._auth_failed = True
+                self._client.abort()
+                return
+            self._is_starting = False
+            self._tell_listeners(self.state)
+
+    @property
+    def state(self) -> SessionState:
+        """It counts as connected only once it knows what the server supports."""
+        return SessionState.LOST if self._is_starting else self._state
+
+    @property
+    def granted_timeout_ms(self) -> int:
+        """Before the first session it is the requested one."""
+        return self._client.granted_timeout_ms or self._settings.session_timeout_ms
+
+    @property
+    def why_set_back(self) -> str | None:
+        """Why the client has given up because of `requires_rising_zxids`, if it has."""
+        return self._client.guard.failure
+
+    async def create_container(self, path: str) -> None:
+        """The server deletes it once it has had children, and has none. ZooKeeper 3.4 gets a plain znode."""
+        if not self._has_containers:
+            await self.create(path)
+            return
+        [acl] = await self._acls([Create(path)])
+        request = _CreateContainer(self._client.prefixed(path), None, kazoo_acl(acl), _CONTAINER_FLAG)
+        await self._call(path, self._client.call_async, request)
+
+    def _acl_of_path(self, path: str, parent_acl: tuple[Acl, ...]) -> tuple[Acl, ...]:
+        acl = self._rules.of_path(parent_acl)
+        left_out = self._rules.hidden_users(parent_acl, Permission.CREATE)
+        if left_out and acl != OPEN and not self._has_warned_of_hidden_users:
+            self._has_warned_of_hidden_users = True
+            _log.warning(
+                "The new path %s is closed to %s, because this login may not see their digests in the parent's ACL. "
+                "To share a lock with them, create its path first, or give this login ADMIN on the parent.",
+                path,
+                ", ".join(left_out),
+            )
+        return acl
+
+    async def _acl_of_contender(self, prefix: str) -> tuple[Acl, ...]:
+        """Raises NO_AUTH if the znode could never be deleted, and so would keep the lock taken."""
+        acl = await self._acl_of_queue(parent_of(prefix))
+        if not self._is_for_one_lock and not lets_creators_delete(acl):
+            with unless_missing():  # a server checks the permission before it looks for the znode
+                await self.delete(prefix)
+        return self._rules.of_contender(acl)
+
+    async def _acl_of_queue(self, path: str) -> tuple[Acl, ...]:
+        if trio.current_time() >= self._forget_open_paths_at:
+            self._forget_open_paths_at = trio.current_time() + _OPEN_FOR_S
+            self._open_paths.clear()
+        if path in self._open_paths:
+            return OPEN
+        [acl] = await self.acls_many([path])
+        if acl is None:
+            raise ZooKeeperError(ErrorCode.NO_NODE, path)
+        if acl == OPEN:
+            self._open_paths.add(path)
+        return acl
+
+    def _acl_of_missing_parent(self, path: str) -> tuple[Acl, ...]:
+        """A container may be back at once, and protected. Its child must not be open then."""
+        raise ZooKeeperError(ErrorCode.NO_NODE, path)
+
+    def _on_thread_end(self, ended: trio.Event) -> None:
+        """Those who wait for a connection must learn that none will come, even if the session was lost before."""
+        super()._on_thread_end(ended)
+        if self.has_failed_login or self.why_set_back is not None:
+            self._tell_listeners(SessionState.LOST)
